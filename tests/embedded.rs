@@ -335,6 +335,11 @@ async fn waiting_calls_start_only_after_the_debt_is_paid() {
 mod long {
     use super::*;
 
+    sdk_tests! { embedded_backend;
+        #[ignore = "is slow; .ci/long runs it"]
+        lock_is_held_until_the_last_process_of_its_holder_exits,
+    }
+
     #[tokio::test]
     #[ignore = "is slow; .ci/long runs it"]
     async fn per_minute_limit_holds_after_a_blocked_event_loop() {

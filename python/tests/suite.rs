@@ -69,11 +69,16 @@ fn embedded() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn control_plane() {
+    run_on_control_plane("cluster and not test_sdk_shared").await;
+}
+
+/// Runs the tests that a `-k` expression selects.
+async fn run_on_control_plane(selection: &str) {
     let cluster = Cluster::start().await;
     let mut pytest = pytest("requirements.txt");
     pytest
         .args(WITHOUT_PREFECT)
-        .args(["-k", "cluster"])
+        .args(["-k", selection])
         .args(PARALLEL)
         .envs(cluster.variables());
     let output = tokio::task::spawn_blocking(move || run(&mut pytest));
@@ -81,10 +86,11 @@ async fn control_plane() {
 }
 
 /// Runs the rows of the table of causes that need the cluster in this stage.
-async fn check_causes(cluster: &Cluster, stage: &str) {
+async fn check_causes(cluster: &Cluster, stage: &str, options: &[&str]) {
     let mut pytest = pytest("requirements-prefect.txt");
     pytest
         .args(["tests/test_causes.py", "-W", "default"])
+        .args(options)
         .env("SLUICE_STAGE", stage)
         .envs(cluster.variables());
     let output = tokio::task::spawn_blocking(move || run(&mut pytest));
@@ -94,10 +100,10 @@ async fn check_causes(cluster: &Cluster, stage: &str) {
 #[tokio::test(flavor = "multi_thread")]
 async fn causes() {
     let cluster = Cluster::without_sluice().await;
-    check_causes(&cluster, "no CRDs").await;
+    check_causes(&cluster, "no CRDs", &[]).await;
     cluster.install_crds().await;
     cluster.start_controller();
-    check_causes(&cluster, "healthy").await;
+    check_causes(&cluster, "healthy", &[]).await;
 }
 
 #[test]
@@ -158,6 +164,17 @@ mod timed {
     async fn causes_without_a_controller() {
         let cluster = Cluster::without_sluice().await;
         cluster.install_crds().await;
-        check_causes(&cluster, "no controller").await;
+        // Each row mostly waits for its timeout.
+        check_causes(&cluster, "no controller", &["-n", "3"]).await;
+    }
+}
+
+mod long {
+    use super::*;
+
+    /// The ordinary tier runs these on the embedded store, and their Rust versions on a control plane.
+    #[tokio::test(flavor = "multi_thread")]
+    async fn shared_tests_on_control_plane() {
+        run_on_control_plane("cluster and test_sdk_shared").await;
     }
 }

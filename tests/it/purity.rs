@@ -442,13 +442,15 @@ fn cargo_metadata() -> serde_json::Value {
     serde_json::from_str(&metadata).unwrap()
 }
 
-/// `cargo test` runs the suites of the default members. Nothing would run another suite that `tests/run` does not list.
+/// `cargo test` runs the suites of the default members. Nothing would run another suite that no script lists.
 #[test]
 fn every_suite_is_run() {
     let metadata = cargo_metadata();
     let defaults = metadata["workspace_default_members"].as_array().unwrap();
-    let script = std::fs::read_to_string(repository().join("tests/run")).unwrap();
-    let listed: Vec<&str> = script.split([' ', '(', ')']).collect();
+    let scripts = ["tests/run", ".ci/long"]
+        .map(crate::support::read_repository_file)
+        .concat();
+    let listed: Vec<&str> = scripts.split([' ', '(', ')', '\n']).collect();
     for package in metadata["packages"].as_array().unwrap() {
         let targets = package["targets"].as_array().unwrap().iter();
         for suite in targets.filter(|target| target["kind"][0] == "test") {

@@ -118,13 +118,11 @@ macro_rules! sdk_tests {
     };
 }
 
-/// Generates tests from all bodies with [`sdk_tests`].
+/// Generates tests with [`sdk_tests`] from all bodies, except the one that waits for a lease to expire.
 #[macro_export]
 macro_rules! all_sdk_tests {
     ($backend:expr) => {
         $crate::sdk_tests! { $backend;
-            #[ignore = "waits for a lease; tests/run runs it"]
-            lock_is_held_until_the_last_process_of_its_holder_exits,
             slots_are_held_until_they_are_released, dropping_slots_releases_them,
             request_for_no_limit_needs_no_claim, first_waiting_request_is_granted_first,
             every_grant_has_a_higher_token, timeout_names_the_holders, try_acquire_does_not_wait,

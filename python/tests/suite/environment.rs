@@ -100,6 +100,8 @@ pub(crate) fn environment(requirements: &str) -> PathBuf {
             "pip",
             "install",
             "--quiet",
+            // The tests use another directory for bytecode.
+            "--no-compile",
             "--disable-pip-version-check",
         ])
         .arg("--requirement")

@@ -51,18 +51,6 @@ fn apply(plane: &ControlPlane, file: &str) -> Result<(), String> {
     (code == Some(0)).then_some(()).ok_or(stderr)
 }
 
-#[tokio::test]
-async fn works_on_an_empty_cluster() {
-    let bare = Options::default()
-        .without_scheduler()
-        .without_controller_manager();
-    let plane = ControlPlane::start(bare).await.unwrap();
-    apply(&plane, NEWER).unwrap();
-    let team = plane.namespace("team").await.unwrap();
-    let pods: Api<Pod> = Api::namespaced(plane.client(), &team);
-    wait_until_gating(&pods).await;
-}
-
 /// `kubectl apply` deletes no objects, and neither does Argo CD by default.
 #[tokio::test]
 async fn policies_replace_the_webhook_without_pruning() {
@@ -156,5 +144,17 @@ mod long {
         let hooks: Api<MutatingWebhookConfiguration> = Api::all(plane.client());
         let hook = hooks.get("sluice-gate").await.unwrap();
         assert_eq!(hook.webhooks.unwrap_or_default().len(), 5);
+    }
+
+    #[tokio::test]
+    async fn works_on_an_empty_cluster() {
+        let bare = Options::default()
+            .without_scheduler()
+            .without_controller_manager();
+        let plane = ControlPlane::start(bare).await.unwrap();
+        apply(&plane, NEWER).unwrap();
+        let team = plane.namespace("team").await.unwrap();
+        let pods: Api<Pod> = Api::namespaced(plane.client(), &team);
+        wait_until_gating(&pods).await;
     }
 }

@@ -308,18 +308,15 @@ mod timed {
 
     #[tokio::test]
     async fn one_cause_of_waiting_gives_one_error() {
-        let _machine = machine::share().await;
+        let _machine = machine::reserve().await;
         let fixture = Fixture::new("cli-causes-waiting").await;
         let unserved = create_limits(&fixture).await;
         let mut rows = table();
         rows.retain(|row| WAITING.contains(&row.setup.as_str()));
         assert!(rows.len() >= WAITING.len());
 
-        // One row at a time, so that the commands do not slow down the other tests of this tier.
-        let mut mismatches = Vec::new();
-        for row in &rows {
-            mismatches.extend(check_rows(&fixture, &[row], &unserved).await);
-        }
+        let rows: Vec<&Row> = rows.iter().collect();
+        let mismatches = check_rows(&fixture, &rows, &unserved).await;
         assert!(mismatches.is_empty(), "{}", mismatches.join("\n"));
     }
 

@@ -152,56 +152,60 @@ async fn hold_expires_but_never_early() {
     fixture.finish().await;
 }
 
-mod timed {
+mod long {
     use super::*;
-    use crate::support::machine;
 
-    #[tokio::test]
-    async fn killing_the_leader_does_not_restart_the_clock() {
-        let _machine = machine::share().await;
-        let fixture = Fixture::new("cli-hold-leader").await;
-        let end = hold(&fixture, "running", "24s").await;
-        hold(&fixture, "vanished", "1h").await;
-        // A tenant that writes the claim itself gains nothing but a longer lease.
-        let forged = [
-            ("distant", "9999-01-01T00:00:00Z"),
-            ("invalid", "2026-13-45T99:00:00Z"),
-        ];
-        fixture.limit("forged", 2).await;
-        for (name, time) in forged {
-            let claim = fixture.claim(name).slots("forged", 1);
-            let claim = claim.with("leaseDurationSeconds", MAX_HOLD_SECONDS);
-            claim.with("renew", json!({"until": time})).create().await;
-            let status = fixture.claim_granted(name).await.status.unwrap();
-            assert_eq!(status.lease_duration_seconds, Some(MAX_HOLD_SECONDS));
+    mod timed {
+        use super::*;
+        use crate::support::machine;
+
+        #[tokio::test]
+        async fn killing_the_leader_does_not_restart_the_clock() {
+            let _machine = machine::share().await;
+            let fixture = Fixture::new("cli-hold-leader").await;
+            let end = hold(&fixture, "running", "24s").await;
+            hold(&fixture, "vanished", "1h").await;
+            // A tenant that writes the claim itself gains nothing but a longer lease.
+            let forged = [
+                ("distant", "9999-01-01T00:00:00Z"),
+                ("invalid", "2026-13-45T99:00:00Z"),
+            ];
+            fixture.limit("forged", 2).await;
+            for (name, time) in forged {
+                let claim = fixture.claim(name).slots("forged", 1);
+                let claim = claim.with("leaseDurationSeconds", MAX_HOLD_SECONDS);
+                claim.with("renew", json!({"until": time})).create().await;
+                let status = fixture.claim_granted(name).await.status.unwrap();
+                assert_eq!(status.lease_duration_seconds, Some(MAX_HOLD_SECONDS));
+            }
+            let late = || Timestamp::now() > end - SignedDuration::from_secs(18);
+            fixture
+                .eventually("a part of the hold to pass", async || late())
+                .await;
+            hold(&fixture, "overdue", "1s").await;
+
+            fixture.kill_controllers();
+            fixture.delete_claim("vanished").await;
+            let killed = Timestamp::now();
+            fixture.start_controller();
+            fixture.ready().await;
+            let restarted = killed + SignedDuration::from_secs(24);
+            tokio::join!(
+                is_freed_between(&fixture, "running", end, restarted.min(end + GRACE)),
+                is_freed_between(
+                    &fixture,
+                    "overdue",
+                    killed + GRACE,
+                    Timestamp::now() + GRACE + LATENCY
+                ),
+            );
+            assert_eq!(fixture.limit_now("forged").await.holders().len(), 2);
+
+            // No controller observed this deletion, so the end time is unknown.
+            assert_eq!(fixture.limit_now("vanished").await.holders().len(), 1);
+            fixture.sluice("release vanished --holder claim/vanished --force --reason test");
+            fixture.holders("vanished", []).await;
+            fixture.finish().await;
         }
-        let late = || Timestamp::now() > end - SignedDuration::from_secs(18);
-        fixture
-            .eventually("a part of the hold to pass", async || late())
-            .await;
-        hold(&fixture, "overdue", "1s").await;
-
-        fixture.kill_controllers();
-        fixture.delete_claim("vanished").await;
-        let killed = Timestamp::now();
-        fixture.start_controller();
-        fixture.ready().await;
-        let restarted = killed + SignedDuration::from_secs(24);
-        tokio::join!(
-            is_freed_between(&fixture, "running", end, restarted.min(end + GRACE)),
-            is_freed_between(
-                &fixture,
-                "overdue",
-                killed + GRACE,
-                Timestamp::now() + GRACE + LATENCY
-            ),
-        );
-        assert_eq!(fixture.limit_now("forged").await.holders().len(), 2);
-
-        // No controller observed this deletion, so the end time is unknown.
-        assert_eq!(fixture.limit_now("vanished").await.holders().len(), 1);
-        fixture.sluice("release vanished --holder claim/vanished --force --reason test");
-        fixture.holders("vanished", []).await;
-        fixture.finish().await;
     }
 }

@@ -324,7 +324,15 @@ fn start<'a>(fixture: &'a Fixture, proxy: &'a HttpProxy, label: &str, faults: Fa
     }
 }
 
-async fn fail_each_request(test: &str, faults: &[Fault]) {
+/// Which of a sweep's faults each request gets.
+#[derive(Clone, Copy)]
+enum Coverage {
+    EveryFault,
+    /// The faults take turns.
+    OneFault,
+}
+
+async fn fail_each_request(test: &str, faults: &[Fault], coverage: Coverage) {
     let fixture = Fixture::new(test).await;
     let proxies = OPERATIONS.map(|_| HttpProxy::start(&fixture));
     let sweep = async |(operation, proxy): (Operation, &HttpProxy)| {
@@ -346,7 +354,12 @@ async fn fail_each_request(test: &str, faults: &[Fault]) {
                 > 2
         };
         for index in (0..requests.len()).filter(|index| !is_repeated(index)) {
-            for &fault in faults {
+            let turn = (operation as usize + index) % faults.len();
+            let selected = match coverage {
+                Coverage::EveryFault => faults,
+                Coverage::OneFault => &faults[turn..=turn],
+            };
+            for &fault in selected {
                 let faults = Faults {
                     once: Some((index, fault)),
                     ..Faults::default()
@@ -367,40 +380,9 @@ mod timed {
     use crate::support::machine;
 
     #[tokio::test]
-    async fn commands_survive_any_one_failed_request() {
+    async fn commands_survive_one_failure_of_each_request() {
         let _machine = machine::reserve().await;
-        fail_each_request("cli-sweep", &FAULTS).await;
-    }
-
-    #[tokio::test]
-    async fn commands_survive_slow_writes() {
-        let _machine = machine::reserve().await;
-        let fixture = Fixture::new("cli-slow").await;
-        let acquire = format!(
-            "acquire --lock NAME --parent {} --on-loss nothing",
-            std::process::id()
-        );
-        let waiting = ["lock NAME -- true", "hold lock/NAME --for 1h", &acquire];
-        let proxies = OPERATIONS.map(|_| HttpProxy::start(&fixture));
-        for millis in [300, 1_000, 3_000] {
-            let slow = |index: usize, label: &str| {
-                let faults = Faults {
-                    write_delay: Duration::from_millis(millis),
-                    ..Faults::default()
-                };
-                start(
-                    &fixture,
-                    &proxies[index],
-                    &format!("{label}-{index}-{millis}"),
-                    faults,
-                )
-            };
-            let check = async |(index, operation)| slow(index, "slow").check(operation).await;
-            join_all(OPERATIONS.into_iter().enumerate().map(check)).await;
-            let cancel = async |(index, line)| slow(index, "cancelled").cancel(line).await;
-            join_all(waiting.into_iter().enumerate().map(cancel)).await;
-        }
-        fixture.finish().await;
+        fail_each_request("cli-sample", &FAULTS, Coverage::OneFault).await;
     }
 
     #[tokio::test]
@@ -450,12 +432,64 @@ mod long {
             LoginPage,
             LoginPrompt,
         ];
-        fail_each_request("cli-proxy", &responses.map(Fault::Replaced)).await;
+        fail_each_request(
+            "cli-proxy",
+            &responses.map(Fault::Replaced),
+            Coverage::EveryFault,
+        )
+        .await;
     }
 
     #[tokio::test]
     async fn commands_report_or_survive_any_one_denied_request() {
         let responses = [ProxyResponse::Unauthorized, ProxyResponse::Forbidden];
-        fail_each_request("cli-denied", &responses.map(Fault::Replaced)).await;
+        fail_each_request(
+            "cli-denied",
+            &responses.map(Fault::Replaced),
+            Coverage::EveryFault,
+        )
+        .await;
+    }
+
+    mod timed {
+        use super::*;
+        use crate::support::machine;
+
+        #[tokio::test]
+        async fn commands_survive_any_one_failed_request() {
+            let _machine = machine::reserve().await;
+            fail_each_request("cli-sweep", &FAULTS, Coverage::EveryFault).await;
+        }
+
+        #[tokio::test]
+        async fn commands_survive_slow_writes() {
+            let _machine = machine::reserve().await;
+            let fixture = Fixture::new("cli-slow").await;
+            let acquire = format!(
+                "acquire --lock NAME --parent {} --on-loss nothing",
+                std::process::id()
+            );
+            let waiting = ["lock NAME -- true", "hold lock/NAME --for 1h", &acquire];
+            let proxies = OPERATIONS.map(|_| HttpProxy::start(&fixture));
+            for millis in [300, 1_000, 3_000] {
+                let slow = |index: usize, label: &str| {
+                    let faults = Faults {
+                        write_delay: Duration::from_millis(millis),
+                        ..Faults::default()
+                    };
+                    start(
+                        &fixture,
+                        &proxies[index],
+                        &format!("{label}-{index}-{millis}"),
+                        faults,
+                    )
+                };
+                let check = async |(index, operation)| slow(index, "slow").check(operation).await;
+                join_all(OPERATIONS.into_iter().enumerate().map(check)).await;
+                let cancel = async |(index, line)| slow(index, "cancelled").cancel(line).await;
+                join_all(waiting.into_iter().enumerate().map(cancel)).await;
+            }
+            fixture.finish().await;
+        }
     }
 }

@@ -41,11 +41,6 @@ async fn completes_under(prefix: &str, faults: &[Fault]) {
 }
 
 #[tokio::test]
-async fn pods_complete_under_conflicts_and_lost_responses() {
-    completes_under("both", &[Fault::Conflicts(3), Fault::LoseResponses(4)]).await;
-}
-
-#[tokio::test]
 async fn continuously_relabelled_limit_still_grants() {
     let fixture = Fixture::with_limit("labeller", "gpu", 2).await;
     let label = async || {
@@ -91,5 +86,10 @@ mod long {
     #[tokio::test]
     async fn pods_complete_when_every_second_status_write_conflicts() {
         completes_under("conflicts", &[Fault::Conflicts(2)]).await;
+    }
+
+    #[tokio::test]
+    async fn pods_complete_under_conflicts_and_lost_responses() {
+        completes_under("both", &[Fault::Conflicts(3), Fault::LoseResponses(4)]).await;
     }
 }

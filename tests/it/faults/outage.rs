@@ -98,64 +98,6 @@ mod timed {
     }
 
     #[tokio::test]
-    async fn reelected_leader_leaves_holders_time_to_renew() {
-        let _machine = machine::share().await;
-        let builder = Fixture::builder("away-renews").leader_election();
-        let fixture = builder.controllers(0).start().await;
-        let proxy = Proxy::to_server(&fixture);
-        start_behind(&proxy, &fixture, 1).await;
-        fixture.limit("db", 2).await;
-        for name in ["alive", "dead"] {
-            let claim = fixture.claim(name).slots("db", 1).short_lease();
-            claim.create().await;
-            fixture.claim_granted(name).await;
-        }
-        proxy.set(Link::Reset);
-        fixture.end("a").await;
-        // Both leases of 15 s elapse during the outage, so this sleep waits for no condition.
-        tokio::time::sleep(Duration::from_secs(OUTAGE_SECONDS)).await;
-        proxy.set(Link::Healthy);
-        fixture.granted("b").await;
-        assert!(fixture.renew_claim("alive", 1).await, "it was revoked");
-        fixture.claim_is("dead", ClaimPhase::Revoked).await;
-        fixture.finish().await;
-    }
-
-    #[tokio::test]
-    async fn leadership_is_stable_under_slow_responses() {
-        let _machine = machine::share().await;
-        let fixture = Fixture::builder("slow")
-            .leader_election()
-            .controllers(0)
-            .start()
-            .await;
-        let proxy = Proxy::to_server(&fixture);
-        start_behind(&proxy, &fixture, 2).await;
-        let leases: Api<Lease> = fixture.api();
-        let holder = async || {
-            let spec = leases.get("sluice-controller").await.unwrap().spec.unwrap();
-            (spec.holder_identity, spec.lease_transitions)
-        };
-        let before = holder().await;
-        proxy.set(Link::Slow);
-        let end = Instant::now() + outage_duration();
-        fixture.end("a").await;
-        let slow = Instant::now();
-        fixture.granted("b").await;
-        eprintln!(
-            "a grant while responses are slow: {:.1} s",
-            slow.elapsed().as_secs_f64()
-        );
-        while Instant::now() < end {
-            assert_eq!(holder().await, before);
-            tokio::time::sleep(Duration::from_secs(1)).await;
-        }
-        proxy.set(Link::Healthy);
-        assert!(!fixture.crashed());
-        fixture.finish().await;
-    }
-
-    #[tokio::test]
     async fn silent_watches_resume_although_no_request_fails() {
         let _machine = machine::share().await;
         let fixture = Fixture::builder("silent").controllers(0).start().await;
@@ -166,5 +108,72 @@ mod timed {
         let is_granted = async || !fixture.get("b").await.is_gated();
         fixture.within(20, "the next grant", is_granted).await;
         fixture.finish().await;
+    }
+}
+
+mod long {
+    use super::*;
+
+    mod timed {
+        use super::*;
+        use crate::support::machine;
+
+        #[tokio::test]
+        async fn leadership_is_stable_under_slow_responses() {
+            let _machine = machine::share().await;
+            let fixture = Fixture::builder("slow")
+                .leader_election()
+                .controllers(0)
+                .start()
+                .await;
+            let proxy = Proxy::to_server(&fixture);
+            start_behind(&proxy, &fixture, 2).await;
+            let leases: Api<Lease> = fixture.api();
+            let holder = async || {
+                let spec = leases.get("sluice-controller").await.unwrap().spec.unwrap();
+                (spec.holder_identity, spec.lease_transitions)
+            };
+            let before = holder().await;
+            proxy.set(Link::Slow);
+            let end = Instant::now() + outage_duration();
+            fixture.end("a").await;
+            let slow = Instant::now();
+            fixture.granted("b").await;
+            eprintln!(
+                "a grant while responses are slow: {:.1} s",
+                slow.elapsed().as_secs_f64()
+            );
+            while Instant::now() < end {
+                assert_eq!(holder().await, before);
+                tokio::time::sleep(Duration::from_secs(1)).await;
+            }
+            proxy.set(Link::Healthy);
+            assert!(!fixture.crashed());
+            fixture.finish().await;
+        }
+
+        #[tokio::test]
+        async fn reelected_leader_leaves_holders_time_to_renew() {
+            let _machine = machine::share().await;
+            let builder = Fixture::builder("away-renews").leader_election();
+            let fixture = builder.controllers(0).start().await;
+            let proxy = Proxy::to_server(&fixture);
+            start_behind(&proxy, &fixture, 1).await;
+            fixture.limit("db", 2).await;
+            for name in ["alive", "dead"] {
+                let claim = fixture.claim(name).slots("db", 1).short_lease();
+                claim.create().await;
+                fixture.claim_granted(name).await;
+            }
+            proxy.set(Link::Reset);
+            fixture.end("a").await;
+            // Both leases of 15 s elapse during the outage, so this sleep waits for no condition.
+            tokio::time::sleep(Duration::from_secs(OUTAGE_SECONDS)).await;
+            proxy.set(Link::Healthy);
+            fixture.granted("b").await;
+            assert!(fixture.renew_claim("alive", 1).await, "it was revoked");
+            fixture.claim_is("dead", ClaimPhase::Revoked).await;
+            fixture.finish().await;
+        }
     }
 }

@@ -24,28 +24,6 @@ async fn create_pods(fixture: &Fixture) {
     }
 }
 
-#[tokio::test]
-async fn competing_controllers_are_killed_and_replaced() {
-    let fixture = Fixture::builder("rivals-killed")
-        .controllers(2)
-        .start()
-        .await;
-    fixture.limit_with("left", json!({"slots": 2})).await;
-    fixture.limit_with("right", json!({"slots": 3})).await;
-    fixture.lock_with("door", json!({})).await;
-    for _ in 0..3 {
-        fixture.start_controller();
-        fixture.kill_first();
-        fixture.ready().await;
-        let existing = fixture.all_pods().await.len();
-        if existing == 0 {
-            create_pods(&fixture).await;
-        }
-    }
-    fixture.all_succeeded().await;
-    fixture.finish().await;
-}
-
 mod long {
     use super::*;
 
@@ -83,6 +61,28 @@ mod long {
             .await;
         fixture.lock_with("door", json!({})).await;
         fixture.limit_with("right", json!({"slots": 3})).await;
+        fixture.all_succeeded().await;
+        fixture.finish().await;
+    }
+
+    #[tokio::test]
+    async fn competing_controllers_are_killed_and_replaced() {
+        let fixture = Fixture::builder("rivals-killed")
+            .controllers(2)
+            .start()
+            .await;
+        fixture.limit_with("left", json!({"slots": 2})).await;
+        fixture.limit_with("right", json!({"slots": 3})).await;
+        fixture.lock_with("door", json!({})).await;
+        for _ in 0..3 {
+            fixture.start_controller();
+            fixture.kill_first();
+            fixture.ready().await;
+            let existing = fixture.all_pods().await.len();
+            if existing == 0 {
+                create_pods(&fixture).await;
+            }
+        }
         fixture.all_succeeded().await;
         fixture.finish().await;
     }

@@ -51,68 +51,77 @@ mod timed {
         fixture.claim_waits("b").await;
         fixture.finish().await;
     }
+}
 
-    #[tokio::test]
-    async fn unconfirmed_grant_expires_after_a_long_wait() {
-        let _machine = machine::share().await;
-        let fixture = Fixture::with_limit("claim-lapses", "gpu", 2).await;
-        fixture.holder("p", "gpu=2").await;
-        for name in ["dead", "alive"] {
-            let claim = fixture.claim(name).slots("gpu", 1);
-            claim.with("leaseDurationSeconds", 20).create().await;
+mod long {
+    use super::*;
+
+    mod timed {
+        use super::*;
+        use crate::support::machine;
+
+        #[tokio::test]
+        async fn unconfirmed_grant_expires_after_a_long_wait() {
+            let _machine = machine::share().await;
+            let fixture = Fixture::with_limit("claim-lapses", "gpu", 2).await;
+            fixture.holder("p", "gpu=2").await;
+            for name in ["dead", "alive"] {
+                let claim = fixture.claim(name).slots("gpu", 1);
+                claim.with("leaseDurationSeconds", 20).create().await;
+            }
+            let since = Instant::now();
+            // The claims wait for more than half of their lease.
+            fixture
+                .eventually("a long wait", async || {
+                    since.elapsed() > Duration::from_secs(11)
+                })
+                .await;
+            fixture.end("p").await;
+            fixture.claim_granted("alive").await;
+            assert!(fixture.renew_claim("alive", 1).await);
+            fixture.claim_granted("dead").await;
+            let granted = Instant::now();
+            fixture.claim_is("dead", ClaimPhase::Revoked).await;
+            let lapsed = granted.elapsed();
+            assert!(lapsed < Duration::from_secs(20), "{lapsed:?}");
+            fixture.claim_granted("alive").await;
+            fixture.holders("gpu", ["alive"]).await;
+            fixture.finish().await;
         }
-        let since = Instant::now();
-        // The claims wait for more than half of their lease.
-        fixture
-            .eventually("a long wait", async || {
-                since.elapsed() > Duration::from_secs(11)
-            })
-            .await;
-        fixture.end("p").await;
-        fixture.claim_granted("alive").await;
-        assert!(fixture.renew_claim("alive", 1).await);
-        fixture.claim_granted("dead").await;
-        let granted = Instant::now();
-        fixture.claim_is("dead", ClaimPhase::Revoked).await;
-        let lapsed = granted.elapsed();
-        assert!(lapsed < Duration::from_secs(20), "{lapsed:?}");
-        fixture.claim_granted("alive").await;
-        fixture.holders("gpu", ["alive"]).await;
-        fixture.finish().await;
-    }
 
-    #[tokio::test]
-    async fn new_controller_waits_a_whole_lease_before_a_claim_expires() {
-        let _machine = machine::share().await;
-        let (fixture, since) = holder_and_waiter("claim-restart").await;
-        fixture
-            .claim("c")
-            .slots("gpu", 1)
-            .with("timeoutSeconds", 600)
-            // Claims created in the same second are ordered by their uids, so `c` needs a lower priority to come after `b`.
-            .with("priority", -1)
-            .create()
-            .await;
-        fixture.waiting("gpu", 2).await;
-        fixture
-            .eventually("half of the lease", async || {
-                since.elapsed() > Duration::from_secs(8)
-            })
-            .await;
-        let before = fixture.limit_now("gpu").await.lease("a").unwrap().clone();
-        fixture.kill_controllers();
-        let restarted = Instant::now();
-        fixture.start_controller();
-        fixture.ready().await;
-        fixture.waiting("gpu", 2).await;
-        assert_eq!(fixture.limit_now("gpu").await.lease("a"), Some(&before));
-        let claim = fixture.claim_is("a", ClaimPhase::Revoked).await;
-        assert_eq!(reason_of(&claim), "Expired");
-        assert!(restarted.elapsed() >= EXPIRY, "{:?}", restarted.elapsed());
-        fixture.claim_granted("b").await;
-        fixture.claim_waits("c").await;
-        fixture.release_claim("b").await;
-        fixture.claim_granted("c").await;
-        fixture.finish().await;
+        #[tokio::test]
+        async fn new_controller_waits_a_whole_lease_before_a_claim_expires() {
+            let _machine = machine::share().await;
+            let (fixture, since) = holder_and_waiter("claim-restart").await;
+            fixture
+                .claim("c")
+                .slots("gpu", 1)
+                .with("timeoutSeconds", 600)
+                // Claims created in the same second are ordered by their uids, so `c` needs a lower priority to come after `b`.
+                .with("priority", -1)
+                .create()
+                .await;
+            fixture.waiting("gpu", 2).await;
+            fixture
+                .eventually("half of the lease", async || {
+                    since.elapsed() > Duration::from_secs(8)
+                })
+                .await;
+            let before = fixture.limit_now("gpu").await.lease("a").unwrap().clone();
+            fixture.kill_controllers();
+            let restarted = Instant::now();
+            fixture.start_controller();
+            fixture.ready().await;
+            fixture.waiting("gpu", 2).await;
+            assert_eq!(fixture.limit_now("gpu").await.lease("a"), Some(&before));
+            let claim = fixture.claim_is("a", ClaimPhase::Revoked).await;
+            assert_eq!(reason_of(&claim), "Expired");
+            assert!(restarted.elapsed() >= EXPIRY, "{:?}", restarted.elapsed());
+            fixture.claim_granted("b").await;
+            fixture.claim_waits("c").await;
+            fixture.release_claim("b").await;
+            fixture.claim_granted("c").await;
+            fixture.finish().await;
+        }
     }
 }

@@ -302,29 +302,6 @@ async fn confirmed_limit_does_not_serve_whole_jobs() {
 }
 
 #[tokio::test]
-async fn jobs_are_granted_despite_controller_crashes() {
-    for writes in 1..=5 {
-        let crash = Fault::CrashAfterWrites(writes);
-        let fixture = Fixture::builder("job-crash").fault(crash).start().await;
-        let spec = json!({"slots": 8});
-        fixture.limit_with("gpu", spec).await;
-        for name in ["a", "b", "c"] {
-            job(&fixture, name, slots("gpu=4"), |_| {}).await;
-        }
-        fixture
-            .within(60, "a crash", async || fixture.crashed())
-            .await;
-        fixture.clear_controller_faults();
-        fixture.restart_controller().await;
-        for name in ["a", "b", "c"] {
-            complete(&fixture, name).await;
-        }
-        fixture.holders("gpu", [""; 0]).await;
-        fixture.finish().await;
-    }
-}
-
-#[tokio::test]
 async fn jobs_wait_by_priority_without_using_quota() {
     let fixture = Fixture::builder("job-quota").controllers(2).start().await;
     fixture.limit("gpu", 3).await;
@@ -401,4 +378,31 @@ async fn worker_label_comes_from_the_job_or_its_template() {
         delete(&fixture, name, PropagationPolicy::Background).await;
     }
     fixture.finish().await;
+}
+
+mod long {
+    use super::*;
+
+    #[tokio::test]
+    async fn jobs_are_granted_despite_controller_crashes() {
+        for writes in 1..=5 {
+            let crash = Fault::CrashAfterWrites(writes);
+            let fixture = Fixture::builder("job-crash").fault(crash).start().await;
+            let spec = json!({"slots": 8});
+            fixture.limit_with("gpu", spec).await;
+            for name in ["a", "b", "c"] {
+                job(&fixture, name, slots("gpu=4"), |_| {}).await;
+            }
+            fixture
+                .within(60, "a crash", async || fixture.crashed())
+                .await;
+            fixture.clear_controller_faults();
+            fixture.restart_controller().await;
+            for name in ["a", "b", "c"] {
+                complete(&fixture, name).await;
+            }
+            fixture.holders("gpu", [""; 0]).await;
+            fixture.finish().await;
+        }
+    }
 }

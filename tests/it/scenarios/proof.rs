@@ -136,42 +136,46 @@ async fn node_out_of_service_is_proof() {
     fixture.finish().await;
 }
 
-/// Without a timeout, even a `Presumed` limit waits for the pod on a lost node.
-#[tokio::test]
-async fn terminating_timeout_releases_a_pod_on_a_lost_node() {
-    let plane = ControlPlane::start(Options::default()).await.unwrap();
-    let nodes = FakeNodes::start(&plane, &["node-1", "node-2"], NodeOptions::default());
-    let nodes = nodes.await.unwrap();
-    let builder = Fixture::builder("lost-node").on(plane, Some(nodes));
-    let fixture = builder.start().await;
-    fixture.sluice("create timed --slots 1 --terminating-timeout 2s");
-    fixture.limit("plain", 1).await;
-    let old = fixture.pod("old").slots("timed, plain").on_node("node-1");
-    let old = old.create().await;
-    fixture.running("old").await;
-    for name in ["timed", "plain"] {
-        let pod = fixture.pod(name).slots(name).on_node("node-2");
-        pod.create().await;
+mod long {
+    use super::*;
+
+    /// Without a timeout, even a `Presumed` limit waits for the pod on a lost node.
+    #[tokio::test]
+    async fn terminating_timeout_releases_a_pod_on_a_lost_node() {
+        let plane = ControlPlane::start(Options::default()).await.unwrap();
+        let nodes = FakeNodes::start(&plane, &["node-1", "node-2"], NodeOptions::default());
+        let nodes = nodes.await.unwrap();
+        let builder = Fixture::builder("lost-node").on(plane, Some(nodes));
+        let fixture = builder.start().await;
+        fixture.sluice("create timed --slots 1 --terminating-timeout 2s");
+        fixture.limit("plain", 1).await;
+        let old = fixture.pod("old").slots("timed, plain").on_node("node-1");
+        let old = old.create().await;
+        fixture.running("old").await;
+        for name in ["timed", "plain"] {
+            let pod = fixture.pod(name).slots(name).on_node("node-2");
+            pod.create().await;
+        }
+        fixture.nodes().stop_responding("node-1").await.unwrap();
+        fixture.kubectl("delete pod old --grace-period 1 --wait=false");
+        fixture.holders("timed", ["timed"]).await;
+        fixture.restart_controller().await;
+        fixture.waiting("plain", 1).await;
+        let fix = "kubectl taint node node-1 node.kubernetes.io/out-of-service";
+        for line in ["why plain", "holders plain -o json"] {
+            let text = fixture.sluice(line);
+            assert!(
+                text.contains("node-1, which is not ready") && text.contains(fix),
+                "{text}"
+            );
+        }
+        fixture.holders("timed", ["timed"]).await;
+        fixture.sluice(&format!(
+            "release plain --holder {} --force --reason lost",
+            old.id()
+        ));
+        fixture.holders("plain", ["plain"]).await;
+        fixture.kubectl("delete pod old --force");
+        fixture.finish().await;
     }
-    fixture.nodes().stop_responding("node-1").await.unwrap();
-    fixture.kubectl("delete pod old --grace-period 1 --wait=false");
-    fixture.holders("timed", ["timed"]).await;
-    fixture.restart_controller().await;
-    fixture.waiting("plain", 1).await;
-    let fix = "kubectl taint node node-1 node.kubernetes.io/out-of-service";
-    for line in ["why plain", "holders plain -o json"] {
-        let text = fixture.sluice(line);
-        assert!(
-            text.contains("node-1, which is not ready") && text.contains(fix),
-            "{text}"
-        );
-    }
-    fixture.holders("timed", ["timed"]).await;
-    fixture.sluice(&format!(
-        "release plain --holder {} --force --reason lost",
-        old.id()
-    ));
-    fixture.holders("plain", ["plain"]).await;
-    fixture.kubectl("delete pod old --force");
-    fixture.finish().await;
 }

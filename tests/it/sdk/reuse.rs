@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use serde_json::json;
 use sluice::client::{Client, Loss};
 
-use super::helpers::{LoopingTasks, builder, client, empty, finish_empty};
+use super::helpers::{LoopingTasks, builder, client, empty, finish_empty, short_lease_client};
 use crate::sdk_shared::Overlap;
 use crate::support::Fixture;
 
@@ -75,7 +75,7 @@ async fn pooling_clients_obey_a_paused_or_smaller_limit() {
 #[tokio::test(flavor = "multi_thread")]
 async fn loss_of_a_pooled_claim_is_reported() {
     let fixture = Fixture::with_limit("reuse-lost", "api", 1).await;
-    let client = client(&fixture).await;
+    let client = short_lease_client(&fixture).await;
     for _ in 0..3 {
         let slots = client.concurrency("api").acquire().await.unwrap();
         slots.release().await.unwrap();
@@ -162,32 +162,6 @@ mod timed {
     }
 
     #[tokio::test(flavor = "multi_thread")]
-    async fn busy_client_does_not_starve_a_pod() {
-        let _machine = machine::reserve().await;
-        let fixture = Fixture::with_limit("reuse-pod", "api", 2).await;
-        let client = client(&fixture).await;
-        let (busy, overlap) = keep_busy(&client, 16, Duration::from_millis(2));
-        busy.wait_for_progress(&fixture, 100).await;
-        for name in ["one", "two"] {
-            let started = Instant::now();
-            fixture.holder(name, "api").await;
-            assert!(
-                started.elapsed() < Duration::from_secs(5),
-                "{:?}",
-                started.elapsed()
-            );
-        }
-        for name in ["one", "two"] {
-            fixture.end(name).await;
-        }
-        busy.wait_for_progress(&fixture, 100).await;
-        busy.stop().await;
-        overlap.assert_peak(2);
-        drop(client);
-        finish_empty(fixture, "api").await;
-    }
-
-    #[tokio::test(flavor = "multi_thread")]
     async fn second_client_gets_its_share() {
         let _machine = machine::share().await;
         let fixture = Fixture::with_limit("reuse-share", "api", 4).await;
@@ -230,5 +204,40 @@ mod timed {
         let pooled = fixture.all_claims().await;
         assert!(pooled.iter().all(|claim| claim.spec.release), "{pooled:?}");
         finish_empty(fixture, "api").await;
+    }
+}
+
+mod long {
+    use super::*;
+
+    mod timed {
+        use super::*;
+        use crate::support::machine;
+
+        #[tokio::test(flavor = "multi_thread")]
+        async fn busy_client_does_not_starve_a_pod() {
+            let _machine = machine::reserve().await;
+            let fixture = Fixture::with_limit("reuse-pod", "api", 2).await;
+            let client = client(&fixture).await;
+            let (busy, overlap) = keep_busy(&client, 16, Duration::from_millis(2));
+            busy.wait_for_progress(&fixture, 100).await;
+            for name in ["one", "two"] {
+                let started = Instant::now();
+                fixture.holder(name, "api").await;
+                assert!(
+                    started.elapsed() < Duration::from_secs(5),
+                    "{:?}",
+                    started.elapsed()
+                );
+            }
+            for name in ["one", "two"] {
+                fixture.end(name).await;
+            }
+            busy.wait_for_progress(&fixture, 100).await;
+            busy.stop().await;
+            overlap.assert_peak(2);
+            drop(client);
+            finish_empty(fixture, "api").await;
+        }
     }
 }

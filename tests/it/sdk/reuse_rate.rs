@@ -67,36 +67,6 @@ mod timed {
     use crate::support::machine;
 
     #[tokio::test(flavor = "multi_thread")]
-    async fn clients_use_the_full_rate_and_no_more() {
-        let _machine = machine::reserve().await;
-        let fixture = fixture("rate-parts").await;
-        let (here, there) = (client(&fixture).await, client(&fixture).await);
-        let (one, two) = (consumers(&here, 4), consumers(&there, 4));
-        one.wait_for_progress(&fixture, 300).await;
-        two.wait_for_progress(&fixture, 100).await;
-        let leases = fixture.limit_now("api").await.status()["leases"].clone();
-        let has_allotment = |lease: &serde_json::Value| lease["comesBack"]["slots"].is_u64();
-        assert!(
-            leases.as_array().unwrap().iter().all(has_allotment),
-            "{leases}"
-        );
-        let (before, started) = (one.count() + two.count(), Instant::now());
-        let known = fixture.all_claims().await.len();
-        one.wait_for_progress(&fixture, 300).await;
-        let taken = one.count() + two.count() - before;
-        let share = taken as f64 / (f64::from(RATE) * started.elapsed().as_secs_f64());
-        assert!(share > 0.8, "{share}");
-        assert!(
-            fixture.all_claims().await.len() < known + 30,
-            "acquisitions must not each create a claim"
-        );
-        let mut acquisitions = one.stop().await;
-        acquisitions.extend(two.stop().await);
-        assert_within_rate(acquisitions);
-        finish(fixture, vec![here, there]).await;
-    }
-
-    #[tokio::test(flavor = "multi_thread")]
     async fn allotments_yield_to_pods_and_follow_rate_changes() {
         let _machine = machine::reserve().await;
         let fixture = fixture("rate-pod").await;
@@ -128,35 +98,74 @@ mod timed {
         consumers.stop().await;
         finish(fixture, vec![client]).await;
     }
+}
 
-    #[tokio::test(flavor = "multi_thread")]
-    async fn two_rates_in_one_call_use_allotments() {
-        let _machine = machine::reserve().await;
-        let fixture = fixture("rate-two").await;
-        let tokens = json!({"slots": 100_000, "decay": {"slots": 100_000, "perSeconds": 1}});
-        fixture.limit_with("tokens", tokens).await;
-        let (here, there) = (client(&fixture).await, client(&fixture).await);
-        let callers = [&here, &there].map(|client| {
-            let client = client.clone();
-            LoopingTasks::start(4, move || {
-                let acquisition = client.rate_limit("api").slots("tokens", 700).acquire();
-                async { acquisition.await.unwrap() }
-            })
-        });
-        for tasks in &callers {
-            tasks.wait_for_progress(&fixture, 200).await;
+mod long {
+    use super::*;
+
+    mod timed {
+        use super::*;
+        use crate::support::machine;
+
+        #[tokio::test(flavor = "multi_thread")]
+        async fn two_rates_in_one_call_use_allotments() {
+            let _machine = machine::reserve().await;
+            let fixture = fixture("rate-two").await;
+            let tokens = json!({"slots": 100_000, "decay": {"slots": 100_000, "perSeconds": 1}});
+            fixture.limit_with("tokens", tokens).await;
+            let (here, there) = (client(&fixture).await, client(&fixture).await);
+            let callers = [&here, &there].map(|client| {
+                let client = client.clone();
+                LoopingTasks::start(4, move || {
+                    let acquisition = client.rate_limit("api").slots("tokens", 700).acquire();
+                    async { acquisition.await.unwrap() }
+                })
+            });
+            for tasks in &callers {
+                tasks.wait_for_progress(&fixture, 200).await;
+            }
+            let claims = fixture.all_claims().await;
+            let allotments = claims.iter().filter(|claim| claim.spec.reusable);
+            let limits: BTreeSet<&str> = allotments
+                .map(|it| it.spec.slots[0].limit.as_str())
+                .collect();
+            assert_eq!(limits, ["api", "tokens"].into());
+            let mut acquisitions = Vec::new();
+            for tasks in callers {
+                acquisitions.extend(tasks.stop().await);
+            }
+            assert_within_rate(acquisitions);
+            finish(fixture, vec![here, there]).await;
         }
-        let claims = fixture.all_claims().await;
-        let allotments = claims.iter().filter(|claim| claim.spec.reusable);
-        let limits: BTreeSet<&str> = allotments
-            .map(|it| it.spec.slots[0].limit.as_str())
-            .collect();
-        assert_eq!(limits, ["api", "tokens"].into());
-        let mut acquisitions = Vec::new();
-        for tasks in callers {
-            acquisitions.extend(tasks.stop().await);
+
+        #[tokio::test(flavor = "multi_thread")]
+        async fn clients_use_the_full_rate_and_no_more() {
+            let _machine = machine::reserve().await;
+            let fixture = fixture("rate-parts").await;
+            let (here, there) = (client(&fixture).await, client(&fixture).await);
+            let (one, two) = (consumers(&here, 4), consumers(&there, 4));
+            one.wait_for_progress(&fixture, 300).await;
+            two.wait_for_progress(&fixture, 100).await;
+            let leases = fixture.limit_now("api").await.status()["leases"].clone();
+            let has_allotment = |lease: &serde_json::Value| lease["comesBack"]["slots"].is_u64();
+            assert!(
+                leases.as_array().unwrap().iter().all(has_allotment),
+                "{leases}"
+            );
+            let (before, started) = (one.count() + two.count(), Instant::now());
+            let known = fixture.all_claims().await.len();
+            one.wait_for_progress(&fixture, 300).await;
+            let taken = one.count() + two.count() - before;
+            let share = taken as f64 / (f64::from(RATE) * started.elapsed().as_secs_f64());
+            assert!(share > 0.8, "{share}");
+            assert!(
+                fixture.all_claims().await.len() < known + 30,
+                "acquisitions must not each create a claim"
+            );
+            let mut acquisitions = one.stop().await;
+            acquisitions.extend(two.stop().await);
+            assert_within_rate(acquisitions);
+            finish(fixture, vec![here, there]).await;
         }
-        assert_within_rate(acquisitions);
-        finish(fixture, vec![here, there]).await;
     }
 }

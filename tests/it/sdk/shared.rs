@@ -5,9 +5,9 @@ use sluice::api::{ConcurrencyLimit, ConcurrencyLimitSpec};
 use sluice::client::ClientBuilder;
 
 use super::helpers::builder;
-use crate::all_sdk_tests;
 use crate::sdk_shared::Backend;
 use crate::support::Fixture;
+use crate::{all_sdk_tests, sdk_tests};
 
 /// Maximum number of characters from a test's name in its namespace name.
 const PREFIX_LETTERS: usize = 24;
@@ -80,3 +80,4 @@ impl Backend for Fixture {
 }
 
 all_sdk_tests!(fixture);
+sdk_tests! { fixture; lock_is_held_until_the_last_process_of_its_holder_exits }

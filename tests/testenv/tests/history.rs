@@ -183,144 +183,148 @@ fn revision(version: Option<String>) -> i64 {
     version.unwrap().parse().unwrap()
 }
 
-#[tokio::test]
-#[ignore = "needs the pinned Kubernetes; tests/run runs it"]
-async fn every_version_is_recorded_and_checked() {
-    let plane = ControlPlane::start(Options::default().without_scheduler())
-        .await
-        .unwrap();
-    plane.install_crds().await.unwrap();
-    let mut fixture = Fixture::new(&plane).await;
-    let mut neighbour = Fixture::new(&plane).await;
-    neighbour.create_limit().await;
-    neighbour.create_pod().await;
+mod long {
+    use super::*;
 
-    fixture.create_limit().await;
-    fixture
-        .write_status(json!({"lastToken": 10, "fenced": false}))
-        .await;
-    fixture.write_status(json!({"fenced": true})).await;
-    let first = fixture.create_pod().await;
-    fixture.grant(&first, 11).await;
-    fixture.delete_pod().await;
-    fixture.write_status(json!({"leases": []})).await;
-    plane.kill(Component::ApiServer).unwrap();
-    plane.start_component(Component::ApiServer).await.unwrap();
-    // A new pod with the same name has another uid.
-    let second = fixture.create_pod().await;
-    assert_ne!(first, second);
-    fixture.grant(&second, 12).await;
+    #[tokio::test]
+    #[ignore = "needs the pinned Kubernetes; .ci/long runs it"]
+    async fn every_version_is_recorded_and_checked() {
+        let plane = ControlPlane::start(Options::default().without_scheduler())
+            .await
+            .unwrap();
+        plane.install_crds().await.unwrap();
+        let mut fixture = Fixture::new(&plane).await;
+        let mut neighbour = Fixture::new(&plane).await;
+        neighbour.create_limit().await;
+        neighbour.create_pod().await;
 
-    let scope = Scope::namespace(&fixture.namespace);
-    let history = sluice_testenv::history::record(&plane.etcd_url(), scope.clone())
-        .await
-        .unwrap();
-    let limit_writes: Vec<_> = fixture.limit_writes.iter().map(|it| (*it, true)).collect();
-    assert_eq!(Fixture::found(&history, &fixture.limit()), limit_writes);
-    assert_pod_history_is_complete(&history, &fixture, &first, &second);
-    assert!(
-        history
-            .versions()
-            .iter()
-            .all(|version| version.namespace == fixture.namespace)
-    );
-    assert!(
-        history
-            .versions()
-            .windows(2)
-            .all(|pair| pair[0].revision < pair[1].revision)
-    );
+        fixture.create_limit().await;
+        fixture
+            .write_status(json!({"lastToken": 10, "fenced": false}))
+            .await;
+        fixture.write_status(json!({"fenced": true})).await;
+        let first = fixture.create_pod().await;
+        fixture.grant(&first, 11).await;
+        fixture.delete_pod().await;
+        fixture.write_status(json!({"leases": []})).await;
+        plane.kill(Component::ApiServer).unwrap();
+        plane.start_component(Component::ApiServer).await.unwrap();
+        // A new pod with the same name has another uid.
+        let second = fixture.create_pod().await;
+        assert_ne!(first, second);
+        fixture.grant(&second, 12).await;
 
-    let none = Assumptions::none();
-    assert_eq!(check(&history, &none), [], "{}", history.transcript("gpu"));
-    assert_eq!(
-        check_quiescent(&history, &none),
-        [],
-        "{}",
-        history.transcript("gpu")
-    );
-    let summary = history.summary();
-    assert_eq!(summary.grants, 2);
-    assert_eq!(summary.limits[&fixture.limit()].highest_running, 1);
+        let scope = Scope::namespace(&fixture.namespace);
+        let history = sluice_testenv::history::record(&plane.etcd_url(), scope.clone())
+            .await
+            .unwrap();
+        let limit_writes: Vec<_> = fixture.limit_writes.iter().map(|it| (*it, true)).collect();
+        assert_eq!(Fixture::found(&history, &fixture.limit()), limit_writes);
+        assert_pod_history_is_complete(&history, &fixture, &first, &second);
+        assert!(
+            history
+                .versions()
+                .iter()
+                .all(|version| version.namespace == fixture.namespace)
+        );
+        assert!(
+            history
+                .versions()
+                .windows(2)
+                .all(|pair| pair[0].revision < pair[1].revision)
+        );
 
-    let everything = sluice_testenv::history::record(&plane.etcd_url(), Scope::Everything)
-        .await
-        .unwrap();
-    assert_eq!(
-        Fixture::found(&everything, &neighbour.limit()).len(),
-        neighbour.limit_writes.len()
-    );
-    assert!(everything.versions().len() > history.versions().len());
+        let none = Assumptions::none();
+        assert_eq!(check(&history, &none), [], "{}", history.transcript("gpu"));
+        assert_eq!(
+            check_quiescent(&history, &none),
+            [],
+            "{}",
+            history.transcript("gpu")
+        );
+        let summary = history.summary();
+        assert_eq!(summary.grants, 2);
+        assert_eq!(summary.limits[&fixture.limit()].highest_running, 1);
 
-    // Remove the lease of a running holder. No CRD rule rejects this, but the checker detects it.
-    fixture.write_status(json!({"leases": []})).await;
-    let history = sluice_testenv::history::record(&plane.etcd_url(), scope)
-        .await
-        .unwrap();
-    let found = check(&history, &none);
-    let reported: Vec<_> = found.iter().map(|it| (it.invariant, it.revision)).collect();
-    let last = *fixture.limit_writes.last().unwrap();
-    assert_eq!(
-        reported,
-        [(Invariant::Release, last)],
-        "{}",
-        history.transcript("gpu")
-    );
-    assert_eq!(check(&history, &none.written_by_hand(last)), []);
-}
+        let everything = sluice_testenv::history::record(&plane.etcd_url(), Scope::Everything)
+            .await
+            .unwrap();
+        assert_eq!(
+            Fixture::found(&everything, &neighbour.limit()).len(),
+            neighbour.limit_writes.len()
+        );
+        assert!(everything.versions().len() > history.versions().len());
 
-#[tokio::test]
-#[ignore = "needs the pinned Kubernetes; tests/run runs it"]
-async fn recording_survives_compaction_and_restore() {
-    let options = Options::default()
-        .without_scheduler()
-        .without_controller_manager();
-    let plane = ControlPlane::start(options).await.unwrap();
-    let names = async |nodes: &Api<Node>| {
-        let found = nodes.list(&ListParams::default()).await.unwrap().items;
-        found.iter().map(ResourceExt::name_any).collect::<Vec<_>>()
-    };
-    let nodes = Api::<Node>::all(plane.client());
-    let create = async |name: &str| {
-        let node = json!({"metadata": {"name": name}});
+        // Remove the lease of a running holder. No CRD rule rejects this, but the checker detects it.
+        fixture.write_status(json!({"leases": []})).await;
+        let history = sluice_testenv::history::record(&plane.etcd_url(), scope)
+            .await
+            .unwrap();
+        let found = check(&history, &none);
+        let reported: Vec<_> = found.iter().map(|it| (it.invariant, it.revision)).collect();
+        let last = *fixture.limit_writes.last().unwrap();
+        assert_eq!(
+            reported,
+            [(Invariant::Release, last)],
+            "{}",
+            history.transcript("gpu")
+        );
+        assert_eq!(check(&history, &none.written_by_hand(last)), []);
+    }
+
+    #[tokio::test]
+    #[ignore = "needs the pinned Kubernetes; .ci/long runs it"]
+    async fn recording_survives_compaction_and_restore() {
+        let options = Options::default()
+            .without_scheduler()
+            .without_controller_manager();
+        let plane = ControlPlane::start(options).await.unwrap();
+        let names = async |nodes: &Api<Node>| {
+            let found = nodes.list(&ListParams::default()).await.unwrap().items;
+            found.iter().map(ResourceExt::name_any).collect::<Vec<_>>()
+        };
+        let nodes = Api::<Node>::all(plane.client());
+        let create = async |name: &str| {
+            let node = json!({"metadata": {"name": name}});
+            let node: Node = serde_json::from_value(node).unwrap();
+            nodes.create(&PostParams::default(), &node).await.unwrap();
+        };
+        let mut before = Recording::new(&plane.etcd_url(), Scope::Everything);
+        create("kept").await;
+        let read = before.catch_up().await.unwrap();
+        plane.compact(read).await.unwrap();
+        assert!(
+            sluice_testenv::history::record(&plane.etcd_url(), Scope::Everything)
+                .await
+                .is_err(),
+            "the first revisions are gone"
+        );
+        let backup = plane.snapshot().unwrap();
+        create("lost").await;
+        before.catch_up().await.unwrap();
+        assert_eq!(names(&nodes).await, ["kept", "lost"]);
+
+        let revision = plane.restore(&backup).await.unwrap();
+        backup.discard();
+        assert!(revision < before.revision());
+        let mut after = before.branch(revision);
+        let nodes = Api::<Node>::all(plane.client());
+        assert_eq!(names(&nodes).await, ["kept"]);
+        let node = json!({"metadata": {"name": "new"}});
         let node: Node = serde_json::from_value(node).unwrap();
         nodes.create(&PostParams::default(), &node).await.unwrap();
-    };
-    let mut before = Recording::new(&plane.etcd_url(), Scope::Everything);
-    create("kept").await;
-    let read = before.catch_up().await.unwrap();
-    plane.compact(read).await.unwrap();
-    assert!(
-        sluice_testenv::history::record(&plane.etcd_url(), Scope::Everything)
-            .await
-            .is_err(),
-        "the first revisions are gone"
-    );
-    let backup = plane.snapshot().unwrap();
-    create("lost").await;
-    before.catch_up().await.unwrap();
-    assert_eq!(names(&nodes).await, ["kept", "lost"]);
-
-    let revision = plane.restore(&backup).await.unwrap();
-    backup.discard();
-    assert!(revision < before.revision());
-    let mut after = before.branch(revision);
-    let nodes = Api::<Node>::all(plane.client());
-    assert_eq!(names(&nodes).await, ["kept"]);
-    let node = json!({"metadata": {"name": "new"}});
-    let node: Node = serde_json::from_value(node).unwrap();
-    nodes.create(&PostParams::default(), &node).await.unwrap();
-    after.catch_up().await.unwrap();
-    let node_names = |recording: Recording| {
-        let history = recording.into_history();
-        let mut names: Vec<_> = history
-            .versions()
-            .iter()
-            .map(|it| it.name.clone())
-            .collect();
-        names.dedup();
-        names
-    };
-    assert_eq!(node_names(before), ["kept", "lost"]);
-    assert_eq!(node_names(after), ["kept", "new"]);
+        after.catch_up().await.unwrap();
+        let node_names = |recording: Recording| {
+            let history = recording.into_history();
+            let mut names: Vec<_> = history
+                .versions()
+                .iter()
+                .map(|it| it.name.clone())
+                .collect();
+            names.dedup();
+            names
+        };
+        assert_eq!(node_names(before), ["kept", "lost"]);
+        assert_eq!(node_names(after), ["kept", "new"]);
+    }
 }
