@@ -10,8 +10,8 @@ use futures::stream::BoxStream;
 
 use super::kube_transport::SharedTransport;
 use super::transport::{
-    Address, ByteCount, Failure, Installation, Kind, NewEvent, Object, ObjectStream,
-    PatchOperation, PodMetadata, Subresource, Transport, Watched,
+    Address, ByteCount, Failure, Kind, NewEvent, Object, ObjectStream, PatchOperation, PodMetadata,
+    Subresource, Transport, Watched,
 };
 use crate::election::{LeaseNews, LeaseObject, Record};
 use crate::ledger::{ChildWrite, ClaimDeletion, Name, RequestView, StatusWrite, Uid};
@@ -71,10 +71,6 @@ impl<I: Interceptor> Transport for Intercepted<I> {
         bytes: &ByteCount,
     ) -> ObjectStream<'a> {
         self.transport.list_active(kind, namespace, bytes)
-    }
-
-    async fn webhook_installation(&self) -> Result<Option<Installation>, Failure> {
-        self.transport.webhook_installation().await
     }
 
     async fn crds_lacking(&self) -> Result<String, Failure> {

@@ -23,8 +23,8 @@ use super::config::WATCH_SECONDS_MIN;
 use super::short_watch::WatchSeconds;
 use super::translate::{self, JobWire, LimitWire, ParseGuard, PodWire};
 use super::transport::{
-    Address, ByteCount, Failure, Installation, Kind, NewEvent, Object, ObjectStream,
-    PatchOperation, PodMetadata, Subresource, Transport, Watched,
+    Address, ByteCount, Failure, Kind, NewEvent, Object, ObjectStream, PatchOperation, PodMetadata,
+    Subresource, Transport, Watched,
 };
 use super::wire::{
     collection, event_manifest, failure, is_out_of_service, lease, lease_events, limit_kind,
@@ -57,8 +57,6 @@ pub struct KubeTransport {
     priority_max: Option<i32>,
     priorities: Priorities,
     watch_seconds: watch::Sender<u32>,
-    /// The name of the MutatingWebhookConfiguration that this controller serves.
-    webhook: Option<String>,
 }
 
 impl KubeTransport {
@@ -70,14 +68,7 @@ impl KubeTransport {
             priority_max,
             priorities: Priorities::default(),
             watch_seconds: watch::Sender::new(WATCH_SECONDS_MIN),
-            webhook: None,
         }
-    }
-
-    /// Sets the MutatingWebhookConfiguration whose age reveals a reinstall.
-    #[cfg(feature = "cli")]
-    pub(crate) fn with_webhook(self, webhook: Option<String>) -> Self {
-        Self { webhook, ..self }
     }
 
     fn watch_seconds(&self) -> WatchSeconds {
@@ -310,14 +301,6 @@ impl Transport for KubeTransport {
 
     fn policy_changes(&self) -> BoxStream<'static, ()> {
         policies::changes(&self.client)
-    }
-
-    async fn webhook_installation(&self) -> Result<Option<Installation>, Failure> {
-        let Some(name) = &self.webhook else {
-            return Ok(None);
-        };
-        let read = policies::webhook_installation(&self.client, name);
-        within(REQUEST_TIMEOUT, read).await?.map(Some)
     }
 
     async fn write_child(&self, write: &ChildWrite) -> Result<Option<Object>, Failure> {

@@ -1,4 +1,4 @@
-//! Tests when relists, audits, sweeps and the check for a reinstall send their requests, with the
+//! Tests when relists, audits, sweeps and the initial search send their requests, with the
 //! real transport and in virtual time.
 
 use std::convert::Infallible;
@@ -17,9 +17,8 @@ use super::KubeTransport;
 use super::list_budget::{BudgetedList, ListBudget};
 use super::metrics::Metrics;
 use super::policy_check::Admission;
-use super::reinstall::ReinstallCheck;
 use super::sweep::Sweeper;
-use super::transport::{Address, Kind};
+use super::transport::{ByteCount, Kind};
 use super::watch_context::{ReconcilerMessage, WatchContext};
 use super::watches;
 use crate::ledger::{Command, Uid};
@@ -128,6 +127,7 @@ impl Cluster {
             reconciler,
             metrics: Metrics::new(),
             budget: ListBudget::default(),
+            searched_bytes: ByteCount::default(),
             leader_since: leader_since_rx,
             rollback: Arc::default(),
         };
@@ -180,38 +180,6 @@ impl Cluster {
 
     fn emit(&self, kind: &str, object: &Value) {
         send_event(self.watch.lock().unwrap().as_ref().unwrap(), kind, object);
-    }
-
-    fn start_reinstall_check(&self) {
-        let check = ReinstallCheck {
-            transport: Arc::clone(&self.context.transport),
-            reconciler: self.context.reconciler.clone(),
-            scopes: vec![None],
-            lease: Address {
-                kind: Kind::Lease,
-                namespace: Some("ns".into()),
-                name: "sluice".into(),
-            },
-            policies: vec!["sluice-gate".into()],
-        };
-        tokio::spawn(check.run());
-    }
-
-    /// Serves a Lease that was last renewed in 2020, and a gate policy from `year`.
-    async fn serve_evidence(&mut self, year: u32) {
-        let metadata =
-            json!({"name": "sluice-gate", "creationTimestamp": format!("{year}-01-01T00:00:00Z")});
-        let gate = json!({"metadata": metadata, "spec": {"policyName": "sluice-gate"}});
-        let mut lease = object("sluice", 1);
-        lease["spec"] = json!({"renewTime": "2020-01-01T00:00:00.000000Z"});
-        for _ in 0..5 {
-            let request = self.request(MINUTE, "/apis/").await;
-            if request.uri.contains("leases") {
-                request.respond(200, &lease);
-            } else {
-                request.respond_with_page(std::slice::from_ref(&gate), "");
-            }
-        }
     }
 }
 
@@ -307,13 +275,9 @@ async fn sweep_retries_pages_and_lists_excluded_namespaces_separately() {
         excluded_namespaces: Some(vec!["kube-system".into()]),
         ..Admission::default()
     });
-    let sweeper = Sweeper::new(
-        context.transport,
-        context.reconciler,
-        vec![None],
-        context.budget,
-    );
-    tokio::spawn(sweeper.run(context.leader_since, admission));
+    let (ready, ready_rx) = watch::channel(false);
+    tokio::spawn(Sweeper::new(context, vec![None]).run(ready_rx, admission));
+    ready.send_replace(true);
     cluster.assert_no_request(30 * MINUTE).await;
 
     cluster.lead();
@@ -354,10 +318,10 @@ async fn sweep_retries_pages_and_lists_excluded_namespaces_separately() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn reinstall_reports_unlabelled_pods_before_the_initial_sync() {
+async fn initial_search_reports_unlabelled_pods_despite_an_outage() {
     let mut cluster = Cluster::new();
-    cluster.start_reinstall_check();
-    cluster.serve_evidence(2021).await;
+    let context = cluster.context.clone();
+    let search = tokio::spawn(async move { super::initial_search::run(&context, None).await });
 
     let outage_ends = Instant::now() + 5 * MINUTE;
     while Instant::now() < outage_ends {
@@ -372,20 +336,5 @@ async fn reinstall_reports_unlabelled_pods_before_the_initial_sync() {
     cluster.request(MINUTE, "/jobs").await.fail(403);
 
     assert!(matches!(cluster.command().await, Command::RequestFound(_)));
-    assert!(matches!(
-        cluster.message().await,
-        ReconcilerMessage::InitialListDone
-    ));
-}
-
-#[tokio::test(start_paused = true)]
-async fn failover_does_not_search() {
-    let mut cluster = Cluster::new();
-    cluster.start_reinstall_check();
-    cluster.serve_evidence(2019).await;
-    assert!(matches!(
-        cluster.message().await,
-        ReconcilerMessage::InitialListDone
-    ));
-    cluster.assert_no_request(MINUTE).await;
+    timeout(MINUTE, search).await.unwrap().unwrap();
 }

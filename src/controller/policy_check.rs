@@ -17,11 +17,13 @@ use super::config::{POLICY_CHECK_INTERVAL, POLICY_RESYNC_INTERVAL};
 use super::kube_transport::SharedTransport;
 use super::transport::{Failure, Kind, Object, Policy};
 use super::watch_context::ReconcilerMessage;
-use crate::ledger::{Command, Name};
+use crate::ledger::{Command, Micros, Name, Span};
 
 /// Grace period after startup during which missing policies cause no warning: an install creates
 /// them after the Deployment.
 const INSTALL_GRACE: Duration = Duration::from_secs(10);
+/// How long API servers may take to apply a new policy.
+const APPLIED_WITHIN: Span = Span::seconds(3);
 /// How long checks may fail before the sweep stops relying on the policies.
 const UNREADABLE_AFTER: Duration = Duration::from_secs(60);
 
@@ -64,6 +66,7 @@ pub(super) async fn check_periodically(
         };
 
         let command = check.on_listed(listed, Instant::now());
+        check.record_recent_install(Micros(transport.server_micros()), Instant::now());
         admission.send_if_modified(|published| {
             std::mem::replace(published, check.admission.clone()) != check.admission
         });
@@ -180,6 +183,15 @@ impl PolicyCheck {
         self.failing_since = None;
     }
 
+    /// Treats a policy that was created just before this process as a change, because pods may
+    /// still bypass it after the initial search.
+    fn record_recent_install(&mut self, server_time: Micros, now: Instant) {
+        let mut policies = self.enforced.iter().flatten();
+        if policies.any(|it| server_time.since(it.created) < APPLIED_WITHIN) {
+            self.admission.changed_at.get_or_insert(now);
+        }
+    }
+
     fn on_failure(&mut self, failure: &Failure, now: Instant) {
         if self.failing_since.is_none() {
             warn!(%failure, "failed to read admission policies; their removal will not be detected");
@@ -199,7 +211,7 @@ impl PolicyCheck {
 }
 
 /// Returns the policies in `found` that belong to this release.
-pub(super) fn expected_policies(expected: &[Name], found: Vec<Object>) -> Vec<Policy> {
+fn expected_policies(expected: &[Name], found: Vec<Object>) -> Vec<Policy> {
     let policies = found.into_iter().filter_map(|object| match object {
         Object::Policy(policy) if expected.contains(&policy.name) => Some(policy),
         _ => None,
@@ -273,6 +285,15 @@ mod tests {
         assert_eq!(check.admission.changed_at, None);
 
         assert_eq!(check.on_listed(Ok(vec![policy("request", "2")]), now), None);
+        assert_eq!(check.admission.changed_at, Some(now));
+    }
+
+    #[test]
+    fn policy_that_may_not_apply_yet_counts_as_a_change() {
+        let (mut check, now) = guarded();
+        check.record_recent_install(Micros(60_000_000), now);
+        assert_eq!(check.admission.changed_at, None);
+        check.record_recent_install(Micros(1_000_000), now);
         assert_eq!(check.admission.changed_at, Some(now));
     }
 

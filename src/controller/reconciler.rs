@@ -65,7 +65,7 @@ pub(super) struct Reconciler {
     pub(super) required_epoch: watch::Sender<u64>,
     /// New terms to announce as events. Has no receiver if leader election is disabled.
     pub(super) terms: Sender<Epoch>,
-    /// When the first term started. Receivers are notified of each new term.
+    /// When the first term started.
     pub(super) leader_since: watch::Sender<Option<Instant>>,
     /// `None` if the history is disabled.
     pub(super) history: Option<HistorySender>,
@@ -202,10 +202,8 @@ impl Reconciler {
             self.ledger.handle(now, Command::Lead { epoch });
             if was_follower {
                 self.ledger.handle(now, Command::RefreshRequests);
+                self.leader_since.send_replace(Some(Instant::now()));
             }
-            self.leader_since.send_modify(|since| {
-                since.get_or_insert_with(Instant::now);
-            });
             self.metrics
                 .set_leadership(&self.ledger, self.has_mandate());
             // The announcement is best effort: skip it if the channel is full or closed.

@@ -23,9 +23,8 @@ use super::list_budget::ListBudget;
 use super::metrics::Metrics;
 use super::policy_check::Admission;
 use super::reconciler::Reconciler;
-use super::reinstall::ReinstallCheck;
 use super::sweep::Sweeper;
-use super::transport::{Kind, Transport};
+use super::transport::{ByteCount, Kind, Transport};
 use super::watch_context::WatchContext;
 use super::{crd_check, events, faults, leader_only, policy_check, watch_pacing, watches};
 use crate::client::random;
@@ -121,6 +120,7 @@ pub async fn run_with_history(
         reconciler: sender.clone(),
         metrics: metrics.clone(),
         budget: ListBudget::default(),
+        searched_bytes: ByteCount::default(),
         leader_since: leader_since_rx,
         rollback: Arc::default(),
     };
@@ -147,20 +147,17 @@ pub async fn run_with_history(
     }
 
     let policies: Vec<Name> = config.guards.iter().map(|it| it.as_str().into()).collect();
-    let mut pending_lists = watches;
-    if let Some(election) = &config.election {
-        let check = ReinstallCheck {
-            transport: Arc::clone(&transport),
-            reconciler: sender.clone(),
-            scopes: scopes.clone(),
-            lease: leader_election::address(election),
-            policies: policies.clone(),
-        };
-        tasks.spawn(check.run());
-        pending_lists += 1;
+    let pending_lists = watches + scopes.len();
+    for scope in scopes.clone() {
+        let context = context.clone();
+        tasks.spawn(async move {
+            super::initial_search::run(&context, scope).await;
+            let done = super::watch_context::ReconcilerMessage::InitialListDone;
+            let _ = context.reconciler.send(done).await;
+        });
     }
 
-    start_sweeps(&mut tasks, context, &scopes, policies);
+    start_sweeps(&mut tasks, context, &scopes, policies, ready.subscribe());
     tasks.spawn(crd_check::check_periodically(
         Arc::clone(&transport),
         sender.clone(),
@@ -293,6 +290,7 @@ fn start_sweeps(
     context: WatchContext,
     scopes: &[Option<Name>],
     policies: Vec<Name>,
+    ready: watch::Receiver<bool>,
 ) {
     let (admission, admission_rx) = watch::channel(Admission::default());
     if !policies.is_empty() {
@@ -304,14 +302,8 @@ fn start_sweeps(
         ));
     }
 
-    let scopes = scopes.to_vec();
-    let sweeper = Sweeper::new(
-        context.transport,
-        context.reconciler,
-        scopes,
-        context.budget,
-    );
-    tasks.spawn(sweeper.run(context.leader_since, admission_rx));
+    let sweeper = Sweeper::new(context, scopes.to_vec());
+    tasks.spawn(sweeper.run(ready, admission_rx));
 }
 
 /// Starts the watches and returns their number.

@@ -8,27 +8,25 @@ mod schedule;
 
 use std::collections::BTreeSet;
 
-use tokio::sync::{mpsc, watch};
+use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
 use tracing::{debug, info, warn};
 
 use super::kube_transport::SharedTransport;
-use super::list_budget::{BudgetedList, ListBudget};
+use super::list_budget::BudgetedList;
 use super::policy_check::Admission;
 use super::translate;
 use super::transport::{Address, ByteCount, Failure, PodMetadata};
 use super::unlabelled::{Search, Target};
-use super::watch_context::ReconcilerMessage;
+use super::watch_context::{ReconcilerMessage, WatchContext};
 use crate::election::changed;
 use crate::ledger::{Command, HolderKind, Name, RequestAction, RequestPatch, Uid};
 use schedule::{Extent, Schedule};
 
 /// Runs the sweeps of one controller.
 pub(super) struct Sweeper {
-    transport: SharedTransport,
-    reconciler: mpsc::Sender<ReconcilerMessage>,
+    context: WatchContext,
     scopes: Vec<Option<Name>>,
-    budget: ListBudget,
     /// The targets whose last search failed. Partial sweeps repeat them.
     failed: BTreeSet<Target>,
     /// The Jobs that need no label, so that each is read only once.
@@ -38,39 +36,37 @@ pub(super) struct Sweeper {
 }
 
 impl Sweeper {
-    pub(super) fn new(
-        transport: SharedTransport,
-        reconciler: mpsc::Sender<ReconcilerMessage>,
-        scopes: Vec<Option<Name>>,
-        budget: ListBudget,
-    ) -> Self {
+    pub(super) fn new(context: WatchContext, scopes: Vec<Option<Name>>) -> Self {
         Self {
-            transport,
-            reconciler,
+            context,
             scopes,
-            budget,
             failed: BTreeSet::new(),
             skipped: BTreeSet::new(),
             previously_skipped: BTreeSet::new(),
         }
     }
 
-    /// Sweeps from the first term on. `terms` is notified of each new term.
+    /// Sweeps once this process is the leader. The initial search is complete when `ready` changes.
     pub(super) async fn run(
         mut self,
-        mut terms: watch::Receiver<Option<Instant>>,
+        mut ready: watch::Receiver<bool>,
         mut admission_updates: watch::Receiver<Admission>,
     ) {
-        changed(&mut terms).await;
-        let mut schedule = Schedule::new(Instant::now());
+        let search_started = Instant::now();
+        changed(&mut ready).await;
+        let initial_search = search_started..Instant::now();
+
+        changed(&mut self.context.leader_since).await;
+        let bytes = self.context.searched_bytes.get();
+        self.context.budget.record(BudgetedList::Sweep, bytes);
+        let mut schedule = Schedule::after_search(initial_search, Instant::now());
         loop {
             let admission = admission_updates.borrow_and_update().clone();
-            let (due, extent) = schedule.next(&admission, self.budget.interval());
+            let (due, extent) = schedule.next(&admission, self.context.budget.interval());
             let started = Instant::now();
             if due > started {
                 tokio::select! {
                     biased;
-                    () = changed(&mut terms) => schedule.on_new_term(),
                     () = changed(&mut admission_updates) => {}
                     () = sleep_until(due) => {}
                 }
@@ -94,7 +90,7 @@ impl Sweeper {
         }
 
         self.previously_skipped.clear();
-        self.budget.record(BudgetedList::Sweep, bytes.get());
+        self.context.budget.record(BudgetedList::Sweep, bytes.get());
     }
 
     /// Sweeps the namespaces that admission excludes, and repeats the searches that failed.
@@ -125,7 +121,7 @@ impl Sweeper {
     /// Labels the objects of one target that request slots. A failure for one object does not stop
     /// the search.
     async fn label_all(&mut self, target: &Target, bytes: &ByteCount) -> Result<(), Failure> {
-        let transport = self.transport.clone();
+        let transport = self.context.transport.clone();
         let mut search = Search::new(&transport, target, bytes.clone());
         let mut result = Ok(());
         while let Some(objects) = search.next_page().await? {
@@ -140,18 +136,23 @@ impl Sweeper {
         if target.kind == HolderKind::Job {
             let uid = &object.uid;
             let was_skipped = self.skipped.contains(uid) || self.previously_skipped.contains(uid);
-            if was_skipped || target.read(&self.transport, object).await?.is_none() {
+            if was_skipped
+                || target
+                    .read(&self.context.transport, object)
+                    .await?
+                    .is_none()
+            {
                 self.skipped.insert(uid.clone());
                 return Ok(());
             }
         }
 
         // The ledger counts an object without its label too, and retries the patch.
-        if !label(&self.transport, target.kind, object).await
-            && let Some(view) = target.read(&self.transport, object).await?
+        if !label(&self.context.transport, target.kind, object).await
+            && let Some(view) = target.read(&self.context.transport, object).await?
         {
             let message = ReconcilerMessage::Command(Command::RequestFound(view));
-            let _ = self.reconciler.send(message).await;
+            let _ = self.context.reconciler.send(message).await;
         }
         Ok(())
     }

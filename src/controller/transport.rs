@@ -156,15 +156,6 @@ impl From<&str> for Policy {
     }
 }
 
-/// The state of a policy or webhook configuration that keeps pods from starting without slots.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Installation {
-    /// The object does not exist, or is not enforced.
-    Missing,
-    /// The object was created at this time, rounded down to seconds.
-    Since(Micros),
-}
-
 /// The total size of response bodies. Clones share one count.
 #[derive(Clone, Debug, Default)]
 pub struct ByteCount(Arc<AtomicU64>);
@@ -325,11 +316,6 @@ pub trait Transport: Send + Sync + 'static {
     fn policy_changes(&self) -> BoxStream<'static, ()> {
         let ticks = futures::stream::repeat(POLICY_CHECK_INTERVAL);
         Box::pin(ticks.then(tokio::time::sleep))
-    }
-
-    /// Reads the configuration of this controller's webhook. Returns `None` if it serves none.
-    async fn webhook_installation(&self) -> Result<Option<Installation>, Failure> {
-        Ok(None)
     }
 
     /// Creates, updates or deletes a derived limit, subject to the preconditions in `write`.

@@ -9,6 +9,7 @@ use tokio::time::Instant;
 use super::kube_transport::SharedTransport;
 use super::list_budget::ListBudget;
 use super::metrics::Metrics;
+use super::transport::ByteCount;
 use crate::ledger::Command;
 
 /// A message to the reconciler.
@@ -16,7 +17,7 @@ use crate::ledger::Command;
 pub(super) enum ReconcilerMessage {
     /// A command for the ledger.
     Command(Command),
-    /// One watch has completed its initial list, or the check for a reinstall has finished.
+    /// One watch has completed its initial list, or an initial search has finished.
     InitialListDone,
 }
 
@@ -27,6 +28,8 @@ pub(super) struct WatchContext {
     pub(super) reconciler: Sender<ReconcilerMessage>,
     pub(super) metrics: Metrics,
     pub(super) budget: ListBudget,
+    /// The size of the initial searches, which is also that of a sweep.
+    pub(super) searched_bytes: ByteCount,
     /// When this process became the leader.
     pub(super) leader_since: watch::Receiver<Option<Instant>>,
     /// Restarts every watch. After a restore, a watch waits silently for a version that does not

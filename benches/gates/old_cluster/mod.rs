@@ -31,6 +31,8 @@ const IDLE_FOR: Duration = Duration::from_secs(120);
 const ADMITTED_PEAK_MIB: f64 = 195.0;
 /// The number of waiting pods that the default quota must admit.
 const ADMITTED_MIN: usize = 50_000;
+/// The default timeout of `helm install --wait`.
+const HELM_WAIT_SECONDS: f64 = 300.0;
 const SAMPLES: usize = 9;
 
 /// The size of a cluster.
@@ -81,6 +83,7 @@ pub(super) async fn run(report: &mut Report) -> Result<()> {
     for namespace in NAMESPACES {
         create(&stage, namespace, pods::requesting("waiting", LIMIT)).await?;
     }
+    measure_cold_start(&stage, report).await?;
     for (finished, waiting) in [
         (5_000, 5_000),
         (LARGEST.finished, LARGEST.waiting),
@@ -127,6 +130,41 @@ async fn populate(stage: &Stage) -> Result<()> {
     controller.stop().await
 }
 
+async fn start_proxy(stage: &Stage, size: Size, unrelated: usize) -> Result<Proxy> {
+    let counts = [
+        ("finished", size.finished),
+        ("unrelated", unrelated),
+        ("waiting", size.waiting / NAMESPACES.len()),
+    ];
+    let kubeconfig = stage
+        .plane
+        .kubeconfig_as(CONTROLLER_USER, &["system:masters"])?;
+    let upstream = sluice::client::configuration_of(Some(&kubeconfig), None)
+        .await?
+        .try_into()?;
+    Proxy::start(upstream, counts.into(), &stage.plane).await
+}
+
+/// Starts two replicas together in the largest cluster, as an install does.
+async fn measure_cold_start(stage: &Stage, report: &mut Report) -> Result<()> {
+    let proxy = start_proxy(stage, LARGEST, LARGEST.finished).await?;
+    let started = Instant::now();
+    let _replicas = tokio::try_join!(
+        start_replica(stage, &proxy, "cold-1"),
+        start_replica(stage, &proxy, "cold-2"),
+    )?;
+
+    let mut report = report.about("(s) cold start beside 150000 pods: ".to_owned());
+    report.add(
+        "until both replicas are ready",
+        started.elapsed().as_secs_f64(),
+        "s",
+        Goal::AtMost(HELM_WAIT_SECONDS),
+    );
+    report.note("searches", proxy.counters().sweeps.bytes / 1e6, "MB");
+    Ok(())
+}
+
 /// Takes two replicas through a sweep, a recount, an expired watch and a failover.
 async fn measure(
     stage: &Stage,
@@ -140,18 +178,7 @@ async fn measure(
     ));
     // A large first sweep would postpone the first relist by hours, so `periodic` adds the copies.
     let unrelated = if size == LARGEST { 0 } else { finished };
-    let counts = [
-        ("finished", finished),
-        ("unrelated", unrelated),
-        ("waiting", waiting / NAMESPACES.len()),
-    ];
-    let kubeconfig = stage
-        .plane
-        .kubeconfig_as(CONTROLLER_USER, &["system:masters"])?;
-    let upstream = sluice::client::configuration_of(Some(&kubeconfig), None)
-        .await?
-        .try_into()?;
-    let proxy = Proxy::start(upstream, counts.into(), &stage.plane).await?;
+    let proxy = start_proxy(stage, size, unrelated).await?;
     let leader = start_replica(stage, &proxy, &format!("leader-{finished}-{waiting}")).await?;
     let started = Instant::now();
     // The first streaming list started the watch.
@@ -265,10 +292,8 @@ async fn measure_failover(
 
     let before = *proxy.counters();
     leader.kill();
-    eventually("the next leader's list and sweep", async || {
-        let counters = proxy.counters();
-        Ok(counters.streamed_lists > before.streamed_lists
-            && counters.paginated_lists > before.paginated_lists)
+    eventually("the next leader's list", async || {
+        Ok(proxy.counters().streamed_lists > before.streamed_lists)
     })
     .await?;
     let metrics = standby.metrics().await?;

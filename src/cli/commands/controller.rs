@@ -174,7 +174,6 @@ pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
 
     let host = std::env::var("HOSTNAME").ok();
     let webhook = arguments.webhook;
-    let webhook_configuration = webhook.configuration();
     let webhook = webhook.start(&client, &clock, host.clone()).await?;
 
     let election = arguments.leader_elect.then(|| Election {
@@ -186,8 +185,7 @@ pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
         host,
         timing,
     });
-    let transport = KubeTransport::new(client, clock, arguments.max_priority)
-        .with_webhook(webhook_configuration);
+    let transport = KubeTransport::new(client, clock, arguments.max_priority);
     let config = Config {
         namespaces: arguments
             .namespaces

@@ -1,4 +1,4 @@
-//! Reads and watches admission policies, their bindings, and the webhook configuration.
+//! Reads and watches admission policies and their bindings.
 
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt as _, future};
@@ -13,8 +13,8 @@ use crate::controller::config::IDLE_WATCH_SECONDS;
 use crate::controller::lists;
 use crate::controller::short_watch::WatchSeconds;
 use crate::controller::translate::{MetaOnly, ParseGuard};
-use crate::controller::transport::{Failure, Installation, Object, Policy};
-use crate::controller::wire::{Listable, after_retry_delay, failure};
+use crate::controller::transport::{Failure, Object, Policy};
+use crate::controller::wire::{Listable, after_retry_delay};
 use crate::ledger::{Micros, Name};
 
 const VALIDATING: &str = "ValidatingAdmissionPolicy";
@@ -116,18 +116,6 @@ fn created(object: &ObjectMeta) -> Micros {
     let time = object.creation_timestamp.as_ref();
     let micros = time.map_or(0, |it| it.0.as_microsecond());
     Micros(u64::try_from(micros).unwrap_or_default())
-}
-
-/// Reads the MutatingWebhookConfiguration with this name.
-pub(super) async fn webhook_installation(
-    client: &Client,
-    name: &str,
-) -> Result<Installation, Failure> {
-    let api: Api<DynamicObject> = api(client, "MutatingWebhookConfiguration");
-    match apiserver::get_opt(&api, name).await.map_err(failure)? {
-        Some(configuration) => Ok(Installation::Since(created(&configuration.metadata))),
-        None => Ok(Installation::Missing),
-    }
 }
 
 /// Returns the name of the policy that `binding` fully enforces.

@@ -14,6 +14,9 @@ use crate::controller::config::{
 };
 use crate::controller::policy_check::Admission;
 
+/// How long the initial search replaces a new leader's sweep. A rollout takes less.
+const SEARCH_REUSED_FOR: Duration = Duration::from_secs(60);
+
 /// The objects that a sweep covers.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Extent {
@@ -28,8 +31,6 @@ pub(super) struct Schedule {
     last_full: Option<FullSweep>,
     /// The end of the last sweep of either extent, or the start of the first term.
     idle_since: Instant,
-    /// Whether a term has started since the last full sweep.
-    has_new_term: bool,
 }
 
 struct FullSweep {
@@ -38,16 +39,21 @@ struct FullSweep {
 }
 
 impl Schedule {
-    pub(super) fn new(now: Instant) -> Self {
+    fn new(now: Instant) -> Self {
         Self {
             last_full: None,
             idle_since: now,
-            has_new_term: false,
         }
     }
 
-    pub(super) fn on_new_term(&mut self) {
-        self.has_new_term = true;
+    /// Creates the schedule of a new leader. Its first sweep is due immediately, unless it has just
+    /// finished its initial search.
+    pub(super) fn after_search(search: Range<Instant>, now: Instant) -> Self {
+        let mut schedule = Self::new(now);
+        if now < search.end + SEARCH_REUSED_FOR {
+            schedule.record_sweep(Extent::Full, &Admission::default(), search);
+        }
+        schedule
     }
 
     pub(super) fn record_sweep(
@@ -58,7 +64,6 @@ impl Schedule {
     ) {
         self.idle_since = period.end;
         if extent == Extent::Full {
-            self.has_new_term = false;
             self.last_full = Some(FullSweep {
                 period,
                 was_unguarded: admission.is_unguarded,
@@ -93,10 +98,6 @@ impl Schedule {
             interval = delay.clamp(UNGUARDED_SWEEP_INTERVAL, SWEEP_INTERVAL);
         } else if admission.excluded_namespaces.is_some() {
             interval = interval.max(affordable);
-        }
-        if self.has_new_term {
-            // Competing leaders raise their terms continuously.
-            interval = UNGUARDED_SWEEP_INTERVAL;
         }
 
         let periodic = last.period.end + interval;
@@ -170,14 +171,22 @@ mod tests {
     }
 
     #[test]
-    fn new_term_and_policy_change_each_cause_one_sweep() {
+    fn new_leader_sweeps_unless_it_has_just_searched() {
+        let start = Instant::now();
+        for (elected, expected) in [(10, 600), (120, 120)] {
+            let elected = start + Duration::from_secs(elected);
+            let mut schedule = Schedule::after_search(start..start, elected);
+            let first = sweeps(&mut schedule, start, &guarded(), Duration::ZERO);
+            assert_eq!(first, [(expected, Full)]);
+        }
+    }
+
+    #[test]
+    fn policy_change_causes_one_sweep() {
         let start = Instant::now();
         let mut schedule = Schedule::new(start);
         let mut admission = guarded();
         assert_eq!(sweeps(&mut schedule, start, &admission, HOUR), [(0, Full)]);
-
-        schedule.on_new_term();
-        assert_eq!(sweeps(&mut schedule, start, &admission, HOUR), [(5, Full)]);
 
         admission.changed_at = Some(start + Duration::from_secs(2));
         let expected = [(12, Full), (612, Partial)];

@@ -33,8 +33,7 @@ async fn ungated_unlabelled_pods_are_found_at_startup() {
 
 #[tokio::test]
 async fn reinstall_grants_nothing_before_it_counts_ungated_pods() {
-    // With the check enabled, the gate policy is missing, as early in an install.
-    let builder = Fixture::builder("reinstall").guarded().leader_election();
+    let builder = Fixture::builder("reinstall").leader_election();
     let fixture = builder.start().await;
     fixture.limit("gpu", 1).await;
     fixture.pod("before").slots("gpu").create().await;

@@ -30,12 +30,6 @@ pub(super) struct WebhookArguments {
 }
 
 impl WebhookArguments {
-    /// Returns the name of the MutatingWebhookConfiguration, if the webhook is enabled.
-    pub(super) fn configuration(&self) -> Option<String> {
-        self.webhook_addr?;
-        self.webhook_configuration.as_deref().map(str::to_owned)
-    }
-
     /// Starts the webhook, if one is configured.
     pub(super) async fn start(
         self,
