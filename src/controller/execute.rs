@@ -5,8 +5,6 @@
 //! the ledger. Dropping the executor cancels all in-flight requests, so a dropped controller sends
 //! nothing further.
 
-use std::sync::Arc;
-
 use futures::{StreamExt, TryStreamExt};
 use tokio::sync::mpsc::Sender;
 use tokio::task::JoinSet;
@@ -19,7 +17,7 @@ use super::kube_transport::SharedTransport;
 use super::metrics::Metrics;
 use super::translate;
 use super::transport::{Address, Failure, Kind, Object, Subresource};
-use super::watch_context::ReconcilerMessage;
+use super::watch_context::{ReconcilerMessage, Scope};
 use crate::ledger::{
     ChildOutcome, ChildWrite, ClaimDeletion, Command, Effect, End, Found, HolderKind, Ledger,
     LimitConditions, LimitKey, Name, PatchOutcome, RequestPatch, RequestView, Stall, StatusWrite,
@@ -29,6 +27,7 @@ use crate::ledger::{
 /// Spawns and owns the tasks that execute effects.
 pub(super) struct Executor {
     runner: EffectRunner,
+    scopes: Vec<Scope>,
     tasks: JoinSet<()>,
     patches: InFlightLimiter,
     statuses: InFlightLimiter,
@@ -42,8 +41,6 @@ struct EffectRunner {
     responses: Sender<ReconcilerMessage>,
     events: EventSender,
     metrics: Metrics,
-    /// Namespaces to serve. Empty means all namespaces.
-    scopes: Arc<[Name]>,
 }
 
 impl Executor {
@@ -52,7 +49,7 @@ impl Executor {
         responses: Sender<ReconcilerMessage>,
         events: EventSender,
         metrics: Metrics,
-        scopes: Arc<[Name]>,
+        scopes: Vec<Scope>,
     ) -> Self {
         Self {
             runner: EffectRunner {
@@ -60,8 +57,8 @@ impl Executor {
                 responses,
                 events,
                 metrics,
-                scopes,
             },
+            scopes,
             tasks: JoinSet::new(),
             patches: InFlightLimiter::new(PATCHES_IN_FLIGHT),
             statuses: InFlightLimiter::new(STATUS_WRITES_IN_FLIGHT),
@@ -101,10 +98,16 @@ impl Executor {
             Effect::Patch(patch) => ledger.ahead_for(patch),
             _ => None,
         };
+        let mut scopes = Vec::new();
+        if matches!(effect, Effect::ListRequests { .. }) {
+            scopes.clone_from(&self.scopes);
+            scopes.retain(|scope| scope.namespace.iter().all(|it| ledger.can_list(it)));
+        }
+
         let runner = self.runner.clone();
         self.tasks.spawn(async move {
             let _permit = permit.acquire().await;
-            let command = runner.execute(effect, ahead).await;
+            let command = runner.execute(effect, ahead, &scopes).await;
             // The receiver is gone during shutdown.
             let _ = runner
                 .responses
@@ -120,7 +123,7 @@ impl Executor {
 }
 
 impl EffectRunner {
-    async fn execute(&self, effect: Effect, ahead: Option<u32>) -> Command {
+    async fn execute(&self, effect: Effect, ahead: Option<u32>, scopes: &[Scope]) -> Command {
         match effect {
             Effect::WriteStatus(write) => self.write_status(*write).await,
             Effect::ReadLimit(limit) => self.read_limit(limit).await,
@@ -144,7 +147,7 @@ impl EffectRunner {
             Effect::DiagnoseJob { job, namespace } => self.diagnose_job(job, &namespace).await,
             Effect::ReadJobPods { job, namespace } => self.read_job_pods(job, &namespace).await,
             Effect::DeleteClaim(deletion) => self.delete_claim(*deletion).await,
-            Effect::ListRequests { ticket } => self.list_requests(ticket).await,
+            Effect::ListRequests { ticket } => self.list_requests(ticket, scopes).await,
             Effect::ReadNode(node) => self.read_node(node).await,
             Effect::WriteChild(write) => self.write_child(*write).await,
             Effect::DescribeLimit(conditions) => self.write_conditions(*conditions).await,
@@ -292,14 +295,9 @@ impl EffectRunner {
         }
     }
 
-    /// Lists the requests in all served namespaces. The lists run concurrently because new limits
+    /// Lists the requests in these scopes. The lists run concurrently because new limits
     /// grant nothing until they finish.
-    async fn list_requests(&self, ticket: u64) -> Command {
-        let scopes: Vec<Option<&Name>> = if self.scopes.is_empty() {
-            vec![None]
-        } else {
-            self.scopes.iter().map(Some).collect()
-        };
+    async fn list_requests(&self, ticket: u64, scopes: &[Scope]) -> Command {
         let mut lists = Vec::new();
         for scope in scopes {
             for kind in [Kind::Pod, Kind::Claim, Kind::Job] {
@@ -320,15 +318,14 @@ impl EffectRunner {
     }
 
     /// Sends each listed request to the ledger, which retains only those that it needs.
-    async fn forward_list(
-        &self,
-        ticket: u64,
-        kind: Kind,
-        scope: Option<&Name>,
-    ) -> Result<(), Failure> {
-        let mut objects = self.transport.stream_list(kind, scope);
-        while let Some(object) = objects.try_next().await? {
-            if let Object::Request(view) = object {
+    async fn forward_list(&self, ticket: u64, kind: Kind, scope: &Scope) -> Result<(), Failure> {
+        let mut objects = self.transport.stream_list(kind, scope.namespace.as_ref());
+        while let Some(listed) = objects.next().await {
+            // An open watch is not authorized again, so it would notice only minutes later.
+            if matches!(listed, Err(Failure::Refused(_))) {
+                scope.denied.notify_waiters();
+            }
+            if let Object::Request(view) = listed? {
                 let command = Command::RequestListed { ticket, view };
                 // The receiver is gone during shutdown.
                 let _ = self

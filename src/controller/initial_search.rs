@@ -9,14 +9,14 @@ use tracing::{debug, warn};
 
 use super::transport::{Failure, PodMetadata};
 use super::unlabelled::{Search, Target};
-use super::watch_context::{ReconcilerMessage, WatchContext};
-use crate::ledger::{Command, Name};
+use super::watch_context::{ReconcilerMessage, Scope, WatchContext};
+use crate::ledger::Command;
 
 const READS_IN_FLIGHT: usize = 16;
 
 /// Passes every unlabelled request of a namespace, or of the cluster, to the ledger.
-pub(super) async fn run(context: &WatchContext, scope: Option<Name>) {
-    for target in Target::all(&[scope]) {
+pub(super) async fn run(context: &WatchContext, scope: &Scope) {
+    for target in Target::all(std::slice::from_ref(&scope.namespace)) {
         while let Err(failure) = search(context, &target).await {
             if target.is_forbidden_by(&failure) {
                 debug!(%failure, "failed to list unlabelled Jobs");

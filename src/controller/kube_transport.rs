@@ -146,6 +146,17 @@ impl KubeTransport {
         wire::identified(object)
     }
 
+    /// Returns `true` if the API server reports that a namespace does not exist. Its Role is then
+    /// gone too, so reads of its objects are denied instead of returning 404.
+    async fn is_absent(&self, namespace: Option<&Name>) -> bool {
+        let Some(namespace) = namespace else {
+            return false;
+        };
+        let path = path(&Address::of_namespace(namespace));
+        let read = self.object(Kind::Namespace, Method::GET, &path, None::<&Value>);
+        matches!(read.await, Err(Failure::NotFound(_)))
+    }
+
     /// Deletes an object, with its uid and version as preconditions.
     async fn delete(&self, at: &Address, uid: &Uid, version: Version) -> Result<(), Failure> {
         let options = json!({
@@ -251,6 +262,7 @@ impl Transport for KubeTransport {
         match self.object(at.kind, method, &path(at), body).await {
             Ok(object) => Ok(Some(object)),
             Err(Failure::NotFound(_)) => Ok(None),
+            Err(Failure::Refused(_)) if self.is_absent(at.namespace.as_ref()).await => Ok(None),
             Err(failure) => Err(failure),
         }
     }
@@ -422,7 +434,10 @@ impl Transport for KubeTransport {
         namespace: &Name,
         job: &Uid,
     ) -> Result<Vec<RequestView>, Failure> {
-        self.pods_of_job(namespace, job).await
+        match self.pods_of_job(namespace, job).await {
+            Err(Failure::Refused(_)) if self.is_absent(Some(namespace)).await => Ok(Vec::new()),
+            listed => listed,
+        }
     }
 
     async fn crds_lacking(&self) -> Result<String, Failure> {

@@ -19,8 +19,8 @@ use super::metrics::Metrics;
 use super::policy_check::Admission;
 use super::sweep::Sweeper;
 use super::transport::{ByteCount, Kind};
-use super::watch_context::{ReconcilerMessage, WatchContext};
-use super::watches;
+use super::watch_context::{ReconcilerMessage, Scope, WatchContext};
+use super::{initial_search, watches};
 use crate::ledger::{Command, Uid};
 
 const MINUTE: Duration = Duration::from_secs(60);
@@ -146,10 +146,17 @@ impl Cluster {
 
     /// Starts a watch whose list contains `items`.
     async fn start_watch(&mut self, kind: Kind, items: &[Value]) {
-        tokio::spawn(watches::watch(self.context.clone(), kind, None));
+        let (listed, listed_rx) = oneshot::channel();
+        tokio::spawn(watches::watch(
+            self.context.clone(),
+            kind,
+            Scope::default(),
+            listed,
+        ));
         let list = self.request(MINUTE, "sendInitialEvents").await;
         list.respond_with_stream(items);
-        while !matches!(self.message().await, ReconcilerMessage::InitialListDone) {}
+        timeout(MINUTE, listed_rx).await.unwrap().unwrap();
+        while self.messages.try_recv().is_ok() {}
     }
 
     /// Returns the next request, which must arrive `within` this time and contain `text`.
@@ -276,7 +283,7 @@ async fn sweep_retries_pages_and_lists_excluded_namespaces_separately() {
         ..Admission::default()
     });
     let (ready, ready_rx) = watch::channel(false);
-    tokio::spawn(Sweeper::new(context, vec![None]).run(ready_rx, admission));
+    tokio::spawn(Sweeper::new(context, vec![Scope::default()]).run(ready_rx, admission));
     ready.send_replace(true);
     cluster.assert_no_request(30 * MINUTE).await;
 
@@ -321,7 +328,8 @@ async fn sweep_retries_pages_and_lists_excluded_namespaces_separately() {
 async fn initial_search_reports_unlabelled_pods_despite_an_outage() {
     let mut cluster = Cluster::new();
     let context = cluster.context.clone();
-    let search = tokio::spawn(async move { super::initial_search::run(&context, None).await });
+    let search =
+        tokio::spawn(async move { initial_search::run(&context, &Scope::default()).await });
 
     let outage_ends = Instant::now() + 5 * MINUTE;
     while Instant::now() < outage_ends {

@@ -39,6 +39,7 @@ mod policy_check;
 mod reconciler;
 mod relist;
 mod run;
+mod scope;
 mod short_watch;
 mod sweep;
 #[doc(hidden)]

@@ -51,9 +51,8 @@ pub(super) struct Reconciler {
     pub(super) executor: Executor,
     pub(super) metrics: Metrics,
     pub(super) inbox: Receiver<ReconcilerMessage>,
-    /// Number of initial lists still outstanding. The ledger makes no decisions until all have
-    /// arrived.
-    pub(super) pending_lists: usize,
+    /// Number of scopes that have not synced yet. The ledger makes no decisions until all have.
+    pub(super) pending_scopes: usize,
     /// True once all initial lists have arrived.
     pub(super) ready: Arc<watch::Sender<bool>>,
     pub(super) stop: watch::Receiver<bool>,
@@ -162,9 +161,9 @@ impl Reconciler {
                 faults::hang_at(&command);
                 self.ledger.handle(now, command);
             }
-            ReconcilerMessage::InitialListDone => {
-                self.pending_lists = self.pending_lists.saturating_sub(1);
-                if self.pending_lists == 0 && !*self.ready.borrow() {
+            ReconcilerMessage::ScopeSynced => {
+                self.pending_scopes = self.pending_scopes.saturating_sub(1);
+                if self.pending_scopes == 0 && !*self.ready.borrow() {
                     info!(
                         requests = self.ledger.requests_len(),
                         "initial sync of all watches complete"

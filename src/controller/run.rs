@@ -24,9 +24,9 @@ use super::metrics::Metrics;
 use super::policy_check::Admission;
 use super::reconciler::Reconciler;
 use super::sweep::Sweeper;
-use super::transport::{ByteCount, Kind, Transport};
-use super::watch_context::WatchContext;
-use super::{crd_check, events, faults, leader_only, policy_check, watch_pacing, watches};
+use super::transport::{ByteCount, Transport};
+use super::watch_context::{Scope, WatchContext};
+use super::{crd_check, events, faults, leader_only, policy_check, scope, watch_pacing};
 use crate::client::random;
 use crate::election::{Heartbeat, Loss};
 use crate::ledger::{Ledger, Name, Options};
@@ -80,7 +80,7 @@ pub async fn run_with_history(
     history: Option<SyncSender<HistoryLine>>,
 ) -> Result<(), RunError> {
     let transport: SharedTransport = faults::with_faults(Arc::new(transport));
-    let scopes = scopes(&config.namespaces);
+    let scopes = scope::all(&config.namespaces);
     let process = config.process.unwrap_or_else(random_id);
     info!(%process, namespaces = ?config.namespaces, "starting");
     let metrics = Metrics::new();
@@ -147,22 +147,12 @@ pub async fn run_with_history(
     }
 
     let policies: Vec<Name> = config.guards.iter().map(|it| it.as_str().into()).collect();
-    let pending_lists = watches + scopes.len();
-    for scope in scopes.clone() {
-        let context = context.clone();
-        tasks.spawn(async move {
-            super::initial_search::run(&context, scope).await;
-            let done = super::watch_context::ReconcilerMessage::InitialListDone;
-            let _ = context.reconciler.send(done).await;
-        });
-    }
-
     start_sweeps(&mut tasks, context, &scopes, policies, ready.subscribe());
     tasks.spawn(crd_check::check_periodically(
         Arc::clone(&transport),
         sender.clone(),
     ));
-    let scopes: Arc<[Name]> = scopes.into_iter().flatten().collect();
+    let pending_scopes = scopes.len();
     let process = Name::from(process);
     let reconciler = Reconciler {
         history: history.map(|lines| HistorySender::new(lines, process.clone(), metrics.clone())),
@@ -177,7 +167,7 @@ pub async fn run_with_history(
         executor: Executor::new(transport, sender, event_sender, metrics.clone(), scopes),
         metrics,
         inbox,
-        pending_lists,
+        pending_scopes,
         ready: Arc::new(ready),
         stop: stop.clone(),
         heartbeat,
@@ -201,17 +191,6 @@ fn with_mandate(transport: SharedTransport, candidacy: Option<&Candidacy>) -> Sh
             candidacy.mandate.clone(),
         )),
         None => transport,
-    }
-}
-
-/// Returns the scopes to watch: each namespace, or the whole cluster (`None`) if the list is empty.
-fn scopes(namespaces: &[String]) -> Vec<Option<Name>> {
-    match namespaces {
-        [] => vec![None],
-        namespaces => namespaces
-            .iter()
-            .map(|it| Some(Name::from(it.as_str())))
-            .collect(),
     }
 }
 
@@ -288,7 +267,7 @@ fn deposed(loss: Option<Loss>) -> RunError {
 fn start_sweeps(
     tasks: &mut JoinSet<()>,
     context: WatchContext,
-    scopes: &[Option<Name>],
+    scopes: &[Scope],
     policies: Vec<Name>,
     ready: watch::Receiver<bool>,
 ) {
@@ -307,25 +286,11 @@ fn start_sweeps(
 }
 
 /// Starts the watches and returns their number.
-fn start_watches(
-    tasks: &mut JoinSet<()>,
-    context: &WatchContext,
-    scopes: &[Option<Name>],
-) -> usize {
-    let mut lists = 0;
-    let mut watch = |kind, scope: &Option<Name>| {
-        tasks.spawn(watches::watch(context.clone(), kind, scope.clone()));
-        lists += 1;
-    };
+fn start_watches(tasks: &mut JoinSet<()>, context: &WatchContext, scopes: &[Scope]) -> usize {
+    let mut watches = 0;
     for scope in scopes {
-        for kind in [Kind::Limit, Kind::Lock, Kind::Pod, Kind::Claim, Kind::Job] {
-            watch(kind, scope);
-        }
-        if scope.is_none() {
-            // Limits select namespaces by label. A controller restricted to specific namespaces
-            // does not have permission to watch those labels.
-            watch(Kind::Namespace, scope);
-        }
+        watches += scope::watched_kinds(scope).len();
+        tasks.spawn(scope::supervise(context.clone(), scope.clone()));
     }
-    lists
+    watches
 }

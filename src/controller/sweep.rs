@@ -7,6 +7,7 @@
 mod schedule;
 
 use std::collections::BTreeSet;
+use std::sync::atomic::Ordering;
 
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
@@ -18,7 +19,7 @@ use super::policy_check::Admission;
 use super::translate;
 use super::transport::{Address, ByteCount, Failure, PodMetadata};
 use super::unlabelled::{Search, Target};
-use super::watch_context::{ReconcilerMessage, WatchContext};
+use super::watch_context::{ReconcilerMessage, Scope, WatchContext};
 use crate::election::changed;
 use crate::ledger::{Command, HolderKind, Name, RequestAction, RequestPatch, Uid};
 use schedule::{Extent, Schedule};
@@ -26,7 +27,7 @@ use schedule::{Extent, Schedule};
 /// Runs the sweeps of one controller.
 pub(super) struct Sweeper {
     context: WatchContext,
-    scopes: Vec<Option<Name>>,
+    scopes: Vec<Scope>,
     /// The targets whose last search failed. Partial sweeps repeat them.
     failed: BTreeSet<Target>,
     /// The Jobs that need no label, so that each is read only once.
@@ -36,7 +37,7 @@ pub(super) struct Sweeper {
 }
 
 impl Sweeper {
-    pub(super) fn new(context: WatchContext, scopes: Vec<Option<Name>>) -> Self {
+    pub(super) fn new(context: WatchContext, scopes: Vec<Scope>) -> Self {
         Self {
             context,
             scopes,
@@ -81,11 +82,17 @@ impl Sweeper {
         }
     }
 
+    fn readable_scopes(&self) -> Vec<Option<Name>> {
+        let is_readable = |scope: &&Scope| !scope.is_unreadable.load(Ordering::Relaxed);
+        let readable = self.scopes.iter().filter(is_readable);
+        readable.map(|scope| scope.namespace.clone()).collect()
+    }
+
     async fn sweep_all(&mut self) {
         self.previously_skipped = std::mem::take(&mut self.skipped);
         self.failed.clear();
         let bytes = ByteCount::default();
-        for target in Target::all(&self.scopes) {
+        for target in Target::all(&self.readable_scopes()) {
             self.sweep(target, &bytes).await;
         }
 
@@ -96,11 +103,12 @@ impl Sweeper {
     /// Sweeps the namespaces that admission excludes, and repeats the searches that failed.
     async fn sweep_unprotected(&mut self, admission: &Admission) {
         let excluded = admission.excluded_namespaces.iter().flatten();
-        let mut scopes: Vec<Option<Name>> = excluded.cloned().map(Some).collect();
-        scopes.retain(|scope| self.scopes.contains(&None) || self.scopes.contains(scope));
-
+        let scopes: Vec<Option<Name>> = excluded.cloned().map(Some).collect();
         let mut targets = std::mem::take(&mut self.failed);
         targets.extend(Target::all(&scopes));
+
+        let readable = self.readable_scopes();
+        targets.retain(|it| readable.contains(&None) || readable.contains(&it.scope));
         for target in targets {
             self.sweep(target, &ByteCount::default()).await;
         }

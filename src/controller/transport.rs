@@ -101,6 +101,15 @@ impl Address {
         }
     }
 
+    /// Returns the address of a namespace.
+    pub(super) fn of_namespace(name: &Name) -> Self {
+        Self {
+            kind: Kind::Namespace,
+            namespace: None,
+            name: name.clone(),
+        }
+    }
+
     /// Returns the address of a pod, claim or Job.
     pub(super) fn of_request(kind: HolderKind, namespace: &Name, name: &Name) -> Self {
         Self {
@@ -193,6 +202,8 @@ pub enum Watched {
     Gone(Object),
     /// A watch error or an object that failed to parse. Holds the error message.
     Broken(String),
+    /// The controller does not have permission to list or watch the kind. Holds the error message.
+    Denied(String),
 }
 
 /// A failed API call. Only with [`Failure::Unknown`] may the call have been applied.

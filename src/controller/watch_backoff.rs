@@ -55,7 +55,8 @@ impl WatchBackoff {
     }
 }
 
-fn status(error: &Error) -> Option<&Status> {
+/// Returns the API server's response, if the error has one.
+pub(super) fn status(error: &Error) -> Option<&Status> {
     match error {
         Error::InitialListFailed(kube::Error::Api(status))
         | Error::WatchStartFailed(kube::Error::Api(status))

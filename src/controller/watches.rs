@@ -7,23 +7,31 @@
 //! Periodic lists run beside the watch, which is restarted only if it differs from such a list.
 
 use futures::{StreamExt as _, stream};
+use tokio::sync::{Notify, oneshot};
 use tracing::warn;
 
 use super::periodic_list;
 use super::relist::Relist;
 use super::transport::{Kind, Object, Watched};
 use super::watch_audit::{Finding, WatchAudit};
-use super::watch_context::{ReconcilerMessage, WatchContext};
+use super::watch_context::{ReconcilerMessage, Scope, WatchContext};
 use super::wire::limit_kind;
 use crate::ledger::{Command, HolderKind, LimitObject, Name};
 
-/// Watches one kind in one namespace, or cluster-wide, until the receiver is dropped.
-pub(super) async fn watch(context: WatchContext, kind: Kind, scope: Option<Name>) {
+/// Watches one kind in one namespace, or cluster-wide, until the receiver is dropped. Notifies
+/// `listed` once the initial list has been delivered.
+pub(super) async fn watch(
+    context: WatchContext,
+    kind: Kind,
+    scope: Scope,
+    listed: oneshot::Sender<()>,
+) {
     let mut watcher = Watcher {
         context: &context,
         kind,
-        scope: scope.as_ref(),
-        is_synced: false,
+        scope: scope.namespace.as_ref(),
+        denied: &scope.denied,
+        listed: Some(listed),
         limits: Vec::new(),
         relist: None,
         audit: WatchAudit::default(),
@@ -42,8 +50,9 @@ struct Watcher<'a> {
     context: &'a WatchContext,
     kind: Kind,
     scope: Option<&'a Name>,
-    /// Whether the reconciler has stopped waiting for the initial list.
-    is_synced: bool,
+    denied: &'a Notify,
+    /// `None` once the scope has stopped waiting for the initial list.
+    listed: Option<oneshot::Sender<()>>,
     /// The limits received so far in the watch's own list.
     limits: Vec<LimitObject>,
     /// The list in progress, whether the watch's own or a periodic one.
@@ -88,6 +97,7 @@ impl Watcher<'_> {
             relist.on_watch_event(&event);
         }
 
+        let is_denied = matches!(event, Watched::Denied(_));
         match event {
             Watched::Listing => {
                 self.limits.clear();
@@ -98,16 +108,18 @@ impl Watcher<'_> {
             Watched::ListEnd => {
                 let command = self.finish_own_list();
                 self.send(command).await;
-                self.mark_synced().await;
+                self.mark_synced();
             }
             Watched::Seen(object) => self.send(on_applied(object)).await,
             Watched::Gone(object) => self.send(on_deleted(object)).await,
-            Watched::Broken(why) => {
+            Watched::Broken(why) | Watched::Denied(why) => {
                 self.context.metrics.record_watch_error(self.kind.as_str());
                 warn!(kind = ?self.kind, %why, "watch reported an error");
                 // A controller without permission to list Jobs still serves pods and claims.
                 if self.kind == Kind::Job {
-                    self.mark_synced().await;
+                    self.mark_synced();
+                } else if is_denied {
+                    self.denied.notify_waiters();
                 }
             }
         }
@@ -125,7 +137,7 @@ impl Watcher<'_> {
                 let command = self.finish_periodic_list();
                 self.send(command).await;
             }
-            Watched::Broken(why) => {
+            Watched::Broken(why) | Watched::Denied(why) => {
                 self.relist = None;
                 self.context.metrics.record_watch_error(self.kind.as_str());
                 warn!(kind = ?self.kind, %why, "failed to check a watch for lost events; will retry");
@@ -198,10 +210,9 @@ impl Watcher<'_> {
         })
     }
 
-    async fn mark_synced(&mut self) {
-        if !std::mem::replace(&mut self.is_synced, true) {
-            let message = ReconcilerMessage::InitialListDone;
-            let _ = self.context.reconciler.send(message).await;
+    fn mark_synced(&mut self) {
+        if let Some(listed) = self.listed.take() {
+            let _ = listed.send(());
         }
     }
 

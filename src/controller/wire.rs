@@ -5,11 +5,12 @@ use std::time::Duration;
 
 use futures::stream::{BoxStream, StreamExt};
 use kube::api::{ApiResource, DynamicObject, GroupVersionKind};
+use kube::core::Status;
 use kube::runtime::watcher;
 use serde_json::{Value, json};
 
-use super::translate;
 use super::transport::{Address, Failure, Kind, NewEvent, Object, Regarding, Watched};
+use super::{translate, watch_backoff};
 use crate::api::names;
 use crate::apiserver::{Outcome, outcome, retry_after};
 use crate::client::random;
@@ -76,6 +77,9 @@ pub(super) fn watched<K: Send + 'static>(
             Ok(watcher::Event::InitDone) => Watched::ListEnd,
             Ok(watcher::Event::Apply(object)) => convert(object, Watched::Seen),
             Ok(watcher::Event::Delete(object)) => convert(object, Watched::Gone),
+            Err(error) if watch_backoff::status(&error).is_some_and(is_denial) => {
+                Watched::Denied(error.to_string())
+            }
             Err(error) => Watched::Broken(error.to_string()),
         })
         .boxed()
@@ -256,15 +260,23 @@ pub(super) async fn wait_for_retry(error: &kube::Error) {
 /// Classifies the error of a list, after its `Retry-After` delay.
 ///
 /// A caller may skip a kind that the controller does not have permission to list. So a list is
-/// [`Failure::Refused`] only by the API server's authorizer, whose response names the kind.
+/// [`Failure::Refused`] only by the API server's authorizer.
 pub(super) async fn after_retry_delay(error: kube::Error) -> Failure {
     wait_for_retry(&error).await;
-    let is_denied = matches!(&error, kube::Error::Api(status)
-        if status.code == 403 && status.details.as_ref().is_some_and(|it| !it.kind.is_empty()));
+    let is_denied = matches!(&error, kube::Error::Api(status) if is_denial(status));
     match failure(error) {
         Failure::Refused(message) if !is_denied => Failure::Unknown(message),
         failure => failure,
     }
+}
+
+/// Returns `true` for a response of the API server's authorizer. Unlike a proxy, it names the kind.
+fn is_denial(status: &Status) -> bool {
+    status.code == 403
+        && status
+            .details
+            .as_ref()
+            .is_some_and(|it| !it.kind.is_empty())
 }
 
 /// Rejects an object without a UID. Any JSON document parses as one, such as a proxy's login

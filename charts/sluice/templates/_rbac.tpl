@@ -58,3 +58,13 @@ prevents Sluice's accounts from using this permission for anything else. */}}
   verbs: [list, patch]
 {{- include "sluice.openshiftRules" . }}
 {{- end -}}
+
+{{/* Deleting a listed namespace deletes its Roles. This permission distinguishes that from a Role that is missing. */}}
+{{- define "sluice.listedNamespaceRules" -}}
+{{- if and .Values.controller.namespaces .Values.rbac.clusterScopedReads }}
+- apiGroups: [""]
+  resources: [namespaces]
+  resourceNames: {{ include "sluice.strings" .Values.controller.namespaces }}
+  verbs: [get]
+{{- end }}
+{{- end -}}

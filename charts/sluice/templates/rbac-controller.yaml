@@ -39,6 +39,7 @@ rules:
   # Namespace labels, for limits with allowedNamespaces.from: Selector.
   verbs: [list, watch]
 {{- end }}
+{{- include "sluice.listedNamespaceRules" . }}
 {{- if .Values.rbac.clusterScopedReads }}
 - apiGroups: [""]
   resources: [nodes]

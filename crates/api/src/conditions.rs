@@ -116,7 +116,7 @@ reasons! {
              `sluice.dev/quarantine`; the message gives the reason and how to lift it",
         NotUnderstood: "the spec or status is invalid, or the status has a newer schema version \
              than the controller supports; see the message",
-        WritesRefused: "the API server rejects the controller's writes; see the message for the cause",
+        WritesRefused: "the API server rejects the controller's requests; see the message for the cause",
     }
     Quarantined, false: {
         Trusted: "no problem found",

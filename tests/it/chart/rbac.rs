@@ -143,7 +143,8 @@ async fn permissions_are_limited_to_listed_namespaces() {
             assert_eq!(permissions(role), set(&[rules]), "{name}");
         }
     }
-    assert_permissions(&objects, "sluice", &[&CLUSTER_SCOPED]);
+    let listed = ["/namespaces[a,b] get"];
+    assert_permissions(&objects, "sluice", &[&CLUSTER_SCOPED, &listed]);
     assert_permissions(&objects, "sluice-cleanup", &[&CLEANUP_CLUSTER_SCOPED]);
     let least = [
         r#"controller.namespaces=["a"]"#,

@@ -73,6 +73,13 @@ pub enum Command {
         /// The namespace's labels, or `None` if it was deleted.
         labels: Option<BTreeMap<Name, Name>>,
     },
+    /// The controller's access to one of its listed namespaces has changed.
+    NamespaceAccessChanged {
+        /// The name of the namespace.
+        name: Name,
+        /// The new access.
+        access: NamespaceAccess,
+    },
     /// The result of checking the admission policies.
     GuardsSeen {
         /// Comma-separated policies that are not enforced. Empty if all are.
@@ -184,6 +191,17 @@ pub enum Command {
     },
     /// Time has passed.
     Tick,
+}
+
+/// What a controller knows about the contents of a namespace that it serves.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum NamespaceAccess {
+    /// All its objects have been delivered, and are being watched.
+    Readable,
+    /// The API server has reported that the namespace does not exist.
+    Absent,
+    /// The namespace may exist, but the controller does not have permission to read it.
+    Denied,
 }
 
 /// The result of a status write.

@@ -26,7 +26,9 @@ mod time;
 mod timing;
 
 pub use claim_view::{ClaimPhase, ClaimView, LeaseTerms, Reuse, ReusePurpose, RevokeReason};
-pub use command::{ChildOutcome, Command, Found, PatchKind, PatchOutcome, WriteOutcome};
+pub use command::{
+    ChildOutcome, Command, Found, NamespaceAccess, PatchKind, PatchOutcome, WriteOutcome,
+};
 pub use effect::{
     About, ChildWrite, ClaimAction, ClaimDeletion, Effect, Event, FamilyRef, Guard,
     LimitConditions, OpenGate, RequestAction, RequestPatch, StatusWrite,

@@ -1,6 +1,7 @@
 //! The map of all limits and locks, with lookups between families and their worker limits.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use super::standing::Inherited;
 use super::{Limit, Standing};
@@ -10,35 +11,60 @@ use crate::messages::Cause;
 
 /// Limits and locks that exist, or that a request names.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub(crate) struct Limits(BTreeMap<LimitKey, Limit>);
+pub(crate) struct Limits {
+    by_key: BTreeMap<LimitKey, Limit>,
+    /// The served namespaces that the controller cannot read. Every limit shares this set.
+    denied: Arc<BTreeSet<Name>>,
+}
 
 impl Limits {
     pub(crate) fn get(&self, key: &LimitKey) -> Option<&Limit> {
-        self.0.get(key)
+        self.by_key.get(key)
     }
 
     pub(crate) fn get_mut(&mut self, key: &LimitKey) -> Option<&mut Limit> {
-        self.0.get_mut(key)
+        self.by_key.get_mut(key)
     }
 
     /// Returns the limit with this key, inserting a placeholder if it is unknown.
     pub(crate) fn get_or_insert(&mut self, key: &LimitKey) -> &mut Limit {
-        let new = || Limit::new(key.clone());
-        self.0.entry(key.clone()).or_insert_with(new)
+        let new = || Limit {
+            denied: Arc::clone(&self.denied),
+            ..Limit::new(key.clone())
+        };
+        self.by_key.entry(key.clone()).or_insert_with(new)
+    }
+
+    /// Records whether a namespace is denied. Returns the limits whose quarantine has changed.
+    pub(crate) fn set_denied(&mut self, namespace: &Name, is_denied: bool) -> Vec<LimitKey> {
+        let denied = Arc::make_mut(&mut self.denied);
+        if is_denied {
+            denied.insert(namespace.clone());
+        } else {
+            denied.remove(namespace);
+        }
+
+        let mut changed = Vec::new();
+        for (key, limit) in &mut self.by_key {
+            if limit.set_denied(Arc::clone(&self.denied)) {
+                changed.push(key.clone());
+            }
+        }
+        changed
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = (&LimitKey, &Limit)> {
-        self.0.iter()
+        self.by_key.iter()
     }
 
     pub(crate) fn keys(&self) -> impl Iterator<Item = &LimitKey> {
-        self.0.keys()
+        self.by_key.keys()
     }
 
     /// Returns the keys with the same kind and namespace as `key`.
     pub(crate) fn siblings<'a>(&'a self, key: &'a LimitKey) -> impl Iterator<Item = &'a LimitKey> {
         let first = LimitKey::new(key.kind, key.namespace.clone(), "".into());
-        let keys = self.0.range(first..).map(|(key, _)| key);
+        let keys = self.by_key.range(first..).map(|(key, _)| key);
         keys.take_while(|it| it.kind == key.kind && it.namespace == key.namespace)
     }
 
@@ -55,7 +81,7 @@ impl Limits {
         let name = key.name.clone();
         let from = move |namespace: Name| {
             let first = LimitKey::new(kind, namespace, "".into());
-            let next = self.0.range(first..).next().map(|(key, _)| key);
+            let next = self.by_key.range(first..).next().map(|(key, _)| key);
             next.filter(|key| key.kind == kind)
         };
 
@@ -64,7 +90,7 @@ impl Limits {
         let namespaces = std::iter::successors(from("".into()), after).take(max_namespaces);
         let matches = namespaces.filter_map(move |first| {
             let namesake = LimitKey::new(kind, first.namespace.clone(), name.clone());
-            self.0.get_key_value(&namesake).map(|(key, _)| key)
+            self.by_key.get_key_value(&namesake).map(|(key, _)| key)
         });
         let own = key.namespace.clone();
         matches.filter(move |it| it.namespace != own)
@@ -72,14 +98,14 @@ impl Limits {
 
     /// Returns the interned copy of `key`, which is cheaper to compare.
     pub(crate) fn intern_key(&self, key: &LimitKey) -> LimitKey {
-        let interned = self.0.get_key_value(key);
+        let interned = self.by_key.get_key_value(key);
         interned.map_or(key, |(interned, _)| interned).clone()
     }
 
     /// Drops a limit that does not exist and that no request names.
     pub(crate) fn remove_if_unused(&mut self, key: &LimitKey) {
-        if self.0.get(key).is_some_and(Limit::is_unused) {
-            self.0.remove(key);
+        if self.by_key.get(key).is_some_and(Limit::is_unused) {
+            self.by_key.remove(key);
         }
     }
 
@@ -158,7 +184,7 @@ impl Limits {
         &'a self,
         family: &'a LimitKey,
     ) -> impl Iterator<Item = (&'a LimitKey, &'a Limit)> {
-        let range = self.0.range(family.worker_range());
+        let range = self.by_key.range(family.worker_range());
         range.filter(move |(key, _)| key.worker_in(family).is_some())
     }
 

@@ -33,7 +33,7 @@ use std::sync::Arc;
 use crate::data::bounds::LEASES_MAX;
 use crate::data::{
     Batch, ExternalUsage, HolderKind, Lease, LimitKey, LimitObject, LimitSpec, LimitState, Mode,
-    Tick, Token, Uid, Units, Version,
+    Name, Tick, Token, Uid, Units, Version,
 };
 use crate::messages::Conditions;
 
@@ -120,6 +120,8 @@ pub(crate) struct Limit {
     epoch_implausible: bool,
     /// Whether the loop guard has suspended this limit.
     suspended: bool,
+    /// The served namespaces that the controller cannot read.
+    denied: Arc<BTreeSet<Name>>,
     /// The last conditions written without the rest of the status, and the version they were
     /// written for.
     last_conditions: Option<SentConditions>,
@@ -158,6 +160,7 @@ impl Limit {
             tokens_from: Token::default(),
             epoch_implausible: false,
             suspended: false,
+            denied: Arc::default(),
             last_conditions: None,
             worker: WorkerState::default(),
             inherited: Inherited::default(),
@@ -247,10 +250,10 @@ impl Limit {
         self.can_recount() && !self.is_counted()
     }
 
-    /// Returns `false` for a family, and for a missing, disabled or manually quarantined limit.
+    /// Returns `false` for a family, for a missing or disabled limit, and if a list could miss holders.
     pub(crate) fn can_recount(&self) -> bool {
         let grants_slots = self.spec().is_some_and(|spec| spec.family.is_none());
-        grants_slots && !self.is_disabled() && self.manual_quarantine().is_none()
+        grants_slots && !self.is_disabled() && !self.may_have_unknown_holders()
     }
 
     /// Returns `true` if the status may be overwritten: it parses, is not from a later schema

@@ -1,4 +1,5 @@
-//! Quarantine: a limit stops granting while it is invalid, or at an operator's request.
+//! Quarantine: a limit stops granting while it is invalid, while the controller cannot read a
+//! namespace that it serves, or at an operator's request.
 //!
 //! An invalid limit leaves quarantine when it is corrected. An operator quarantines a limit with
 //! the `sluice.dev/quarantine` annotation, after a restore that the controller cannot detect, and
@@ -8,10 +9,11 @@
 //! Quarantine never changes which holders have slots. Tested by the golden scenarios, the random
 //! histories and `tests/it/recovery`.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::Limit;
-use crate::data::{LimitConditions, LimitState, Micros, Parsed, Token, later_format};
+use super::{Limit, RecountPhase};
+use crate::data::{Admits, LimitConditions, LimitState, Micros, Name, Parsed, Token, later_format};
 use crate::messages::{Quarantine, describe_quarantine};
 
 impl Limit {
@@ -29,6 +31,9 @@ impl Limit {
             return Some(Quarantine::Manual(reason, key));
         }
 
+        if let Some(namespace) = self.denied_namespace() {
+            return Some(Quarantine::NamespaceDenied(namespace.clone()));
+        }
         if self.suspended {
             let cause = "the controller detected a reconcile loop on this object. This is a bug \
                  in Sluice; the controller will retry within a minute";
@@ -50,6 +55,39 @@ impl Limit {
     pub(crate) fn manual_quarantine(&self) -> Option<Arc<str>> {
         let own = self.object().and_then(|cached| cached.set_aside.clone());
         own.or_else(|| self.inherited.quarantine.clone())
+    }
+
+    /// Returns a namespace whose holders this limit counts, but the controller cannot read.
+    fn denied_namespace(&self) -> Option<&Name> {
+        let first = self.denied.first()?;
+        if self.is_disabled() {
+            return None;
+        }
+        match self.spec()?.admits {
+            Admits::All => Some(first),
+            // A controller with listed namespaces has no labels, so a selector matches no other.
+            Admits::Same | Admits::Selector(_) => self.denied.get(&self.key.namespace),
+        }
+    }
+
+    /// Returns `true` during a quarantine that must end with a recount.
+    pub(super) fn may_have_unknown_holders(&self) -> bool {
+        self.manual_quarantine().is_some() || self.denied_namespace().is_some()
+    }
+
+    /// Replaces the denied namespaces. Returns `true` if that affects this limit.
+    pub(super) fn set_denied(&mut self, denied: Arc<BTreeSet<Name>>) -> bool {
+        let previous = self.denied_namespace().cloned();
+        self.denied = denied;
+        if self.denied_namespace() == previous.as_ref() {
+            return false;
+        }
+
+        // The list of a recount in progress may have omitted the namespace.
+        if !self.is_counted() {
+            self.recount = RecountPhase::Needed;
+        }
+        true
     }
 
     /// Sets whether the loop guard has suspended this limit.

@@ -356,7 +356,7 @@ impl Limit {
                 next.open &= self.is_disabled();
             }
             // `fenced: false` makes the leader recount the limit when the quarantine is lifted.
-            WritePurpose::Plain if self.manual_quarantine().is_some() => next.fenced = false,
+            WritePurpose::Plain if self.may_have_unknown_holders() => next.fenced = false,
             WritePurpose::Plain => {}
             WritePurpose::Floor => {
                 next.fenced = false;

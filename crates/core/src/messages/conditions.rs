@@ -9,7 +9,8 @@ use std::sync::Arc;
 
 use super::named_slots::{NAMES_MISSING, UNNAMED_HOLDERS};
 use crate::data::{
-    Condition, INACTIVE, Lease, LimitKey, LimitKind, LimitSpec, LimitState, Micros, Mode, Units,
+    Condition, INACTIVE, Lease, LimitKey, LimitKind, LimitSpec, LimitState, Micros, Mode, Name,
+    Units,
 };
 
 /// The inputs to a limit's conditions, apart from its status.
@@ -54,6 +55,8 @@ pub(crate) enum Quarantine {
     Manual(Arc<str>, LimitKey),
     /// The object is invalid, as the message explains.
     Invalid(Arc<str>),
+    /// The limit serves this namespace, which the controller cannot read.
+    NamespaceDenied(Name),
 }
 
 impl Quarantine {
@@ -62,6 +65,8 @@ impl Quarantine {
         match self {
             Self::Manual(..) => "SetAside",
             Self::Invalid(_) => "NotUnderstood",
+            // Programs match the reasons exhaustively, so this cause has none of its own.
+            Self::NamespaceDenied(_) => "WritesRefused",
         }
     }
 
@@ -74,6 +79,11 @@ impl Quarantine {
                  running pods are counted first",
                 key.short(),
                 key.namespace
+            )
+            .into(),
+            Self::NamespaceDenied(namespace) => format!(
+                "the controller does not have permission to count the holders in namespace \
+                 {namespace}; run `sluice check` for the command that restores its Role"
             )
             .into(),
             Self::Invalid(why) => (&**why).into(),

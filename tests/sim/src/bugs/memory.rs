@@ -208,7 +208,7 @@ impl Memory {
                     self.lose(at, Lost::Deleted);
                 }
             }
-            Watched::Broken(_) => {}
+            Watched::Broken(_) | Watched::Denied(_) => {}
         }
     }
 

@@ -20,6 +20,7 @@ mod long_running;
 mod loop_guard;
 mod metrics;
 mod named_slots;
+mod namespace_access;
 mod old_clusters;
 mod only_latest;
 mod overtakers;
