@@ -8,8 +8,7 @@ get it, because the chart has ClusterRoles. */}}
 {{- $pod := dict "root" . "component" "cleanup" "container" "ungate-all" }}
 {{- $first := dict "helm.sh/hook" "pre-delete" "helm.sh/hook-weight" "-10" "helm.sh/hook-delete-policy" "before-hook-creation,hook-succeeded" }}
 # Pre-delete hook: stops gating new pods and ungates all waiting pods. If more than cleanup.maxWaitingPods are waiting,
-# it fails the uninstall without changing anything. The ServiceAccount and its permissions exist only during the
-# uninstall.
+# it fails the uninstall without changing anything. The ServiceAccount exists only during the uninstall.
 apiVersion: v1
 kind: ServiceAccount
 metadata:
@@ -18,29 +17,32 @@ metadata:
   labels: {{- $labels | nindent 4 }}
   annotations: {{- toYaml $first | nindent 4 }}
 automountServiceAccountToken: false
+{{- /* Helm cannot create a hook in a deleted namespace, so these Roles are installed with the release, if it has RBAC objects. */}}
+{{- $role := printf "%s-uninstall" (include "sluice.fullname" .) }}
+{{- $annotations := .Values.rbac.create | ternary dict $first }}
 {{- range include "sluice.strings" .Values.controller.namespaces | fromJsonArray }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
-  name: {{ $name }}
+  name: {{ $role }}
   namespace: {{ toYaml . }}
   labels: {{- $labels | nindent 4 }}
-  annotations: {{- toYaml $first | nindent 4 }}
+  annotations: {{- toYaml $annotations | nindent 4 }}
 rules: {{- include "sluice.cleanupRules" $ | nindent 0 }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
 metadata:
-  name: {{ $name }}
+  name: {{ $role }}
   namespace: {{ toYaml . }}
   labels: {{- $labels | nindent 4 }}
-  annotations: {{- toYaml $first | nindent 4 }}
-roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: {{ $name }}}
+  annotations: {{- toYaml $annotations | nindent 4 }}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: {{ $role }}}
 subjects:
 - {kind: ServiceAccount, name: {{ $name }}, namespace: {{ toYaml $.Release.Namespace }}}
 {{- end }}
-{{- if or (not .Values.controller.namespaces) (include "sluice.mutates" .) }}
+{{- if or (not .Values.controller.namespaces) .Values.rbac.clusterScopedReads (include "sluice.mutates" .) }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
@@ -52,6 +54,7 @@ rules:
 {{- if not .Values.controller.namespaces }}
 {{ include "sluice.cleanupRules" . }}
 {{- end }}
+{{- include "sluice.listedNamespaceRules" . }}
 {{- if include "sluice.mutates" . }}
 - apiGroups: [admissionregistration.k8s.io]
   # Which of these exist depends on admission.policy.

@@ -20,5 +20,5 @@ pub(super) mod target;
 mod target_args;
 
 pub(super) use connection::{Connection, Scope, Server};
-pub(super) use names::{Namespace, ObjectName, namespaces_exist};
+pub(super) use names::{Namespace, ObjectName, is_namespace_absent, namespaces_exist};
 pub(super) use target_args::TargetArgs;

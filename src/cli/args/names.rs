@@ -103,21 +103,29 @@ pub(in crate::cli) async fn namespaces_exist(
     client: &Client,
     names: &[Namespace],
 ) -> Result<(), CliError> {
-    let api: Api<NamespaceObject> = Api::all(client.clone());
     for name in names.iter().map(|it| &**it) {
-        let found = api.get_metadata(name).await;
-        match apiserver::optional(&api, name, found).await {
-            Ok(Some(_)) => {}
-            Ok(None) => {
-                return Err(CliError::Missing(format!(
-                    "namespace {name} does not exist, so nothing was changed; run `kubectl get namespaces` to list them"
-                )));
-            }
-            Err(error) if is_forbidden(&error) => {}
-            Err(source) => return Err(failed(format!("failed to read namespace {name}"), source)),
+        if is_namespace_absent(client, name).await? {
+            return Err(CliError::Missing(format!(
+                "namespace {name} does not exist, so nothing was changed; run `kubectl get namespaces` to list them"
+            )));
         }
     }
     Ok(())
+}
+
+/// Returns `true` if the API server reports that a namespace does not exist, and `false` without
+/// permission to read it.
+pub(in crate::cli) async fn is_namespace_absent(
+    client: &Client,
+    name: &str,
+) -> Result<bool, CliError> {
+    let api: Api<NamespaceObject> = Api::all(client.clone());
+    let found = api.get_metadata(name).await;
+    match apiserver::optional(&api, name, found).await {
+        Ok(found) => Ok(found.is_none()),
+        Err(error) if is_forbidden(&error) => Ok(false),
+        Err(source) => Err(failed(format!("failed to read namespace {name}"), source)),
+    }
 }
 
 /// Fails if `text` is empty, too long, or not in the format that `hint` describes.

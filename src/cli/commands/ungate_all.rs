@@ -64,15 +64,13 @@ pub(in crate::cli) struct Arguments {
 
 pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
     let (client, _clock) = arguments.connection.open().await?;
-    // The uninstall hook passes `--at-most` and the release's namespaces, but has no permission to
-    // read namespaces.
-    if arguments.at_most.is_none() {
-        namespaces_exist(&client, &arguments.namespaces).await?;
-    }
+    // The uninstall hook passes `--at-most` and the release's namespaces, which may be deleted.
     if let Some(at_most) = arguments.at_most {
         let pods = apis(&client, &arguments.namespaces);
         let jobs = apis(&client, &arguments.namespaces);
         ensure_at_most(at_most, &pods, &jobs).await?;
+    } else {
+        namespaces_exist(&client, &arguments.namespaces).await?;
     }
 
     let bindings = &arguments.remove_admission_binding;

@@ -134,7 +134,7 @@ async fn permissions_are_limited_to_listed_namespaces() {
         r#"admission.policy="enabled""#,
     ];
     let objects = rendered_with_hook(VERSION, &listed).await;
-    for (name, rules) in [("sluice", &SERVED[..]), ("sluice-cleanup", &CLEANUP)] {
+    for (name, rules) in [("sluice", &SERVED[..]), ("sluice-uninstall", &CLEANUP)] {
         let mut roles = objects.clone();
         roles.retain(|it| it["kind"] == "Role" && it["metadata"]["name"] == name);
         assert_eq!(roles.len(), 2, "{name}");
@@ -145,7 +145,11 @@ async fn permissions_are_limited_to_listed_namespaces() {
     }
     let listed = ["/namespaces[a,b] get"];
     assert_permissions(&objects, "sluice", &[&CLUSTER_SCOPED, &listed]);
-    assert_permissions(&objects, "sluice-cleanup", &[&CLEANUP_CLUSTER_SCOPED]);
+    assert_permissions(
+        &objects,
+        "sluice-cleanup",
+        &[&CLEANUP_CLUSTER_SCOPED, &listed],
+    );
     let least = [
         r#"controller.namespaces=["a"]"#,
         "rbac.clusterScopedReads=false",

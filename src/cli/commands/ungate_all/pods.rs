@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 
 use super::Finalizers;
 use crate::api::names;
+use crate::cli::args::is_namespace_absent;
 use crate::cli::error::CliError;
 use crate::cli::objects::{list_as, patch_json};
 use crate::controller::translate::PodWire;
@@ -44,7 +45,17 @@ pub(super) async fn gated(
     };
 
     for api in apis {
-        list_as(api, "pods", ListParams::default(), &mut visit).await?;
+        let Err(error) = list_as(api, "pods", ListParams::default(), &mut visit).await else {
+            continue;
+        };
+        // The uninstall hook's Role is deleted with its namespace.
+        if error.is_forbidden()
+            && let Some(namespace) = api.namespace()
+            && is_namespace_absent(&api.clone().into_client(), namespace).await?
+        {
+            continue;
+        }
+        return Err(error);
     }
     Ok(found)
 }
