@@ -13,6 +13,7 @@ use crate::cli::error::CliError;
 use crate::cli::output::table::printable;
 use crate::cli::output::{self, format};
 use crate::cli::query::read::claims;
+use crate::cli::query::report::reapply;
 
 /// Arguments of `sluice switch-off`.
 #[derive(Debug, clap::Args)]
@@ -114,26 +115,12 @@ async fn still_blocked(client: &Client) -> String {
 
 /// Returns how to restore the deleted objects of each release.
 fn restore_commands(deleted: &[DynamicObject]) -> BTreeSet<String> {
-    let helm = |release: &str, namespace: &str| {
-        format!(
-            "`helm upgrade {release} CHART -n {namespace} --reset-then-reuse-values` (with Helm \
-             4, add --force-conflicts)"
-        )
-    };
-    let restore = |object: &DynamicObject| {
-        let annotation = |key| object.annotations().get(key).map(|it| printable(it));
-        let release = annotation("meta.helm.sh/release-name");
-        match release.zip(annotation("meta.helm.sh/release-namespace")) {
-            Some((release, namespace)) => format!("run {}", helm(&release, &namespace)),
-            None => "apply or sync Sluice's manifests again".to_owned(),
-        }
-    };
-
+    let restore = |object: &DynamicObject| reapply::advice(object.annotations());
     let mut steps: Vec<String> = deleted.iter().map(restore).collect();
     if steps.is_empty() {
         steps.push(format!(
             "apply Sluice's manifests again, or run {}",
-            helm("RELEASE", "NAMESPACE")
+            reapply::helm_upgrade("RELEASE", "NAMESPACE")
         ));
     }
     let line = |step| format!("to switch Sluice back on, {step}");

@@ -2,8 +2,8 @@
 //! invalid request.
 
 use k8s_openapi::api::core::v1::Pod;
-use kube::Error;
 use kube::api::{Api, PostParams};
+use kube::{Client, Error};
 use serde_json::json;
 
 use super::deployment::Release;
@@ -11,11 +11,11 @@ use super::preflight::{LEGACY_MANIFEST, MANIFEST, WEBHOOK_VALUES};
 use super::{CheckContext, Finding};
 use crate::api::names;
 use crate::cli::api_error;
+use crate::cli::args::is_namespace_absent;
 
 /// Checks that a pod that requests slots gets the gate and the label, and that an invalid request is denied.
 pub(super) async fn check(context: &CheckContext, release: Option<&Release>) -> [Finding; 2] {
-    let served = release.map(Release::namespaces).unwrap_or_default();
-    let namespace = served.first().map_or("default", String::as_str);
+    let namespace = &served_namespace(&context.client, release).await;
     let mechanism = release.map_or("", Release::gate_mechanism);
     let port = release.and_then(Release::webhook_port);
 
@@ -31,6 +31,16 @@ pub(super) async fn check(context: &CheckContext, release: Option<&Release>) -> 
         gates,
         evaluate_guards(create_dry_run(context, namespace, "not a key").await),
     ]
+}
+
+/// Returns a namespace that exists, and that the release serves if there is one.
+async fn served_namespace(client: &Client, release: Option<&Release>) -> String {
+    for name in release.map(Release::namespaces).unwrap_or_default() {
+        if !is_namespace_absent(client, &name).await.unwrap_or(false) {
+            return name;
+        }
+    }
+    "default".to_owned()
 }
 
 fn leftover_webhook(release: &Release) -> Finding {

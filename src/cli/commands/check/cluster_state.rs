@@ -93,7 +93,12 @@ pub(super) async fn limits_and_pods(context: &CheckContext) -> Vec<Finding> {
     }
 
     let mut findings = vec![limits(&found)];
-    let unguarded = found.iter().find_map(unguarded);
+    // No controller updates the conditions of a limit in an unserved namespace.
+    let controllers = Controllers::read(&context.client, &context.clock).await;
+    let is_served = |limit: &&LimitObject| {
+        controllers.health_of(limit.key.namespace.as_str()) != ControllerHealth::Unserved
+    };
+    let unguarded = found.iter().filter(is_served).find_map(unguarded);
     findings.extend(super::aftermath::disabled(&found));
     findings.extend(super::families::unmatched_settings(&found));
     findings.extend(super::attention::check(context, &found).await);

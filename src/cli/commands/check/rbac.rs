@@ -1,14 +1,19 @@
 //! Checks the RBAC permissions of the controller's ServiceAccount against the rules in the chart.
 
+use std::collections::BTreeSet;
+
 use k8s_openapi::api::authorization::v1::{
     ResourceAttributes, SubjectAccessReview, SubjectAccessReviewSpec,
 };
 use k8s_openapi::api::rbac::v1::PolicyRule;
 use kube::api::{Api, PostParams};
-use kube::{Client, Error};
+use kube::{Client, Error, ResourceExt as _};
 
 use super::deployment::Release;
+use super::finding::join_truncated;
 use super::{CheckContext, Finding};
+use crate::cli::args::is_namespace_absent;
+use crate::cli::query::report::reapply;
 
 /// The chart's RBAC template.
 const CHART: &str = include_str!("../../../../charts/sluice/templates/_rbac.tpl");
@@ -25,25 +30,54 @@ pub(super) async fn check_controller(context: &CheckContext, release: &Release) 
         listed => listed.iter().map(|it| Some(it.as_str())).collect(),
     };
 
-    let mut missing = Vec::new();
+    let mut absent = Vec::new();
+    let mut denied = Vec::new();
+    let mut missing = BTreeSet::new();
     for served in served {
+        if let Some(name) = served
+            && is_namespace_absent(&context.client, name)
+                .await
+                .unwrap_or(false)
+        {
+            absent.push(name);
+            continue;
+        }
         for permission in permissions(&rules()) {
             match is_allowed(&context.client, &user, &namespace, served, &permission).await {
                 Ok(true) => {}
-                Ok(false) => missing.push(format!("{} {}", permission.2, permission.1)),
+                Ok(false) => {
+                    missing.insert(format!("{} {}", permission.2, permission.1));
+                    denied.extend(served);
+                }
                 Err(error) => return Finding::from_error("rights", &error),
             }
         }
     }
 
-    if missing.is_empty() {
-        return Finding::ok("rights", format!("{user} has the required permissions"));
+    if !missing.is_empty() {
+        denied.dedup();
+        let missing = Vec::from_iter(missing);
+        let missing = match denied.join(", ").as_str() {
+            "" => missing.join(", "),
+            names => format!("{} in namespace {names}", join_truncated(&missing)),
+        };
+        return Finding::failed(
+            "rights",
+            format!("{user} does not have permission to {missing}"),
+            format!(
+                "{}; unless rbac.create=true, bind an equivalent role manually",
+                reapply::advice(release.deployment.annotations())
+            ),
+        );
     }
-    Finding::failed(
-        "rights",
-        format!("{user} does not have permission to {}", missing.join(", ")),
-        "install the chart with rbac.create=true, or bind an equivalent role manually",
-    )
+    if !absent.is_empty() {
+        return Finding::warning(
+            "rights",
+            format!("served namespace {} does not exist", absent.join(", ")),
+            "remove it from the chart's controller.namespaces, or the next upgrade fails",
+        );
+    }
+    Finding::ok("rights", format!("{user} has the required permissions"))
 }
 
 /// Returns the rules that the chart grants regardless of its values: those outside any template

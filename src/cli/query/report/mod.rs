@@ -13,6 +13,7 @@ pub(in crate::cli) mod holds;
 pub(in crate::cli) mod mode;
 pub(in crate::cli) mod named_slots;
 pub(in crate::cli) mod overtaking;
+pub(in crate::cli) mod reapply;
 pub(in crate::cli) mod request_status;
 pub(in crate::cli) mod rows;
 pub(in crate::cli) mod suggest;
