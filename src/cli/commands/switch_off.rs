@@ -3,17 +3,26 @@
 //! Tested in `tests/it/chart/switch_off.rs`.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use kube::api::DynamicObject;
 use kube::{Client, ResourceExt as _};
 
+use super::check::blocks_new_pods;
 use super::ungate_all::{self, Finalizers, bindings};
+use crate::cli::api_error;
 use crate::cli::args::{Connection, ObjectName};
 use crate::cli::error::CliError;
 use crate::cli::output::table::printable;
 use crate::cli::output::{self, format};
 use crate::cli::query::read::claims;
+use crate::cli::query::read::controller_health::{Release, releases};
 use crate::cli::query::report::reapply;
+
+/// How often a dry run that still finds a gate is repeated. A busy API server applies the deletion
+/// of a binding seconds later.
+const VERIFY_RETRIES: u32 = 10;
+const VERIFY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Arguments of `sluice switch-off`.
 #[derive(Debug, clap::Args)]
@@ -36,7 +45,13 @@ pub(in crate::cli) struct Arguments {
 
 pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
     let (client, _clock) = arguments.connection.open().await?;
-    let found = bindings::find(&client).await?;
+    // Without the releases, the chart's label still identifies the objects.
+    let releases = releases(&client, None).await.unwrap_or_default();
+    let found = bindings::find(&client, &releases).await?;
+    if found.is_empty() {
+        verify_switched_off(&client, &releases).await?;
+    }
+
     let names: BTreeSet<String> = found.iter().map(|it| it.name_any()).collect();
     if let Some(tool) = found.iter().find_map(gitops_tool) {
         output::print_stderr(format_args!(
@@ -68,15 +83,43 @@ pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
         output::print_line(&line)?;
     }
 
-    match bindings::find(&client).await?.first() {
-        Some(restored) if started.is_ok() => Err(CliError::Conflict(format!(
+    started?;
+    if let Some(restored) = bindings::find(&client, &releases).await?.first() {
+        return Err(CliError::Conflict(format!(
             "failed to switch Sluice off: {} was recreated, so new pods are gated or denied \
              again; suspend the tool that applies Sluice's manifests, then run this command \
              again",
             restored.name_any()
-        ))),
-        _ => started,
+        )));
     }
+    verify_switched_off(&client, &releases).await
+}
+
+/// Fails if a new pod would still be gated or denied.
+async fn verify_switched_off(client: &Client, releases: &[Release]) -> Result<(), CliError> {
+    for _ in 0..VERIFY_RETRIES {
+        let releases = releases.iter().map(Some).chain([None]);
+        let dry_runs = releases.map(|release| blocks_new_pods(client, release));
+        let results = futures::future::join_all(dry_runs).await;
+        if results.iter().any(|it| matches!(it, Ok(true))) {
+            tokio::time::sleep(VERIFY_INTERVAL).await;
+            continue;
+        }
+
+        if let Some(error) = results.into_iter().find_map(Result::err) {
+            output::print_stderr(format_args!(
+                "failed to verify that new pods start: {}",
+                api_error::describe(&error)
+            ));
+        }
+        return Ok(());
+    }
+    Err(CliError::Conflict(
+        "failed to switch Sluice off: new pods are still gated or denied by admission objects that \
+         lack the chart's labels; run `sluice ungate-all --remove-admission-binding \
+         sluice-gate,sluice-job-gate,sluice-request,sluice-job-request`, with your release's prefix"
+            .to_owned(),
+    ))
 }
 
 /// Returns the GitOps tool that tracks an object, if any.

@@ -19,7 +19,7 @@ pub(super) async fn check(context: &CheckContext, release: Option<&Release>) -> 
     let mechanism = release.map_or("", Release::gate_mechanism);
     let port = release.and_then(Release::webhook_port);
 
-    let response = create_dry_run(context, namespace, "gpu").await;
+    let response = create_dry_run(&context.client, namespace, "gpu").await;
     let is_unreachable =
         matches!(&response, Err(Error::Api(it)) if is_webhook_failure(&it.message));
     let gates = match release {
@@ -29,8 +29,21 @@ pub(super) async fn check(context: &CheckContext, release: Option<&Release>) -> 
 
     [
         gates,
-        evaluate_guards(create_dry_run(context, namespace, "not a key").await),
+        evaluate_guards(create_dry_run(&context.client, namespace, "not a key").await),
     ]
+}
+
+/// Returns whether Sluice would gate or deny a new pod with a request, according to a dry run.
+pub(in crate::cli) async fn blocks_new_pods(
+    client: &Client,
+    release: Option<&Release>,
+) -> Result<bool, Error> {
+    let namespace = served_namespace(client, release).await;
+    match create_dry_run(client, &namespace, "gpu").await {
+        Ok(pod) => Ok(is_gated(&pod)),
+        Err(Error::Api(status)) if Rejection::of(&status.message) != Rejection::Other => Ok(true),
+        Err(error) => Err(error),
+    }
 }
 
 /// Returns a namespace that exists, and that the release serves if there is one.
@@ -57,11 +70,7 @@ fn leftover_webhook(release: &Release) -> Finding {
 
 /// Creates a pod in dry-run mode. The pod meets the `restricted` Pod Security Standard and sets the
 /// resource requests and limits that quotas require.
-async fn create_dry_run(
-    context: &CheckContext,
-    namespace: &str,
-    slots: &str,
-) -> Result<Pod, Error> {
+async fn create_dry_run(client: &Client, namespace: &str, slots: &str) -> Result<Pod, Error> {
     let resources = json!({"cpu": "1m", "memory": "1Mi"});
     let pod = json!({
         "metadata": {"generateName": "sluice-check-", "annotations": {(names::SLOTS): slots}},
@@ -80,7 +89,7 @@ async fn create_dry_run(
         dry_run: true,
         ..PostParams::default()
     };
-    let pods: Api<Pod> = Api::namespaced(context.client.clone(), namespace);
+    let pods: Api<Pod> = Api::namespaced(client.clone(), namespace);
     pods.create(&params, &pod).await
 }
 

@@ -25,6 +25,7 @@ use crate::cli::error::CliError;
 use crate::cli::output::Output;
 use crate::client::ServerClock;
 
+pub(super) use admission::blocks_new_pods;
 pub(in crate::cli) use finding::Finding;
 use finding::{CheckStatus, table};
 

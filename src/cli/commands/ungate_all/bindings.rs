@@ -9,6 +9,7 @@ use crate::apiserver;
 use crate::cli::args::ObjectName;
 use crate::cli::error::{CliError, failed};
 use crate::cli::output;
+use crate::cli::query::read::controller_health::{Release, has_chart_label};
 
 /// The kind of object that can require the gate.
 const VALIDATING: &str = "ValidatingAdmissionPolicyBinding";
@@ -58,8 +59,10 @@ pub(super) async fn remove(client: &Client, names: &[ObjectName]) -> Result<(), 
 
 /// Lists the objects of every release that add or require the gate, in the API versions that this
 /// cluster serves.
-pub(in crate::cli) async fn find(client: &Client) -> Result<Vec<DynamicObject>, CliError> {
-    let ours = ListParams::default().labels("app.kubernetes.io/part-of=sluice");
+pub(in crate::cli) async fn find(
+    client: &Client,
+    releases: &[Release],
+) -> Result<Vec<DynamicObject>, CliError> {
     let mut found = Vec::new();
     for (version, kind) in MUTATING_KINDS.into_iter().chain([("v1", VALIDATING)]) {
         let suffix = if kind == VALIDATING {
@@ -68,16 +71,23 @@ pub(in crate::cli) async fn find(client: &Client) -> Result<Vec<DynamicObject>, 
             "-gate"
         };
         let api = api(client, version, kind);
-        match api.list(&ours).await {
-            Ok(list) => found.extend(
-                list.into_iter()
-                    .filter(|it| it.name_any().ends_with(suffix)),
-            ),
+        match api.list(&ListParams::default()).await {
+            Ok(list) => found.extend(list.into_iter().filter(|it| is_ours(it, suffix, releases))),
             Err(error) if apiserver::is_unserved(client, api.resource_url(), &error).await => {}
             Err(source) => return Err(failed(format!("failed to list {kind}s"), source)),
         }
     }
     Ok(found)
+}
+
+/// Returns `true` if an object has this suffix, and either the chart's label or a release's name.
+fn is_ours(object: &DynamicObject, suffix: &str, releases: &[Release]) -> bool {
+    let name = object.name_any();
+    let Some(prefix) = name.strip_suffix(suffix) else {
+        return false;
+    };
+    let mut names = releases.iter().map(|it| it.deployment.name_any());
+    has_chart_label(object) || names.any(|it| prefix == it || prefix == format!("{it}-job"))
 }
 
 fn api(client: &Client, version: &str, kind: &str) -> Api<DynamicObject> {

@@ -23,8 +23,10 @@ use crate::client::ServerClock;
 use crate::election::{self, Record};
 use crate::ledger::{Micros, Reason};
 
-/// The label selector for the controller Deployment of any release.
-const LABELS: &str = "app.kubernetes.io/part-of=sluice,app.kubernetes.io/component=controller";
+/// The label selector for the controller Deployment of any release. It also matches other products.
+const LABELS: &str = "app.kubernetes.io/component=controller";
+/// An environment variable that the chart always sets for the controller.
+const CONTROLLER_VARIABLE: &str = "SLUICE_ADMISSION_POLICIES";
 /// The namespace and name of the Lease if the chart is installed as documented.
 const DEFAULT_LEASE: (&str, &str) = ("sluice-system", "sluice");
 /// The grace period added to a Lease's duration, to allow for clock skew and one-second resolution.
@@ -184,7 +186,20 @@ pub(in crate::cli) async fn releases(
     };
     let labelled = ListParams::default().labels(LABELS);
     let found = deployments.list(&labelled).await?;
-    Ok(found.items.into_iter().map(Release::of).collect())
+    let ours = found.items.into_iter().filter(is_controller);
+    Ok(ours.map(Release::of).collect())
+}
+
+/// Returns `true` if the chart has labelled an object. Kustomize may have replaced that label.
+pub(in crate::cli) fn has_chart_label(object: &impl kube::ResourceExt) -> bool {
+    let product = object.labels().get("app.kubernetes.io/part-of");
+    product.is_some_and(|it| it == "sluice")
+}
+
+fn is_controller(deployment: &Deployment) -> bool {
+    let containers = pod(deployment).into_iter().flat_map(|it| &it.containers);
+    let mut variables = containers.flat_map(|it| it.env.iter().flatten());
+    has_chart_label(deployment) || variables.any(|it| it.name == CONTROLLER_VARIABLE)
 }
 
 /// Reads an election Lease. Returns `None` if it does not exist or cannot be parsed.
