@@ -2555,11 +2555,15 @@ metadata:
 spec:
   failurePolicy: Fail
   matchConstraints:
+    matchPolicy: Equivalent
+    namespaceSelector: {}
+    objectSelector: {}
     resourceRules:
     - apiGroups: [sluice.dev]
       apiVersions: ["*"]
       operations: [UPDATE, DELETE]
       resources: [slotclaims]
+      scope: "*"
   matchConditions:
   - name: our-accounts
     expression: >-
@@ -2595,11 +2599,15 @@ metadata:
 spec:
   failurePolicy: Fail
   matchConstraints:
+    matchPolicy: Equivalent
+    namespaceSelector: {}
+    objectSelector: {}
     resourceRules:
     - apiGroups: [sluice.dev]
       apiVersions: ["*"]
       operations: [UPDATE, DELETE]
       resources: [slotclaims]
+      scope: "*"
   matchConditions:
   - name: served
     expression: "!(request.namespace in ['kube-system'])"
@@ -2648,11 +2656,15 @@ metadata:
 spec:
   failurePolicy: Ignore
   matchConstraints:
+    matchPolicy: Equivalent
+    namespaceSelector: {}
+    objectSelector: {}
     resourceRules:
     - apiGroups: [sluice.dev]
       apiVersions: ["*"]
       operations: [CREATE]
       resources: [slotclaims]
+      scope: "*"
   matchConditions:
   - name: served
     expression: "!(request.namespace in ['kube-system'])"
@@ -2676,11 +2688,15 @@ metadata:
 spec:
   failurePolicy: Fail
   matchConstraints:
+    matchPolicy: Equivalent
+    namespaceSelector: {}
+    objectSelector: {}
     resourceRules:
     - apiGroups: [sluice.dev]
       apiVersions: ["*"]
       operations: [CREATE, UPDATE]
       resources: [slotclaims]
+      scope: "*"
   matchConditions:
   - name: served
     expression: "!(request.namespace in ['kube-system'])"
@@ -2776,11 +2792,15 @@ metadata:
 spec:
   failurePolicy: Ignore
   matchConstraints:
+    matchPolicy: Equivalent
+    namespaceSelector: {}
+    objectSelector: {}
     resourceRules:
     - apiGroups: [""]
       apiVersions: [v1]
       operations: [UPDATE]
       resources: [pods]
+      scope: "*"
   matchConditions:
   - name: edited-by-an-operator
     expression: >-
@@ -2844,11 +2864,15 @@ metadata:
 spec:
   failurePolicy: Ignore
   matchConstraints:
+    matchPolicy: Equivalent
+    namespaceSelector: {}
+    objectSelector: {}
     resourceRules:
     - apiGroups: [sluice.dev]
       apiVersions: ["*"]
       operations: [CREATE, UPDATE]
       resources: [concurrencylimits]
+      scope: "*"
   matchConditions:
   - name: written-by-a-user
     expression: >-
@@ -2907,11 +2931,15 @@ spec:
   failurePolicy: Fail
   # The cage applies in every namespace, served or not.
   matchConstraints:
+    matchPolicy: Equivalent
+    namespaceSelector: {}
+    objectSelector: {}
     resourceRules:
     - apiGroups: [""]
       apiVersions: [v1]
       operations: [UPDATE]
       resources: [pods, pods/status]
+      scope: "*"
   matchConditions:
   # A single condition: the API server evaluates every condition, but short-circuits within each. Gates can only be
   # removed, so checking oldObject is enough.
@@ -3344,11 +3372,15 @@ metadata:
 spec:
   failurePolicy: Fail
   matchConstraints:
+    matchPolicy: Equivalent
+    namespaceSelector: {}
+    objectSelector: {}
     resourceRules:
     - apiGroups: [""]
       apiVersions: [v1]
       operations: [CREATE, UPDATE, CONNECT]
       resources: [pods/ephemeralcontainers, pods/resize, pods/exec, pods/attach, pods/portforward, pods/proxy]
+      scope: "*"
   validations:
   - expression: "!(request.userInfo.username in ['system:serviceaccount:sluice-system:sluice', 'system:serviceaccount:sluice-system:sluice-cleanup'])"
     message: Sluice's service account may only patch pods and pods/status
@@ -3368,11 +3400,15 @@ metadata:
 spec:
   failurePolicy: Fail
   matchConstraints:
+    matchPolicy: Equivalent
+    namespaceSelector: {}
+    objectSelector: {}
     resourceRules:
     - apiGroups: [""]
       apiVersions: [v1]
       operations: [CREATE]
       resources: [pods/binding, bindings]
+      scope: "*"
   matchConditions:
   - name: served
     expression: "!(request.namespace in ['kube-system'])"
@@ -3400,19 +3436,25 @@ metadata:
 spec:
   failurePolicy: Ignore
   matchConstraints:
+    matchPolicy: Equivalent
+    namespaceSelector: {}
+    objectSelector: {}
     resourceRules:
     - apiGroups: [""]
       apiVersions: [v1]
       operations: [CREATE]
       resources: [pods]
+      scope: "*"
     - apiGroups: [apps]
       apiVersions: [v1]
       operations: [CREATE, UPDATE]
       resources: [deployments, statefulsets, daemonsets, replicasets]
+      scope: "*"
     - apiGroups: [batch]
       apiVersions: [v1]
       operations: [CREATE, UPDATE]
       resources: [jobs, cronjobs]
+      scope: "*"
   matchConditions:
   # Skips objects that have a controller, as most pods do: a Deployment copies its annotations to its ReplicaSets, and
   # controllers ignore warnings. The remaining checks skip pods that do not use Sluice.
@@ -3581,11 +3623,15 @@ metadata:
 spec:
   failurePolicy: Fail
   matchConstraints:
+    matchPolicy: Equivalent
+    namespaceSelector: {}
+    objectSelector: {}
     resourceRules:
     - apiGroups: [batch]
       apiVersions: [v1]
       operations: [UPDATE]
       resources: [jobs, jobs/status]
+      scope: "*"
   matchConditions:
   - name: our-accounts
     expression: >-
@@ -3723,11 +3769,15 @@ metadata:
 spec:
   failurePolicy: Fail
   matchConstraints:
+    matchPolicy: Equivalent
+    namespaceSelector: {}
+    objectSelector: {}
     resourceRules:
     - apiGroups: [batch]
       apiVersions: [v1]
       operations: [UPDATE]
       resources: [jobs, jobs/status]
+      scope: "*"
   matchConditions:
   - name: served
     expression: "!(request.namespace in ['kube-system'])"
@@ -3862,11 +3912,15 @@ metadata:
 spec:
   failurePolicy: Ignore
   matchConstraints:
+    matchPolicy: Equivalent
+    namespaceSelector: {}
+    objectSelector: {}
     resourceRules:
     - apiGroups: [batch]
       apiVersions: [v1]
       operations: [CREATE, UPDATE]
       resources: [jobs]
+      scope: "*"
   matchConditions:
   - name: served
     expression: "!(request.namespace in ['kube-system'])"
@@ -3964,11 +4018,15 @@ metadata:
 spec:
   failurePolicy: Fail
   matchConstraints:
+    matchPolicy: Equivalent
+    namespaceSelector: {}
+    objectSelector: {}
     resourceRules:
     - apiGroups: [batch]
       apiVersions: [v1]
       operations: [CREATE, UPDATE]
       resources: [jobs, cronjobs]
+      scope: "*"
   matchConditions:
   - name: served
     expression: "!(request.namespace in ['kube-system'])"
@@ -4220,11 +4278,15 @@ metadata:
 spec:
   failurePolicy: Fail
   matchConstraints:
+    matchPolicy: Equivalent
+    namespaceSelector: {}
+    objectSelector: {}
     resourceRules:
     - apiGroups: [sluice.dev]
       apiVersions: ["*"]
       operations: [CREATE, UPDATE, DELETE]
       resources: [concurrencylimits, locks]
+      scope: "*"
   matchConditions:
   - name: our-accounts
     expression: >-
@@ -4258,11 +4320,15 @@ metadata:
 spec:
   failurePolicy: Ignore
   matchConstraints:
+    matchPolicy: Equivalent
+    namespaceSelector: {}
+    objectSelector: {}
     resourceRules:
     - apiGroups: [sluice.dev]
       apiVersions: ["*"]
       operations: [CREATE, UPDATE]
       resources: [concurrencylimits]
+      scope: "*"
   matchConditions:
   # The controller copies all names of a family to each worker's limit, even if the worker has fewer slots.
   - name: named-by-a-user
@@ -4334,11 +4400,15 @@ metadata:
 spec:
   failurePolicy: Ignore
   matchConstraints:
+    matchPolicy: Equivalent
+    namespaceSelector: {}
+    objectSelector: {}
     resourceRules:
     - apiGroups: [sluice.dev]
       apiVersions: ["*"]
       operations: [UPDATE]
       resources: [locks]
+      scope: "*"
   matchConditions:
   # kubectl and GitOps tools name their field manager. Commands such as `sluice pause` do not.
   - name: updated-by-a-tool
@@ -4377,11 +4447,15 @@ metadata:
 spec:
   failurePolicy: Fail
   matchConstraints:
+    matchPolicy: Equivalent
+    namespaceSelector: {}
+    objectSelector: {}
     resourceRules:
     - apiGroups: [""]
       apiVersions: [v1]
       operations: [CREATE]
       resources: [pods]
+      scope: "*"
   matchConditions:
   # The cheap check first: most pods do not use Sluice. Mirror pods are exempt only when a node creates them, because
   # any user can set the mirror annotation.
@@ -4638,11 +4712,15 @@ metadata:
 spec:
   failurePolicy: Fail
   matchConstraints:
+    matchPolicy: Equivalent
+    namespaceSelector: {}
+    objectSelector: {}
     resourceRules:
     - apiGroups: [sluice.dev]
       apiVersions: ["*"]
       operations: [UPDATE]
       resources: [concurrencylimits/status, locks/status, slotclaims/status]
+      scope: "*"
   matchConditions:
   - name: served
     expression: "!(request.namespace in ['kube-system'])"
@@ -4667,15 +4745,20 @@ metadata:
 spec:
   failurePolicy: Fail
   matchConstraints:
+    matchPolicy: Equivalent
+    namespaceSelector: {}
+    objectSelector: {}
     resourceRules:
     - apiGroups: [apps]
       apiVersions: [v1]
       operations: [CREATE, UPDATE]
       resources: [deployments, statefulsets, daemonsets, replicasets]
+      scope: "*"
     - apiGroups: [batch]
       apiVersions: [v1]
       operations: [CREATE, UPDATE]
       resources: [jobs, cronjobs]
+      scope: "*"
   matchConditions:
   - name: served
     expression: "!(request.namespace in ['kube-system'])"
@@ -4895,6 +4978,9 @@ metadata:
 spec:
   failurePolicy: Ignore
   matchConstraints:
+    matchPolicy: Equivalent
+    namespaceSelector: {}
+    objectSelector: {}
     resourceRules:
     # Only creation is checked, because Argo rewrites the whole Workflow, which can be large, whenever a step starts or
     # finishes.
@@ -4902,14 +4988,17 @@ spec:
       apiVersions: ["*"]
       operations: [CREATE]
       resources: [workflows]
+      scope: "*"
     - apiGroups: [argoproj.io]
       apiVersions: ["*"]
       operations: [CREATE, UPDATE]
       resources: [cronworkflows, workflowtemplates, clusterworkflowtemplates]
+      scope: "*"
     - apiGroups: [jobset.x-k8s.io]
       apiVersions: ["*"]
       operations: [CREATE, UPDATE]
       resources: [jobsets]
+      scope: "*"
   matchConditions:
   # A CronWorkflow copies its annotations to its Workflows, and its controller ignores warnings.
   - name: written-by-its-user
@@ -4983,11 +5072,15 @@ metadata:
 spec:
   failurePolicy: Fail
   matchConstraints:
+    matchPolicy: Equivalent
+    namespaceSelector: {}
+    objectSelector: {}
     resourceRules:
     - apiGroups: [admissionregistration.k8s.io]
       apiVersions: ["*"]
       operations: [UPDATE]
       resources: [mutatingwebhookconfigurations]
+      scope: "*"
   matchConditions:
   - name: our-account
     expression: request.userInfo.username == 'system:serviceaccount:sluice-system:sluice'
@@ -5337,6 +5430,7 @@ webhooks:
     - CREATE
     resources:
     - pods
+    scope: '*'
   matchConditions:
   - expression: |-
       (has(object.metadata.annotations) && object.metadata.annotations.exists(k, k.startsWith('sluice'))
@@ -5374,6 +5468,7 @@ webhooks:
     - UPDATE
     resources:
     - pods
+    scope: '*'
   matchConditions:
   - expression: '!(request.namespace in [''kube-system''])'
     name: served
@@ -5415,6 +5510,7 @@ webhooks:
     - CREATE
     resources:
     - slotclaims
+    scope: '*'
   matchConditions:
   - expression: '!(request.namespace in [''kube-system''])'
     name: served
@@ -5446,6 +5542,7 @@ webhooks:
     - UPDATE
     resources:
     - jobs
+    scope: '*'
   matchConditions:
   - expression: '!(request.namespace in [''kube-system''])'
     name: served
@@ -5492,6 +5589,7 @@ webhooks:
     - UPDATE
     resources:
     - jobs
+    scope: '*'
   matchConditions:
   - expression: '!(request.namespace in [''kube-system''])'
     name: served

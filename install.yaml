@@ -2512,6 +2512,8 @@ spec:
   # "guard" policy denies that edit, because the attempt was not raised.
   reinvocationPolicy: IfNeeded
   matchConstraints:
+    matchPolicy: Equivalent
+    namespaceSelector: {}
     objectSelector:
       matchExpressions:
       - {key: sluice.dev/managed, operator: Exists}
@@ -2520,6 +2522,7 @@ spec:
       apiVersions: [v1]
       operations: [UPDATE]
       resources: [pods]
+      scope: "*"
   matchConditions:
   - name: served
     expression: "!(request.namespace in ['kube-system'])"
@@ -2578,11 +2581,15 @@ spec:
   failurePolicy: Fail
   reinvocationPolicy: IfNeeded
   matchConstraints:
+    matchPolicy: Equivalent
+    namespaceSelector: {}
+    objectSelector: {}
     resourceRules:
     - apiGroups: [sluice.dev]
       apiVersions: ["*"]
       operations: [CREATE]
       resources: [slotclaims]
+      scope: "*"
   matchConditions:
   - name: served
     expression: "!(request.namespace in ['kube-system'])"
@@ -2617,6 +2624,8 @@ spec:
   failurePolicy: Ignore
   reinvocationPolicy: IfNeeded
   matchConstraints:
+    matchPolicy: Equivalent
+    namespaceSelector: {}
     objectSelector:
       matchExpressions:
       - {key: sluice.dev/managed, operator: Exists}
@@ -2625,6 +2634,7 @@ spec:
       apiVersions: [v1]
       operations: [UPDATE]
       resources: [pods/status]
+      scope: "*"
   matchConditions:
   - name: served
     expression: "!(request.namespace in ['kube-system'])"
@@ -2686,11 +2696,15 @@ spec:
   # annotation later. The "request" policy denies such a pod, and points to admission.podRules.
   reinvocationPolicy: IfNeeded
   matchConstraints:
+    matchPolicy: Equivalent
+    namespaceSelector: {}
+    objectSelector: {}
     resourceRules:
     - apiGroups: [""]
       apiVersions: [v1]
       operations: [CREATE]
       resources: [pods]
+      scope: "*"
   matchConditions:
   # A single condition with the cheap checks first: the API server evaluates every condition, but short-circuits within
   # each. The last clause detects copies: only Sluice sets the label, so a new pod with both the label and a node name
@@ -2765,11 +2779,15 @@ spec:
   # The mutation is computed from oldObject, so it is idempotent.
   reinvocationPolicy: IfNeeded
   matchConstraints:
+    matchPolicy: Equivalent
+    namespaceSelector: {}
+    objectSelector: {}
     resourceRules:
     - apiGroups: [batch]
       apiVersions: [v1]
       operations: [UPDATE]
       resources: [jobs]
+      scope: "*"
   matchConditions:
   - name: served
     expression: "!(request.namespace in ['kube-system'])"
@@ -2865,11 +2883,15 @@ spec:
   failurePolicy: Fail
   reinvocationPolicy: IfNeeded
   matchConstraints:
+    matchPolicy: Equivalent
+    namespaceSelector: {}
+    objectSelector: {}
     resourceRules:
     - apiGroups: [batch]
       apiVersions: [v1]
       operations: [CREATE, UPDATE]
       resources: [jobs]
+      scope: "*"
   matchConditions:
   - name: served
     expression: "!(request.namespace in ['kube-system'])"
@@ -3013,11 +3035,15 @@ metadata:
 spec:
   failurePolicy: Fail
   matchConstraints:
+    matchPolicy: Equivalent
+    namespaceSelector: {}
+    objectSelector: {}
     resourceRules:
     - apiGroups: [sluice.dev]
       apiVersions: ["*"]
       operations: [UPDATE, DELETE]
       resources: [slotclaims]
+      scope: "*"
   matchConditions:
   - name: our-accounts
     expression: >-
@@ -3053,11 +3079,15 @@ metadata:
 spec:
   failurePolicy: Fail
   matchConstraints:
+    matchPolicy: Equivalent
+    namespaceSelector: {}
+    objectSelector: {}
     resourceRules:
     - apiGroups: [sluice.dev]
       apiVersions: ["*"]
       operations: [UPDATE, DELETE]
       resources: [slotclaims]
+      scope: "*"
   matchConditions:
   - name: served
     expression: "!(request.namespace in ['kube-system'])"
@@ -3106,11 +3136,15 @@ metadata:
 spec:
   failurePolicy: Ignore
   matchConstraints:
+    matchPolicy: Equivalent
+    namespaceSelector: {}
+    objectSelector: {}
     resourceRules:
     - apiGroups: [sluice.dev]
       apiVersions: ["*"]
       operations: [CREATE]
       resources: [slotclaims]
+      scope: "*"
   matchConditions:
   - name: served
     expression: "!(request.namespace in ['kube-system'])"
@@ -3134,11 +3168,15 @@ metadata:
 spec:
   failurePolicy: Fail
   matchConstraints:
+    matchPolicy: Equivalent
+    namespaceSelector: {}
+    objectSelector: {}
     resourceRules:
     - apiGroups: [sluice.dev]
       apiVersions: ["*"]
       operations: [CREATE, UPDATE]
       resources: [slotclaims]
+      scope: "*"
   matchConditions:
   - name: served
     expression: "!(request.namespace in ['kube-system'])"
@@ -3234,11 +3272,15 @@ metadata:
 spec:
   failurePolicy: Ignore
   matchConstraints:
+    matchPolicy: Equivalent
+    namespaceSelector: {}
+    objectSelector: {}
     resourceRules:
     - apiGroups: [""]
       apiVersions: [v1]
       operations: [UPDATE]
       resources: [pods]
+      scope: "*"
   matchConditions:
   - name: edited-by-an-operator
     expression: >-
@@ -3302,11 +3344,15 @@ metadata:
 spec:
   failurePolicy: Ignore
   matchConstraints:
+    matchPolicy: Equivalent
+    namespaceSelector: {}
+    objectSelector: {}
     resourceRules:
     - apiGroups: [sluice.dev]
       apiVersions: ["*"]
       operations: [CREATE, UPDATE]
       resources: [concurrencylimits]
+      scope: "*"
   matchConditions:
   - name: written-by-a-user
     expression: >-
@@ -3365,11 +3411,15 @@ spec:
   failurePolicy: Fail
   # The cage applies in every namespace, served or not.
   matchConstraints:
+    matchPolicy: Equivalent
+    namespaceSelector: {}
+    objectSelector: {}
     resourceRules:
     - apiGroups: [""]
       apiVersions: [v1]
       operations: [UPDATE]
       resources: [pods, pods/status]
+      scope: "*"
   matchConditions:
   # A single condition: the API server evaluates every condition, but short-circuits within each. Gates can only be
   # removed, so checking oldObject is enough.
@@ -3802,11 +3852,15 @@ metadata:
 spec:
   failurePolicy: Fail
   matchConstraints:
+    matchPolicy: Equivalent
+    namespaceSelector: {}
+    objectSelector: {}
     resourceRules:
     - apiGroups: [""]
       apiVersions: [v1]
       operations: [CREATE, UPDATE, CONNECT]
       resources: [pods/ephemeralcontainers, pods/resize, pods/exec, pods/attach, pods/portforward, pods/proxy]
+      scope: "*"
   validations:
   - expression: "!(request.userInfo.username in ['system:serviceaccount:sluice-system:sluice', 'system:serviceaccount:sluice-system:sluice-cleanup'])"
     message: Sluice's service account may only patch pods and pods/status
@@ -3826,11 +3880,15 @@ metadata:
 spec:
   failurePolicy: Fail
   matchConstraints:
+    matchPolicy: Equivalent
+    namespaceSelector: {}
+    objectSelector: {}
     resourceRules:
     - apiGroups: [""]
       apiVersions: [v1]
       operations: [CREATE]
       resources: [pods/binding, bindings]
+      scope: "*"
   matchConditions:
   - name: served
     expression: "!(request.namespace in ['kube-system'])"
@@ -3858,19 +3916,25 @@ metadata:
 spec:
   failurePolicy: Ignore
   matchConstraints:
+    matchPolicy: Equivalent
+    namespaceSelector: {}
+    objectSelector: {}
     resourceRules:
     - apiGroups: [""]
       apiVersions: [v1]
       operations: [CREATE]
       resources: [pods]
+      scope: "*"
     - apiGroups: [apps]
       apiVersions: [v1]
       operations: [CREATE, UPDATE]
       resources: [deployments, statefulsets, daemonsets, replicasets]
+      scope: "*"
     - apiGroups: [batch]
       apiVersions: [v1]
       operations: [CREATE, UPDATE]
       resources: [jobs, cronjobs]
+      scope: "*"
   matchConditions:
   # Skips objects that have a controller, as most pods do: a Deployment copies its annotations to its ReplicaSets, and
   # controllers ignore warnings. The remaining checks skip pods that do not use Sluice.
@@ -4039,11 +4103,15 @@ metadata:
 spec:
   failurePolicy: Fail
   matchConstraints:
+    matchPolicy: Equivalent
+    namespaceSelector: {}
+    objectSelector: {}
     resourceRules:
     - apiGroups: [batch]
       apiVersions: [v1]
       operations: [UPDATE]
       resources: [jobs, jobs/status]
+      scope: "*"
   matchConditions:
   - name: our-accounts
     expression: >-
@@ -4181,11 +4249,15 @@ metadata:
 spec:
   failurePolicy: Fail
   matchConstraints:
+    matchPolicy: Equivalent
+    namespaceSelector: {}
+    objectSelector: {}
     resourceRules:
     - apiGroups: [batch]
       apiVersions: [v1]
       operations: [UPDATE]
       resources: [jobs, jobs/status]
+      scope: "*"
   matchConditions:
   - name: served
     expression: "!(request.namespace in ['kube-system'])"
@@ -4320,11 +4392,15 @@ metadata:
 spec:
   failurePolicy: Ignore
   matchConstraints:
+    matchPolicy: Equivalent
+    namespaceSelector: {}
+    objectSelector: {}
     resourceRules:
     - apiGroups: [batch]
       apiVersions: [v1]
       operations: [CREATE, UPDATE]
       resources: [jobs]
+      scope: "*"
   matchConditions:
   - name: served
     expression: "!(request.namespace in ['kube-system'])"
@@ -4422,11 +4498,15 @@ metadata:
 spec:
   failurePolicy: Fail
   matchConstraints:
+    matchPolicy: Equivalent
+    namespaceSelector: {}
+    objectSelector: {}
     resourceRules:
     - apiGroups: [batch]
       apiVersions: [v1]
       operations: [CREATE, UPDATE]
       resources: [jobs, cronjobs]
+      scope: "*"
   matchConditions:
   - name: served
     expression: "!(request.namespace in ['kube-system'])"
@@ -4678,11 +4758,15 @@ metadata:
 spec:
   failurePolicy: Fail
   matchConstraints:
+    matchPolicy: Equivalent
+    namespaceSelector: {}
+    objectSelector: {}
     resourceRules:
     - apiGroups: [sluice.dev]
       apiVersions: ["*"]
       operations: [CREATE, UPDATE, DELETE]
       resources: [concurrencylimits, locks]
+      scope: "*"
   matchConditions:
   - name: our-accounts
     expression: >-
@@ -4716,11 +4800,15 @@ metadata:
 spec:
   failurePolicy: Ignore
   matchConstraints:
+    matchPolicy: Equivalent
+    namespaceSelector: {}
+    objectSelector: {}
     resourceRules:
     - apiGroups: [sluice.dev]
       apiVersions: ["*"]
       operations: [CREATE, UPDATE]
       resources: [concurrencylimits]
+      scope: "*"
   matchConditions:
   # The controller copies all names of a family to each worker's limit, even if the worker has fewer slots.
   - name: named-by-a-user
@@ -4792,11 +4880,15 @@ metadata:
 spec:
   failurePolicy: Ignore
   matchConstraints:
+    matchPolicy: Equivalent
+    namespaceSelector: {}
+    objectSelector: {}
     resourceRules:
     - apiGroups: [sluice.dev]
       apiVersions: ["*"]
       operations: [UPDATE]
       resources: [locks]
+      scope: "*"
   matchConditions:
   # kubectl and GitOps tools name their field manager. Commands such as `sluice pause` do not.
   - name: updated-by-a-tool
@@ -4835,11 +4927,15 @@ metadata:
 spec:
   failurePolicy: Fail
   matchConstraints:
+    matchPolicy: Equivalent
+    namespaceSelector: {}
+    objectSelector: {}
     resourceRules:
     - apiGroups: [""]
       apiVersions: [v1]
       operations: [CREATE]
       resources: [pods]
+      scope: "*"
   matchConditions:
   # The cheap check first: most pods do not use Sluice. Mirror pods are exempt only when a node creates them, because
   # any user can set the mirror annotation.
@@ -5097,11 +5193,15 @@ metadata:
 spec:
   failurePolicy: Fail
   matchConstraints:
+    matchPolicy: Equivalent
+    namespaceSelector: {}
+    objectSelector: {}
     resourceRules:
     - apiGroups: [sluice.dev]
       apiVersions: ["*"]
       operations: [UPDATE]
       resources: [concurrencylimits/status, locks/status, slotclaims/status]
+      scope: "*"
   matchConditions:
   - name: served
     expression: "!(request.namespace in ['kube-system'])"
@@ -5126,15 +5226,20 @@ metadata:
 spec:
   failurePolicy: Fail
   matchConstraints:
+    matchPolicy: Equivalent
+    namespaceSelector: {}
+    objectSelector: {}
     resourceRules:
     - apiGroups: [apps]
       apiVersions: [v1]
       operations: [CREATE, UPDATE]
       resources: [deployments, statefulsets, daemonsets, replicasets]
+      scope: "*"
     - apiGroups: [batch]
       apiVersions: [v1]
       operations: [CREATE, UPDATE]
       resources: [jobs, cronjobs]
+      scope: "*"
   matchConditions:
   - name: served
     expression: "!(request.namespace in ['kube-system'])"
@@ -5354,6 +5459,9 @@ metadata:
 spec:
   failurePolicy: Ignore
   matchConstraints:
+    matchPolicy: Equivalent
+    namespaceSelector: {}
+    objectSelector: {}
     resourceRules:
     # Only creation is checked, because Argo rewrites the whole Workflow, which can be large, whenever a step starts or
     # finishes.
@@ -5361,14 +5469,17 @@ spec:
       apiVersions: ["*"]
       operations: [CREATE]
       resources: [workflows]
+      scope: "*"
     - apiGroups: [argoproj.io]
       apiVersions: ["*"]
       operations: [CREATE, UPDATE]
       resources: [cronworkflows, workflowtemplates, clusterworkflowtemplates]
+      scope: "*"
     - apiGroups: [jobset.x-k8s.io]
       apiVersions: ["*"]
       operations: [CREATE, UPDATE]
       resources: [jobsets]
+      scope: "*"
   matchConditions:
   # A CronWorkflow copies its annotations to its Workflows, and its controller ignores warnings.
   - name: written-by-its-user

@@ -142,7 +142,8 @@ admission:
   # disabled: nothing is added; put the gate and label in your manifests
   policy: auto
   # -- Install the ValidatingAdmissionPolicies. They deny malformed annotations, and changes that are reserved for the
-  # controller or a claim's owner. Without them, a user who can edit annotations can exceed a limit.
+  # controller or a claim's owner. Without them, a user who can edit annotations can exceed a limit, and the leader lists
+  # the metadata of all pods as often as every five seconds.
   guards: true
   # -- Namespaces that the admission policies ignore. Pods there are not gated: they start immediately and count as
   # holders of the slots they request. The controller discovers them within ten minutes, or immediately if their

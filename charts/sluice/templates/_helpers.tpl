@@ -213,9 +213,19 @@ matches. */}}
 {{- $conditions | join " && " | default "true" -}}
 {{- end -}}
 
+{{/* The API server's defaults for matchConstraints. That field is atomic, so without them every apply would report a
+change. The same holds for the scope of each rule. */}}
+{{- define "sluice.matchAll" -}}
+matchPolicy: Equivalent
+namespaceSelector: {}
+objectSelector: {}
+{{- end -}}
+
 {{/* Selects objects that have the sluice.dev/managed label before or after the change. The selector is worth its cost
 for policies that would otherwise evaluate every pod write. */}}
 {{- define "sluice.labelled" -}}
+matchPolicy: Equivalent
+namespaceSelector: {}
 objectSelector:
   matchExpressions:
   - {key: sluice.dev/managed, operator: Exists}

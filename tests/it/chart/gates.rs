@@ -255,7 +255,7 @@ async fn policies_skip_excluded_namespaces() {
         let mut count = 0;
         for policy in policies {
             let constraints = &policy["spec"]["matchConstraints"];
-            assert_eq!(constraints["namespaceSelector"], Value::Null);
+            assert_eq!(constraints["namespaceSelector"], json!({}));
             let conditions = policy["spec"]["matchConditions"].to_string();
             assert!(conditions.contains(condition), "{values:?}: {policy}");
             count += 1;

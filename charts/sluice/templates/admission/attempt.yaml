@@ -28,6 +28,7 @@ spec:
       apiVersions: [v1]
       operations: [UPDATE]
       resources: [pods]
+      scope: "*"
   matchConditions:
   {{- include "sluice.served" . | nindent 2 }}
   - name: not-the-controller

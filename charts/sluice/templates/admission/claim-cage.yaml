@@ -11,11 +11,13 @@ metadata:
 spec:
   failurePolicy: Fail
   matchConstraints:
+    {{- include "sluice.matchAll" . | nindent 4 }}
     resourceRules:
     - apiGroups: [sluice.dev]
       apiVersions: ["*"]
       operations: [UPDATE, DELETE]
       resources: [slotclaims]
+      scope: "*"
   matchConditions:
   - name: our-accounts
     expression: >-

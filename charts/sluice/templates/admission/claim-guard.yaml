@@ -16,11 +16,13 @@ metadata:
 spec:
   failurePolicy: Fail
   matchConstraints:
+    {{- include "sluice.matchAll" . | nindent 4 }}
     resourceRules:
     - apiGroups: [sluice.dev]
       apiVersions: ["*"]
       operations: [UPDATE, DELETE]
       resources: [slotclaims]
+      scope: "*"
   matchConditions:
   {{- include "sluice.served" . | nindent 2 }}
   - name: not-its-user

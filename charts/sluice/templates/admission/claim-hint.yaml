@@ -9,11 +9,13 @@ metadata:
 spec:
   failurePolicy: Ignore
   matchConstraints:
+    {{- include "sluice.matchAll" . | nindent 4 }}
     resourceRules:
     - apiGroups: [sluice.dev]
       apiVersions: ["*"]
       operations: [CREATE]
       resources: [slotclaims]
+      scope: "*"
   matchConditions:
   {{- include "sluice.served" . | nindent 2 }}
   validations:

@@ -9,11 +9,13 @@ metadata:
 spec:
   failurePolicy: Fail
   matchConstraints:
+    {{- include "sluice.matchAll" . | nindent 4 }}
     resourceRules:
     - apiGroups: [sluice.dev]
       apiVersions: ["*"]
       operations: [CREATE, UPDATE]
       resources: [slotclaims]
+      scope: "*"
   matchConditions:
   {{- include "sluice.served" . | nindent 2 }}
   variables:

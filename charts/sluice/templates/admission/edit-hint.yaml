@@ -10,11 +10,13 @@ metadata:
 spec:
   failurePolicy: Ignore
   matchConstraints:
+    {{- include "sluice.matchAll" . | nindent 4 }}
     resourceRules:
     - apiGroups: [""]
       apiVersions: [v1]
       operations: [UPDATE]
       resources: [pods]
+      scope: "*"
   matchConditions:
   - name: edited-by-an-operator
     expression: >-

@@ -23,6 +23,7 @@ spec:
       apiVersions: [v1]
       operations: [UPDATE]
       resources: [pods/status]
+      scope: "*"
   matchConditions:
   {{- include "sluice.served" . | nindent 2 }}
   - name: needs-proof

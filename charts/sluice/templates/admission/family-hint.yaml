@@ -9,11 +9,13 @@ metadata:
 spec:
   failurePolicy: Ignore
   matchConstraints:
+    {{- include "sluice.matchAll" . | nindent 4 }}
     resourceRules:
     - apiGroups: [sluice.dev]
       apiVersions: ["*"]
       operations: [CREATE, UPDATE]
       resources: [concurrencylimits]
+      scope: "*"
   matchConditions:
   - name: written-by-a-user
     expression: >-

@@ -23,11 +23,13 @@ spec:
   # annotation later. The "request" policy denies such a pod, and points to admission.podRules.
   reinvocationPolicy: IfNeeded
   matchConstraints:
+    {{- include "sluice.matchAll" . | nindent 4 }}
     resourceRules:
     - apiGroups: [""]
       apiVersions: [v1]
       operations: [CREATE]
       resources: [pods]
+      scope: "*"
   matchConditions:
   # A single condition with the cheap checks first: the API server evaluates every condition, but short-circuits within
   # each. The last clause detects copies: only Sluice sets the label, so a new pod with both the label and a node name

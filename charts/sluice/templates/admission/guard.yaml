@@ -20,11 +20,13 @@ spec:
   failurePolicy: Fail
   # The cage applies in every namespace, served or not.
   matchConstraints:
+    {{- include "sluice.matchAll" . | nindent 4 }}
     resourceRules:
     - apiGroups: [""]
       apiVersions: [v1]
       operations: [UPDATE]
       resources: [pods, pods/status]
+      scope: "*"
   matchConditions:
   # A single condition: the API server evaluates every condition, but short-circuits within each. Gates can only be
   # removed, so checking oldObject is enough.
@@ -213,11 +215,13 @@ metadata:
 spec:
   failurePolicy: Fail
   matchConstraints:
+    {{- include "sluice.matchAll" . | nindent 4 }}
     resourceRules:
     - apiGroups: [""]
       apiVersions: [v1]
       operations: [CREATE, UPDATE, CONNECT]
       resources: [pods/ephemeralcontainers, pods/resize, pods/exec, pods/attach, pods/portforward, pods/proxy]
+      scope: "*"
   validations:
   - expression: "!({{ include "sluice.ourAccounts" . }})"
     message: Sluice's service account may only patch pods and pods/status
@@ -235,11 +239,13 @@ metadata:
 spec:
   failurePolicy: Fail
   matchConstraints:
+    {{- include "sluice.matchAll" . | nindent 4 }}
     resourceRules:
     - apiGroups: [""]
       apiVersions: [v1]
       operations: [CREATE]
       resources: [pods/binding, bindings]
+      scope: "*"
   matchConditions:
   {{- include "sluice.served" . | nindent 2 }}
   validations:

@@ -24,19 +24,23 @@ metadata:
 spec:
   failurePolicy: Ignore
   matchConstraints:
+    {{- include "sluice.matchAll" . | nindent 4 }}
     resourceRules:
     - apiGroups: [""]
       apiVersions: [v1]
       operations: [CREATE]
       resources: [pods]
+      scope: "*"
     - apiGroups: [apps]
       apiVersions: [v1]
       operations: [CREATE, UPDATE]
       resources: [deployments, statefulsets, daemonsets, replicasets]
+      scope: "*"
     - apiGroups: [batch]
       apiVersions: [v1]
       operations: [CREATE, UPDATE]
       resources: [jobs, cronjobs]
+      scope: "*"
   matchConditions:
   # Skips objects that have a controller, as most pods do: a Deployment copies its annotations to its ReplicaSets, and
   # controllers ignore warnings. The remaining checks skip pods that do not use Sluice.

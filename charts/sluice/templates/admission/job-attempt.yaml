@@ -15,11 +15,13 @@ spec:
   # The mutation is computed from oldObject, so it is idempotent.
   reinvocationPolicy: IfNeeded
   matchConstraints:
+    {{- include "sluice.matchAll" . | nindent 4 }}
     resourceRules:
     - apiGroups: [batch]
       apiVersions: [v1]
       operations: [UPDATE]
       resources: [jobs]
+      scope: "*"
   matchConditions:
   {{- include "sluice.served" . | nindent 2 }}
   # The cheap check first: most Jobs do not use Sluice.

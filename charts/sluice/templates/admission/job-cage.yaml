@@ -20,11 +20,13 @@ metadata:
 spec:
   failurePolicy: Fail
   matchConstraints:
+    {{- include "sluice.matchAll" . | nindent 4 }}
     resourceRules:
     - apiGroups: [batch]
       apiVersions: [v1]
       operations: [UPDATE]
       resources: [jobs, jobs/status]
+      scope: "*"
   matchConditions:
   - name: our-accounts
     expression: >-

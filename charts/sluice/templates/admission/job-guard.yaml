@@ -11,11 +11,13 @@ metadata:
 spec:
   failurePolicy: Fail
   matchConstraints:
+    {{- include "sluice.matchAll" . | nindent 4 }}
     resourceRules:
     - apiGroups: [batch]
       apiVersions: [v1]
       operations: [UPDATE]
       resources: [jobs, jobs/status]
+      scope: "*"
   matchConditions:
   {{- include "sluice.served" . | nindent 2 }}
   - name: was-ours

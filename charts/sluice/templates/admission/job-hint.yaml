@@ -10,11 +10,13 @@ metadata:
 spec:
   failurePolicy: Ignore
   matchConstraints:
+    {{- include "sluice.matchAll" . | nindent 4 }}
     resourceRules:
     - apiGroups: [batch]
       apiVersions: [v1]
       operations: [CREATE, UPDATE]
       resources: [jobs]
+      scope: "*"
   matchConditions:
   {{- include "sluice.served" . | nindent 2 }}
   - name: created-annotated-or-suspended

@@ -12,11 +12,13 @@ metadata:
 spec:
   failurePolicy: Fail
   matchConstraints:
+    {{- include "sluice.matchAll" . | nindent 4 }}
     resourceRules:
     - apiGroups: [sluice.dev]
       apiVersions: ["*"]
       operations: [CREATE, UPDATE, DELETE]
       resources: [concurrencylimits, locks]
+      scope: "*"
   matchConditions:
   - name: our-accounts
     expression: >-

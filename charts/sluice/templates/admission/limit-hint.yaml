@@ -9,11 +9,13 @@ metadata:
 spec:
   failurePolicy: Ignore
   matchConstraints:
+    {{- include "sluice.matchAll" . | nindent 4 }}
     resourceRules:
     - apiGroups: [sluice.dev]
       apiVersions: ["*"]
       operations: [CREATE, UPDATE]
       resources: [concurrencylimits]
+      scope: "*"
   matchConditions:
   # The controller copies all names of a family to each worker's limit, even if the worker has fewer slots.
   - name: named-by-a-user

@@ -10,11 +10,13 @@ metadata:
 spec:
   failurePolicy: Ignore
   matchConstraints:
+    {{- include "sluice.matchAll" . | nindent 4 }}
     resourceRules:
     - apiGroups: [sluice.dev]
       apiVersions: ["*"]
       operations: [UPDATE]
       resources: [locks]
+      scope: "*"
   matchConditions:
   # kubectl and GitOps tools name their field manager. Commands such as `sluice pause` do not.
   - name: updated-by-a-tool

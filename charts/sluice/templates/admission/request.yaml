@@ -13,11 +13,13 @@ metadata:
 spec:
   failurePolicy: Fail
   matchConstraints:
+    {{- include "sluice.matchAll" . | nindent 4 }}
     resourceRules:
     - apiGroups: [""]
       apiVersions: [v1]
       operations: [CREATE]
       resources: [pods]
+      scope: "*"
   matchConditions:
   # The cheap check first: most pods do not use Sluice. Mirror pods are exempt only when a node creates them, because
   # any user can set the mirror annotation.

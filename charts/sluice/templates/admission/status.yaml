@@ -10,11 +10,13 @@ metadata:
 spec:
   failurePolicy: Fail
   matchConstraints:
+    {{- include "sluice.matchAll" . | nindent 4 }}
     resourceRules:
     - apiGroups: [sluice.dev]
       apiVersions: ["*"]
       operations: [UPDATE]
       resources: [concurrencylimits/status, locks/status, slotclaims/status]
+      scope: "*"
   matchConditions:
   {{- include "sluice.served" . | nindent 2 }}
   validations:

@@ -9,15 +9,18 @@ metadata:
 spec:
   failurePolicy: Fail
   matchConstraints:
+    {{- include "sluice.matchAll" . | nindent 4 }}
     resourceRules:
     - apiGroups: [apps]
       apiVersions: [v1]
       operations: [CREATE, UPDATE]
       resources: [deployments, statefulsets, daemonsets, replicasets]
+      scope: "*"
     - apiGroups: [batch]
       apiVersions: [v1]
       operations: [CREATE, UPDATE]
       resources: [jobs, cronjobs]
+      scope: "*"
   matchConditions:
   {{- include "sluice.served" . | nindent 2 }}
   - name: concerns-sluice

@@ -12,6 +12,7 @@ metadata:
 spec:
   failurePolicy: Ignore
   matchConstraints:
+    {{- include "sluice.matchAll" . | nindent 4 }}
     resourceRules:
     # Only creation is checked, because Argo rewrites the whole Workflow, which can be large, whenever a step starts or
     # finishes.
@@ -19,14 +20,17 @@ spec:
       apiVersions: ["*"]
       operations: [CREATE]
       resources: [workflows]
+      scope: "*"
     - apiGroups: [argoproj.io]
       apiVersions: ["*"]
       operations: [CREATE, UPDATE]
       resources: [cronworkflows, workflowtemplates, clusterworkflowtemplates]
+      scope: "*"
     - apiGroups: [jobset.x-k8s.io]
       apiVersions: ["*"]
       operations: [CREATE, UPDATE]
       resources: [jobsets]
+      scope: "*"
   matchConditions:
   # A CronWorkflow copies its annotations to its Workflows, and its controller ignores warnings.
   - name: written-by-its-user

@@ -36,7 +36,7 @@ precedes "gate", which then matches. */}}
   namespaceSelector: {{ with concat .namespaces $served }}{{ dict "matchExpressions" . | toJson }}{{ else }}{}{{ end }}
   objectSelector: {{ with .pods }}{{ dict "matchExpressions" . | toJson }}{{ else }}{}{{ end }}
   rules:
-  - {apiGroups: [""], apiVersions: [v1], operations: [CREATE], resources: [pods]}
+  - {apiGroups: [""], apiVersions: [v1], operations: [CREATE], resources: [pods], scope: "*"}
   matchConditions:
   - name: not-exempt
     expression: >-
@@ -100,11 +100,13 @@ metadata:
 spec:
   failurePolicy: Fail
   matchConstraints:
+    {{- include "sluice.matchAll" . | nindent 4 }}
     resourceRules:
     - apiGroups: [admissionregistration.k8s.io]
       apiVersions: ["*"]
       operations: [UPDATE]
       resources: [mutatingwebhookconfigurations]
+      scope: "*"
   matchConditions:
   - name: our-account
     expression: request.userInfo.username == {{ include "sluice.controllerUser" . | squote }}
