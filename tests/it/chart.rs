@@ -6,6 +6,8 @@
 //! | [`every_value`] | each value set to null, empty and a number: valid manifests, or an error that names the value |
 //! | [`platforms`] | use as a subchart, label collisions, pod-level values, EKS and GKE |
 //! | [`install`] | installing without Helm, from `install.yaml` |
+//! | [`routes`] | every documented way to install enforces a limit |
+//! | [`served_namespaces`] | a listed namespace is deleted and recreated |
 //! | [`keys`] | the generated annotation key lists |
 //! | [`release`], [`uninstall`] | install, uninstall and reinstall, without a controller |
 //! | [`end_to_end`] | [`scenarios`], [`claims`], [`pod_clients`], [`third_party`] with the release's RBAC; upgrade, uninstall |
@@ -38,8 +40,10 @@ mod rbac;
 mod read_only;
 mod release;
 mod render;
+mod routes;
 pub(crate) mod running_release;
 mod scenarios;
+mod served_namespaces;
 mod switch_off;
 mod third_party;
 mod ungate;

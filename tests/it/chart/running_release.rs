@@ -66,7 +66,8 @@ impl RunningRelease {
         Self::with_controller(fixture, helm, audit).await
     }
 
-    async fn with_controller(fixture: Fixture, helm: Helm, audit: Audit) -> Self {
+    /// Wraps an installed release, and starts its controller.
+    pub(super) async fn with_controller(fixture: Fixture, helm: Helm, audit: Audit) -> Self {
         let mut release = Self::without_controller(fixture, helm, audit).await;
         release.start_controller().await;
         release
@@ -161,6 +162,17 @@ impl RunningRelease {
         let (process, _) = self.controller.take().unwrap();
         let status = process.stop().await;
         assert!(status.success(), "controller exit after SIGTERM: {status}");
+    }
+
+    /// Restarts the controller, and waits until it is ready.
+    pub(super) async fn restart_controller(&mut self) {
+        self.stop_controller().await;
+        self.start_controller().await;
+    }
+
+    /// Returns the log of the running controller.
+    pub(super) fn controller_log(&self) -> String {
+        self.controller.as_ref().unwrap().0.log()
     }
 
     /// Upgrades the release to values that change the Deployment, and simulates the rollout: stops the controller, runs
@@ -285,7 +297,8 @@ pub(super) async fn hook_pod(client: &Client) -> Pod {
     running_pod(client, HOOK_SELECTOR).await
 }
 
-async fn running_pod(client: &Client, labels: &str) -> Pod {
+/// Waits until a pod of the release with these labels is running, and returns it.
+pub(super) async fn running_pod(client: &Client, labels: &str) -> Pod {
     eventually(&format!("a running pod with {labels}"), async || {
         let pods = list(client, labels).await?;
         let seen = format!("{} pods", pods.len());

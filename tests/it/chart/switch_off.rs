@@ -48,6 +48,23 @@ async fn switch_off_starts_waiting_and_new_pods() {
 
 mod long {
     use super::*;
+    use crate::support::Shell;
+
+    #[tokio::test]
+    async fn switch_off_fails_if_it_cannot_find_what_gates_pods() {
+        let cluster = HelmCluster::start().await;
+        cluster.helm.install(&[]).await.unwrap();
+        cluster.create_first_waiting_pod().await;
+        cluster.kubectl(&format!("delete deployment {RELEASE} -n {NAMESPACE}"));
+        let kinds = "mutatingadmissionpolicybindings,mutatingwebhookconfigurations";
+        cluster.kubectl(&format!("label {kinds} --all app.kubernetes.io/part-of-"));
+
+        let shell = Shell::open(&cluster.plane, &cluster.team).await;
+        let output = shell.run("! sluice switch-off 2>&1").await;
+        let (_, error) = output.split_once("still gated").expect(&output);
+        shell.run(error.split('`').nth(1).unwrap()).await;
+        shell.run("sluice switch-off").await;
+    }
 
     #[tokio::test]
     async fn switch_off_detects_policies_and_the_webhook() {

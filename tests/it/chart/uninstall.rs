@@ -151,7 +151,7 @@ impl HelmCluster {
         self.helm.run(&uninstall).await.unwrap();
         let shell = Shell::open(&self.plane, &self.team).await;
         let mut lines = commands("docs/install.md");
-        lines.retain(|it| it.starts_with("kubectl delete crd") || it.contains("namespace sluice"));
+        lines.retain(|it| it.starts_with("kubectl delete crd") || it.contains("delete namespace"));
         assert_eq!(lines.len(), 2, "{lines:?}");
         for line in lines {
             shell.run(&line).await;

@@ -123,13 +123,23 @@ const HELM: &str = "3.19.0";
 /// # Errors
 /// When there is neither micromamba nor Go, or the installation fails.
 pub async fn helm() -> Result<PathBuf> {
-    let found = blocking(|| {
-        let (key, package_key) = (format!("helm-{HELM}"), format!("helm-{HELM}-package"));
+    helm_version(HELM).await
+}
+
+/// Like [`helm`], for another version.
+///
+/// # Errors
+/// When there is neither micromamba nor Go, or the installation fails.
+pub async fn helm_version(version: &'static str) -> Result<PathBuf> {
+    let found = blocking(move || {
+        let key = format!("helm-{version}");
+        let package_key = format!("{key}-package");
+        let major = version.split('.').next().unwrap_or(version);
         if let Some(directory) = cache::existing(&key)?.or(conda::existing(&package_key)?) {
             return Ok(directory);
         }
-        let install = || conda::install(&package_key, &[&format!("kubernetes-helm={HELM}")]);
-        let build = || go::install(&key, &format!("helm.sh/helm/v3/cmd/helm@v{HELM}"));
+        let install = || conda::install(&package_key, &[&format!("kubernetes-helm={version}")]);
+        let build = || go::install(&key, &format!("helm.sh/helm/v{major}/cmd/helm@v{version}"));
         let sources: [Option<source::Source<'_, PathBuf>>; 2] = [
             conda::is_installed().then_some(&install),
             go::is_installed().then_some(&build),

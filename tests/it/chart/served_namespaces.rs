@@ -1,0 +1,102 @@
+//! Tests a release whose `controller.namespaces` lists a namespace that is deleted.
+
+use serde_json::json;
+
+use super::helm::{NAMESPACE, RELEASE, chart};
+use super::running_release::RunningRelease;
+use crate::support::Shell;
+
+#[tokio::test]
+async fn deleted_namespace_does_not_stop_the_others() {
+    let mut release = RunningRelease::for_namespaces(2, async |_| {}).await;
+    let shell = Shell::open(release.fixture.plane(), "default").await;
+    let guest = release.fixture.nth_namespace(0);
+    let guest_name = guest.namespace().to_owned();
+    let owner = release.fixture.nth_namespace(1);
+    let shared = json!({"slots": 1, "settleSeconds": 1, "allowedNamespaces": {"from": "All"}});
+    owner.limit_with("shared", shared).await;
+    let key = format!("{}/shared", owner.namespace());
+    guest.pod("guest").ungated().slots(&key).create().await;
+    guest.running("guest").await;
+    owner.pod("first").ungated().slots("shared").create().await;
+
+    // Without its Role, the controller misses the deletion of the holder.
+    shell
+        .run(&format!("kubectl delete role {RELEASE} -n {guest_name}"))
+        .await;
+    release.restart_controller().await;
+    let owner = release.fixture.nth_namespace(1);
+    owner.edit_limit("shared", json!({"slots": 2})).await;
+    owner.limit("private", 1).await;
+    owner
+        .pod("private")
+        .ungated()
+        .slots("private")
+        .create()
+        .await;
+    owner.granted("private").await;
+    owner.is_gated("first").await;
+
+    let findings = shell.run("! sluice check").await;
+    for report in [findings, release.controller_log()] {
+        let names_both = |line: &str| line.contains(&guest_name) && line.contains("permission");
+        assert!(report.lines().any(names_both), "{report}");
+        assert!(report.contains("--reset-then-reuse-values"), "{report}");
+    }
+
+    shell
+        .run(&format!("kubectl delete namespace {guest_name}"))
+        .await;
+    owner.holders("shared", ["first"]).await;
+    let findings = shell.run("sluice check").await;
+    assert!(
+        findings.contains(&format!("{guest_name} does not exist")),
+        "{findings}"
+    );
+
+    release.restart_controller().await;
+    let owner = release.fixture.nth_namespace(1);
+    owner.pod("second").ungated().slots("shared").create().await;
+    owner.granted("second").await;
+    owner.pod("third").ungated().slots("shared").create().await;
+    release.uninstall(true).await;
+    release.fixture.nth_namespace(1).running("third").await;
+}
+
+mod long {
+    use super::*;
+
+    #[tokio::test]
+    async fn upgrade_repairs_a_recreated_namespace_without_a_restart() {
+        let release = RunningRelease::for_namespaces(2, async |_| {}).await;
+        let shell = Shell::open(release.fixture.plane(), "default").await;
+        let team = &release.fixture;
+        let name = team.namespace();
+        team.limit("gpu", 5).await;
+        shell.run(&format!("kubectl delete namespace {name}")).await;
+        let has_logged = |text| release.controller_log().contains(text);
+        team.eventually("the deletion", async || has_logged("treating it as empty"))
+            .await;
+
+        team.plane().namespace_named(name).await.unwrap();
+        team.limit_with("gpu", json!({"slots": 1})).await;
+        team.pod("unlabelled").ungated().create().await;
+        team.annotate("unlabelled", "sluice.dev/slots", Some("gpu"))
+            .await;
+        team.pod("waiting").ungated().slots("gpu").create().await;
+        team.eventually("the denial", async || has_logged("restore its Role"))
+            .await;
+
+        let repair = [
+            "upgrade",
+            RELEASE,
+            &chart(),
+            "-n",
+            NAMESPACE,
+            "--reset-then-reuse-values",
+        ];
+        release.helm.run(&repair).await.unwrap();
+        team.used("gpu", 1, 1).await;
+        team.holders("gpu", ["unlabelled"]).await;
+    }
+}
