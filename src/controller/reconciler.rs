@@ -34,7 +34,7 @@ use super::kube_transport::SharedTransport;
 use super::metrics::Metrics;
 use super::watch_context::ReconcilerMessage;
 use crate::election::{Heartbeat, MandateSeen};
-use crate::ledger::{Command, Epoch, Ledger, Micros, Now, Tick};
+use crate::ledger::{Command, Epoch, Ledger, Micros, Now, Span, Tick};
 
 /// Maximum sleep between passes, and so between heartbeats.
 const SLEEP_MAX: Duration = Duration::from_secs(1);
@@ -106,10 +106,11 @@ impl Reconciler {
                 self.on_message(now, message);
             }
 
-            // Read before the epoch, so that a new mandate is never used with the previous term.
+            // Read first, so that a new mandate is never used with the previous term or grace.
             let had_mandate = self.has_mandate();
             self.update_leadership(now);
-            // Between terms, a write would wait for the next mandate. A lease that expired during
+            self.update_grace(now);
+            // Without a mandate, a write would wait for the next one. A lease that expired during
             // an outage would then be revoked before its holder could renew it.
             if had_mandate || self.ledger.epoch().is_none() {
                 while let Some(effect) = self.ledger.poll_effect() {
@@ -207,6 +208,15 @@ impl Reconciler {
                 .set_leadership(&self.ledger, self.has_mandate());
             // The announcement is best effort: skip it if the channel is full or closed.
             let _ = self.terms.try_send(epoch);
+        }
+    }
+
+    /// Suspends the expiry of claims during the grace period that follows an outage.
+    fn update_grace(&mut self, now: Now) {
+        if let Some(left) = self.mandate.as_ref().and_then(MandateSeen::grace_left) {
+            let left = Span(u64::try_from(left.as_millis()).unwrap_or(u64::MAX));
+            let until = now.tick.after(left);
+            self.ledger.handle(now, Command::SuspendExpiry { until });
         }
     }
 

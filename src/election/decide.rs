@@ -8,9 +8,9 @@
 //!
 //! Additions to client-go's rules:
 //!
-//! - A leader whose mandate expires because the API server is slow or unavailable competes again
-//!   like any other candidate, for a new term. It gives up only when another process holds the
-//!   Lease.
+//! - A leader whose mandate has expired continues its term if the Lease is still its own. It gives
+//!   up only when another process holds the Lease.
+//! - A standby counts only time in which the API server responded (`takeover`).
 //! - The record's duration grows while responses are slow.
 //! - A process whose reconciler is hung neither renews nor acquires the Lease.
 //! - If the Lease is deleted, the leader recreates it immediately, and the others wait for a full
@@ -25,18 +25,10 @@
 
 use std::time::Duration;
 
+use super::grace::Grace;
 use super::record::{LeaseObject, Record};
-use super::timing::Timing;
-
-/// A reading of the local monotonic clock, as an offset from a fixed start.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
-pub struct Mono(pub Duration);
-
-impl Mono {
-    fn after(self, span: Duration) -> Self {
-        Self(self.0.saturating_add(span))
-    }
-}
+use super::takeover::TakeoverTimer;
+use super::timing::{Mono, Timing};
 
 /// An epoch in the Lease is ignored as implausible if it exceeds all other known epochs by more
 /// than this. At one term per second, that many terms would take over a century.
@@ -61,8 +53,9 @@ pub struct State {
     seen: SeenLease,
     /// Whether `seen` may be stale, so the Lease must be read before the next decision.
     must_read: bool,
-    /// Until this time, only the current holder may write the Lease.
-    reserved_until: Mono,
+    /// Until it is due, only the current holder may write the Lease.
+    takeover: TakeoverTimer,
+    grace: Grace,
     /// Earliest time for the next request.
     next_attempt: Mono,
     term: Option<Term>,
@@ -143,7 +136,8 @@ impl State {
             timing,
             seen: SeenLease::Unread,
             must_read: true,
-            reserved_until: Mono::default(),
+            takeover: TakeoverTimer::default(),
+            grace: Grace::default(),
             next_attempt: Mono::default(),
             term: None,
             highest_epoch: 0,
@@ -158,6 +152,11 @@ impl State {
     /// Returns the epoch and expiry of the latest mandate, which may already have expired.
     pub fn mandate(&self) -> Option<(u64, Mono)> {
         self.term.map(|term| (term.epoch, term.until))
+    }
+
+    /// Returns the end of the grace period that follows the latest gap between mandates.
+    pub(super) fn grace_until(&self) -> Mono {
+        self.grace.until()
     }
 
     /// Records that the caches are synced, which allows this candidate to become leader.
@@ -211,6 +210,8 @@ impl State {
             Answer::Written(lease) => self.on_written(started, now, lease),
             Answer::Found(lease) => {
                 self.must_read = false;
+                self.takeover
+                    .on_read(started, now, self.timing.retry_period);
                 self.observe(now, lease);
             }
             Answer::Conflict => {
@@ -219,6 +220,7 @@ impl State {
             }
             Answer::Failed => {
                 self.must_read = true;
+                self.takeover.on_failure(now);
                 self.next_attempt = now.max(started.after(self.timing.retry_period));
             }
         }
@@ -245,7 +247,7 @@ impl State {
         let Some(lease) = lease else {
             if known.is_some() {
                 // The deleted record may have had a longer duration than the last one observed.
-                self.reserved_until = now.after(self.timing.max_duration());
+                self.takeover = TakeoverTimer::unheld(now.after(self.timing.max_duration()));
             }
             self.seen = SeenLease::Absent;
             return;
@@ -258,11 +260,27 @@ impl State {
                 Duration::ZERO => self.timing.lease_duration,
                 claimed => claimed.min(FOREIGN_DURATION_MAX),
             };
-            self.reserved_until = if free { now } else { now.after(duration) };
+            self.takeover = if free {
+                TakeoverTimer::unheld(now)
+            } else {
+                TakeoverTimer::held(now, duration)
+            };
+            let mandate = self.timing.mandate(lease.record.duration_seconds);
+            self.grace.on_version(now, mandate);
+
             let plausible_epoch = self.plausible_epoch(lease.record.epoch);
             self.highest_epoch = self.highest_epoch.max(plausible_epoch);
         }
         self.seen = SeenLease::Present(lease);
+    }
+
+    /// Returns `true` if the Lease still records `term`. A takeover changes the holder, so a
+    /// successful renewal of that version proves that no other process has led meanwhile.
+    fn can_continue(&self, term: Term) -> bool {
+        let SeenLease::Present(lease) = &self.seen else {
+            return false;
+        };
+        !self.leaving && lease.record.holder == self.identity && lease.record.epoch == term.epoch
     }
 
     fn plausible_epoch(&self, epoch: u64) -> u64 {
@@ -321,9 +339,9 @@ pub fn decide(now: Instants, state: &State) -> Step {
             return Step::StandDown(Loss::Taken(holder.clone()));
         }
     }
-    match state.term.filter(|term| now.mono < term.until) {
-        Some(term) => lead(now, state, term),
-        None => follow(now, state),
+    match state.term {
+        Some(term) if now.mono < term.until || state.can_continue(term) => lead(now, state, term),
+        Some(_) | None => follow(now, state),
     }
 }
 
@@ -331,7 +349,7 @@ fn lead(now: Instants, state: &State, term: Term) -> Step {
     let mono = now.mono;
     let not_before = |due: Mono| {
         let at = due.max(state.next_attempt);
-        (mono < at).then(|| Step::Wait(Some(at.min(term.until))))
+        (mono < at).then_some(Step::Wait(Some(at)))
     };
     if state.must_read {
         return not_before(mono).unwrap_or(Step::Read);
@@ -390,10 +408,17 @@ fn follow(now: Instants, state: &State) -> Step {
             Step::Read
         };
     }
+    if let Some(due) = state.takeover.read_due(state.timing.retry_period) {
+        return if mono < due {
+            Step::Wait(Some(due))
+        } else {
+            Step::Read
+        };
+    }
     if !state.warm {
         return Step::Wait(None);
     }
-    let at = state.reserved_until.max(state.next_attempt);
+    let at = state.takeover.due().max(state.next_attempt);
     if mono < at {
         Step::Wait(Some(at))
     } else {

@@ -73,6 +73,12 @@ fn summary(step: &Step) -> String {
     }
 }
 
+/// Completes a read that finds version 3 of the Lease, which `b` holds.
+fn read_unchanged(state: &mut State, started: u64, now: u64) {
+    let found = Answer::Found(Some(lease(3, "b", 4)));
+    state.answered(mono(started), mono(now), found);
+}
+
 /// A mutation applied to the state before deciding.
 type Change = fn(&mut State);
 
@@ -117,11 +123,36 @@ fn decides_next_step_for_each_state() {
             0,
             "write a on 3: epoch 9 transitions 1",
         ),
-        ("held", held(), nothing, 0, "wait until 15000"),
+        ("held", held(), nothing, 0, "wait until 13000"),
+        ("held, and silent", held(), nothing, 60_000, "read"),
+        (
+            "a slow read delays the takeover",
+            held(),
+            |it| read_unchanged(it, 13_000, 18_000),
+            18_000,
+            "wait until 25000",
+        ),
+        (
+            "an early read confirms nothing",
+            held(),
+            |it| read_unchanged(it, 1_000, 2_000),
+            14_000,
+            "read",
+        ),
+        (
+            "a failed request restarts the wait",
+            held(),
+            |it| {
+                it.answered(mono(13_000), mono(20_000), Answer::Failed);
+                read_unchanged(it, 20_000, 20_000);
+            },
+            20_000,
+            "wait until 33000",
+        ),
         (
             "held, but expired",
             held(),
-            nothing,
+            |it| read_unchanged(it, 13_000, 13_000),
             15_000,
             "write a on 3: epoch 5 transitions 1",
         ),
@@ -130,12 +161,15 @@ fn decides_next_step_for_each_state() {
             held(),
             |it| it.seen(mono(9_000), lease(4, "b", 4)),
             15_000,
-            "wait until 24000",
+            "wait until 22000",
         ),
         (
             "a repeated version is not a renewal",
             held(),
-            |it| it.seen(mono(9_000), lease(3, "b", 4)),
+            |it| {
+                it.seen(mono(9_000), lease(3, "b", 4));
+                read_unchanged(it, 13_000, 13_000);
+            },
             15_000,
             "write a on 3: epoch 5 transitions 1",
         ),
@@ -206,7 +240,7 @@ fn decides_next_step_for_each_state() {
             "read",
         ),
         (
-            "cannot renew in time: competes again",
+            "cannot renew in time: continues its term",
             leader(),
             |it| {
                 it.answered(mono(2_000), mono(7_000), Answer::Failed);
@@ -217,7 +251,7 @@ fn decides_next_step_for_each_state() {
                 );
             },
             10_500,
-            "write a on 5: epoch 2 transitions 0",
+            "write a on 5: epoch 1 transitions 0",
         ),
         (
             "cannot renew in time, and another candidate holds the Lease",
@@ -252,9 +286,10 @@ fn decides_next_step_for_each_state() {
             leader(),
             |it| {
                 it.answered(mono(2_000), mono(6_900), Answer::Written(lease(6, "a", 1)));
+                assert_eq!(it.mandate(), Some((1, mono(12_000))));
             },
             12_000,
-            "write a on 6: epoch 2 transitions 0",
+            "write a on 6: epoch 1 transitions 0",
         ),
         (
             "another writer touched the Lease",

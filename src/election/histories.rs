@@ -433,6 +433,9 @@ fn unread_epoch_is_reused_until_a_status_reveals_it() {
     let mut sim = Simulation::new([100, 100]);
     assert_eq!(elect(&mut sim, 0), Some(1));
     sim.apply(&Action::Advance(20_000));
+    assert_eq!(elect(&mut sim, 0), Some(1), "the term continues");
+    sim.apply(&Action::Advance(20_000));
+    sim.candidates[0].state.need_epoch(2);
     assert_eq!(elect(&mut sim, 0), Some(2));
     sim.apply(&Action::Advance(20_000));
     sim.apply(&Action::Delete);

@@ -17,6 +17,8 @@ pub struct Mandate {
     pub epoch: u64,
     /// Expiry time, unless renewed first.
     pub until: Instant,
+    /// The time until which no claim may expire, because an outage may have blocked its renewals.
+    pub grace_until: Instant,
 }
 
 /// A shared, read-only handle to this process's mandate, which is absent while it is not the
@@ -60,6 +62,12 @@ impl MandateSeen {
         self.0.borrow().as_ref().map(|mandate| mandate.epoch)
     }
 
+    /// Returns the remaining time of the latest mandate's grace period, if any.
+    pub(crate) fn grace_left(&self) -> Option<Duration> {
+        let until = self.0.borrow().as_ref()?.grace_until;
+        until.checked_duration_since(Instant::now())
+    }
+
     /// Waits until the mandate is won, renewed or lost. Never completes once the election has
     /// ended.
     pub async fn changed(&mut self) {
@@ -84,7 +92,11 @@ mod tests {
         let seen = MandateSeen::new(receiver);
         assert_eq!(seen.left(), None);
         let until = Instant::now() + Duration::from_secs(10);
-        sender.send_replace(Some(Mandate { epoch: 3, until }));
+        sender.send_replace(Some(Mandate {
+            epoch: 3,
+            until,
+            grace_until: until,
+        }));
         assert_eq!(
             (seen.left(), seen.epoch()),
             (Some(Duration::from_secs(10)), Some(3))
@@ -99,6 +111,7 @@ mod tests {
         let mandate = move |seconds| Mandate {
             epoch: 3,
             until: start + Duration::from_secs(seconds),
+            grace_until: start,
         };
         let (sender, receiver) = watch::channel(None);
         let seen = MandateSeen::new(receiver);

@@ -18,9 +18,11 @@
 //! plane (`tests/it/election.rs`).
 
 mod decide;
+mod grace;
 mod heartbeat;
 mod mandate;
 mod record;
+mod takeover;
 mod task;
 mod timing;
 
@@ -31,10 +33,10 @@ mod histories;
 #[cfg(test)]
 mod task_tests;
 
-pub use decide::{Answer, Instants, Loss, Mono, State, Step, decide};
+pub use decide::{Answer, Instants, Loss, State, Step, decide};
 pub use heartbeat::{HUNG_AFTER, Heartbeat};
 pub(crate) use mandate::changed;
 pub use mandate::{Mandate, MandateSeen};
 pub use record::{EPOCH_ANNOTATION, LeaseObject, Record, manifest, read};
 pub use task::{Candidate, LeaseFailure, LeaseNews, LeaseStore, stand};
-pub use timing::{Timing, TimingError};
+pub use timing::{Mono, Timing, TimingError};

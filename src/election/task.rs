@@ -14,11 +14,11 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until, timeout};
 use tracing::{debug, error, info, warn};
 
-use super::decide::{Answer, Instants, Loss, Mono, State, Step, decide};
+use super::decide::{Answer, Instants, Loss, State, Step, decide};
 use super::heartbeat::Heartbeat;
 use super::mandate::{Mandate, changed};
 use super::record::{LeaseObject, Record};
-use super::timing::Timing;
+use super::timing::{Mono, Timing};
 
 /// Timeout for a Lease request. With a latency of three seconds, a request on a new connection
 /// takes six.
@@ -186,7 +186,12 @@ async fn execute(store: &impl LeaseStore, step: Step) -> Answer {
 fn publish_mandate(mandate: &watch::Sender<Option<Mandate>>, state: &State, start: Instant) {
     let next = state.mandate().and_then(|(epoch, Mono(until))| {
         let until = start.checked_add(until)?;
-        Some(Mandate { epoch, until })
+        let grace_until = start.checked_add(state.grace_until().0)?;
+        Some(Mandate {
+            epoch,
+            until,
+            grace_until,
+        })
     });
     let before = mandate.send_replace(next).map(|before| before.epoch);
     if let Some(next) = next

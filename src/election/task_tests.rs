@@ -220,10 +220,8 @@ async fn disconnected_leader_stops_at_deadline_and_recovers() {
     assert!(seen.left().is_none());
     store.0.lock().unwrap().unavailable = false;
     let recovered_at = Instant::now();
-    let reelected = first
-        .mandate
-        .wait_for(|it| it.is_some_and(|it| it.epoch == 2));
-    reelected.await.unwrap();
+    seen.begun().await;
+    assert_eq!(seen.epoch(), Some(1), "the term continues");
     assert!(
         recovered_at.elapsed() < Duration::from_secs(8),
         "{:?}",

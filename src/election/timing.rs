@@ -15,13 +15,23 @@ const LATENCY_FACTOR: u32 = 3;
 /// Maximum time that latency can add to a record's duration.
 const EXTENSION_MAX: Duration = Duration::from_secs(15);
 
+/// A reading of the local monotonic clock, as an offset from a fixed start.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
+pub struct Mono(pub Duration);
+
+impl Mono {
+    pub(super) fn after(self, span: Duration) -> Self {
+        Self(self.0.saturating_add(span))
+    }
+}
+
 /// Leader election timing settings.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Timing {
     /// How long other candidates wait after observing a change to the record.
     pub lease_duration: Duration,
     /// How long a leader may act, measured from the start of its last successful attempt. After
-    /// that it must win the election again.
+    /// that it must renew the Lease before it writes again.
     pub renew_deadline: Duration,
     /// Interval between attempts.
     pub retry_period: Duration,

@@ -84,6 +84,9 @@ pub(crate) mod bound_aliases {
     use crate::Span;
     use crate::data::bounds::*;
 
+    /// The longest time for which the expiry of claims is suspended after an outage.
+    #[deprecated(note = "the leader election computes the grace period")]
+    pub const CLAIM_RENEWAL_GRACE: Span = Span::seconds(30);
     /// The previous name of [`RECALL_TIMEOUT`].
     #[deprecated(note = "renamed to `RECALL_TIMEOUT`")]
     pub const RECALL_PATIENCE: Span = RECALL_TIMEOUT;

@@ -98,7 +98,7 @@ pub(in crate::cli) struct Arguments {
     )]
     guard_bindings: Vec<String>,
     /// Whether to elect a leader using a Lease. If false, this controller acts as the leader
-    /// immediately, even if there already is one.
+    /// immediately, even if there already is one. Two such controllers can undo each other's grants.
     #[arg(long, default_value_t = true, action = clap::ArgAction::Set)]
     leader_elect: bool,
     /// Namespace of the Lease. Defaults to the namespace of the pod or of the kubeconfig context.
@@ -108,11 +108,12 @@ pub(in crate::cli) struct Arguments {
     #[arg(long, default_value = "sluice-controller")]
     lease_name: ObjectName,
     /// Seconds after the last renewal before another controller may take over. Extended while the
-    /// API server is slow to respond.
+    /// API server is slow to respond. Above 8, clients with `--if-unavailable proceed` can run
+    /// without slots during a failover.
     #[arg(long, default_value_t = 3, value_parser = seconds::parse::<u16>)]
     lease_duration_seconds: u16,
     /// Seconds after the last renewal before the leader stops writing. Must be shorter than the
-    /// lease duration.
+    /// lease duration; read the warning there before you raise both.
     #[arg(long, default_value_t = 2.0, value_parser = seconds::parse::<f32>)]
     renew_deadline_seconds: f32,
     /// Seconds between attempts to acquire or renew the Lease.

@@ -96,6 +96,11 @@ pub enum Command {
         /// The number of the leadership term.
         epoch: Epoch,
     },
+    /// An outage may have blocked the renewals of claims, so their holders get time to renew.
+    SuspendExpiry {
+        /// The time before which no lease expires.
+        until: super::Tick,
+    },
     /// A status write completed.
     StatusWritten {
         /// The limit that was written.

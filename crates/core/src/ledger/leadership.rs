@@ -73,12 +73,6 @@ impl Ledger {
         // Another controller may have been the leader in the meantime.
         self.recounts.invalidate_list();
         let was_follower = self.leadership.epoch.is_none();
-
-        // Competing leaders raise their epochs continuously, so a raise must not delay lease expiry.
-        if was_follower || self.leads() {
-            self.context.term_start = self.context.now.tick;
-        }
-
         self.leadership.epoch = Some(epoch);
         self.recheck_epochs();
         if !was_follower {

@@ -10,8 +10,7 @@
 use super::claim::Renewal;
 use super::{Action, Actions, Request};
 use crate::data::bounds::{
-    CLAIM_LAPSE_AFTER, CLAIM_POD_CHECK_EVERY, CLAIM_RENEWAL_GRACE, EXPIRED_SESSION_LAPSE_AFTER,
-    REVOKES_REFUSED_MAX,
+    CLAIM_LAPSE_AFTER, CLAIM_POD_CHECK_EVERY, EXPIRED_SESSION_LAPSE_AFTER, REVOKES_REFUSED_MAX,
 };
 use crate::data::{
     ClaimAction, Effect, End, Found, LimitKey, PatchOutcome, RequestAction, RevokeReason, Tick,
@@ -185,7 +184,7 @@ impl Request {
         };
         let lapses = self.claim.lapse_seq == Some(seq) && lapse < expiry;
         let timeout = if lapses { lapse } else { expiry };
-        let earliest = context.term_start.after(timeout.min(CLAIM_RENEWAL_GRACE));
+        let earliest = context.expiry_suspended_until;
         Some((observed.after(timeout).max(earliest), lapses))
     }
 

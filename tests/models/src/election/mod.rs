@@ -3,7 +3,8 @@
 //!
 //! Time is not modelled, so the results hold for any clock. Any candidate may take over the Lease
 //! at any moment, as if it had expired, and a controller learns that it was deposed only when a
-//! write is rejected. The Lease may be deleted.
+//! write is rejected. That includes a leader that continues its term after a gap of any length. The
+//! Lease may be deleted.
 //!
 //! Epochs follow docs/internals/design.md 3: a new epoch is one more than the highest epoch in the
 //! Lease and all statuses, and is written to the Lease by compare-and-swap. A leader whose write is

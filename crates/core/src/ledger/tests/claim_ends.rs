@@ -134,15 +134,15 @@ fn failover_restarts_leases_and_revokes_no_claim_early() {
     assert_eq!(phase(&harness, &one), Some(ClaimPhase::Revoked));
 }
 
-/// Starts the next term of the same controller, as a re-election does.
-fn reelect(harness: &mut Harness) {
+/// Suspends expiry for 30 s, as after a long outage.
+fn suspend_expiry(harness: &mut Harness) {
     let ledger = &mut harness.controllers[0].ledger;
-    let epoch = Epoch(ledger.epoch().unwrap().0 + 1);
-    ledger.handle(ledger.context.now, Command::Lead { epoch });
+    let until = ledger.context.now.tick.after(Span::seconds(30));
+    ledger.handle(ledger.context.now, Command::SuspendExpiry { until });
 }
 
 #[test]
-fn reelection_leaves_holders_time_to_renew() {
+fn outage_leaves_holders_time_to_renew() {
     let mut harness = harness(&[("gpu", 3)]);
     let alive = create(&mut harness, claim("alive", "gpu=1", 60));
     create(&mut harness, claim("dead", "gpu=1", 60));
@@ -156,23 +156,21 @@ fn reelection_leaves_holders_time_to_renew() {
         ..ledger.context.now
     };
     ledger.handle(now, Command::Tick);
-    reelect(&mut harness);
-    harness.settle(20);
+    suspend_expiry(&mut harness);
+    harness.settle(29);
     assert_eq!(holders(&harness, "gpu"), ["alive", "dead", "short"]);
-    harness.settle(9);
-    assert_eq!(holders(&harness, "gpu"), ["alive", "dead"]);
     renew(&mut harness, &alive);
     harness.settle(2);
     assert_eq!(holders(&harness, "gpu"), ["alive"]);
 }
 
 #[test]
-fn repeated_reelections_do_not_restart_a_long_lease() {
+fn repeated_outages_do_not_restart_a_long_lease() {
     let mut harness = harness(&[("gpu", 1)]);
     let one = create(&mut harness, claim("one", "gpu=1", 200));
     for _ in 0..4 {
         harness.settle(50);
-        reelect(&mut harness);
+        suspend_expiry(&mut harness);
     }
     harness.settle(29);
     assert_eq!(phase(&harness, &one), Some(ClaimPhase::Granted));
