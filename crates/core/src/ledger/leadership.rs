@@ -1,7 +1,7 @@
 //! Leadership and epoch fencing: the ledger makes decisions only while it is the leader and has
 //! observed no later term.
 //!
-//! A follower applies events, so that its state is current when it becomes the leader, and drops
+//! A follower applies events, so that its state and timers are current when it leads, and drops
 //! finished requests. A status with a higher epoch, or with the same epoch and a different leader,
 //! means that this process may have been deposed. The ledger then stays idle until its caller has
 //! read the Lease, confirmed that this process is still the leader, and supplied a higher epoch.
@@ -11,7 +11,7 @@
 
 use super::Ledger;
 use crate::data::bounds::EPOCH_AHEAD_MAX;
-use crate::data::{Epoch, LimitKey, LimitState, Name, Uid};
+use crate::data::{Ask, Epoch, LimitKey, LimitState, Name, Uid};
 
 /// This process's leadership term, and the terms observed from other leaders.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -126,12 +126,39 @@ impl Ledger {
         }
     }
 
-    /// Drains the work queue as a follower, only dropping finished requests that no status names.
-    /// This bounds a follower's memory by the objects that exist.
+    /// Drains the work queue as a follower: starts timers, and drops finished requests that no status
+    /// names. This bounds a follower's memory by the objects that exist.
     pub(super) fn drain_as_follower(&mut self) {
         for uid in self.work_queue.drop_all() {
-            if self.requests.get(&uid).is_some_and(|it| it.can_forget()) {
+            self.record_demand_as_follower(&uid);
+            let Some(request) = self.requests.get_mut(&uid) else {
+                continue;
+            };
+            request.start_timers(self.context.now.tick);
+            if request.can_forget() {
                 self.forget(&uid);
+            }
+        }
+    }
+
+    /// Restarts the idle times of a request's limits. Their statuses need not count the request.
+    fn record_demand_as_follower(&mut self, uid: &Uid) {
+        let Some(view) = self.requests.get(uid).map(|it| it.view()) else {
+            return;
+        };
+        let Ask::Wants(wants) = &view.ask else {
+            return;
+        };
+
+        let limits = &mut self.context.limits;
+        for mention in wants.mentions.iter() {
+            let family = limits.family(&mention.limit);
+            let key = match family.and_then(|family| view.worker(family.label.as_str())) {
+                Some(worker) => mention.limit.child(&worker.into()),
+                None => mention.limit.clone(),
+            };
+            if let Some(limit) = limits.get_mut(&key) {
+                limit.record_activity(self.context.now.tick);
             }
         }
     }

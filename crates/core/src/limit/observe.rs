@@ -190,6 +190,7 @@ impl Limit {
         self.is_fill_pending = false;
         self.inherited = Inherited::default();
         self.worker.idle_since = None;
+        self.worker.active_until = None;
         self.family = FamilyState::default();
     }
 

@@ -28,6 +28,9 @@ pub(super) struct WorkerState {
     family_read_for: Option<Version>,
     /// When the limit last became free of holders and waiting requests.
     pub(super) idle_since: Option<Tick>,
+    /// The end of the last activity that this process observed as a follower. It becomes
+    /// `idle_since` if the first reconcile finds the limit idle.
+    pub(super) active_until: Option<Tick>,
     /// Whether its waiting requests do not keep the worker active (`ledger/worker_demand.rs`).
     yields: bool,
     /// Why the last write failed, unless the standing has changed since.
@@ -84,6 +87,11 @@ impl Limit {
     /// Returns since when this limit could have been deleted without losing anything.
     pub(crate) fn idle_since(&self) -> Option<Tick> {
         self.worker.idle_since
+    }
+
+    /// Records that a follower has observed a change of this limit, or of a request for it.
+    pub(crate) fn record_activity(&mut self, now: Tick) {
+        self.worker.active_until = self.empty_at().max(Some(now));
     }
 
     /// Returns `true` if this controller's deletion of the limit is in flight.
@@ -236,13 +244,14 @@ impl Limit {
             None if !self.still_grants() => None,
             None => idle,
         };
+        let since = self.worker.active_until.take().unwrap_or(now);
         let Some(after) = after else {
             self.worker.idle_since = None;
             let empty_at = self.empty_at().filter(|at| *at > now);
             return empty_at.map_or(ChildAction::Nothing, ChildAction::Wait);
         };
 
-        let at = self.worker.idle_since.get_or_insert(now).after(after);
+        let at = self.worker.idle_since.get_or_insert(since).after(after);
         if at > now {
             return ChildAction::Wait(at);
         }

@@ -37,12 +37,6 @@ impl Request {
 
         let seq = claim.seq;
         let now = context.now.tick;
-        if self.claim.renewed.is_none_or(|renewal| renewal.seq < seq) {
-            self.claim.renewed = Some(Renewal {
-                seq,
-                observed_at: now,
-            });
-        }
         let Some(revocation) = self.reason_to_revoke(context) else {
             if self.must_be_recalled(context) {
                 self.recall(0, context, actions);

@@ -14,6 +14,7 @@
 //! | `abort.rs` | rolling back a grant |
 //! | `patch_retry.rs` | retries of the patches that open a gate or raise an attempt |
 //! | `timeout.rs` | wait timeouts |
+//! | `timers.rs` | when a holder's timers start |
 //! | `wait_report.rs` | what events have reported about the wait |
 //! | `only_latest.rs` | superseded requests |
 //! | `observe.rs` | watch events, live reads and patch responses |
@@ -79,6 +80,7 @@ mod take_size;
 mod terminating;
 mod termination;
 mod timeout;
+mod timers;
 mod uncounted;
 mod values;
 mod wait_report;

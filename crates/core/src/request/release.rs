@@ -170,9 +170,7 @@ impl Request {
 
         self.stop_waiting(actions);
         self.phase = Phase::Held;
-        if end == End::Live {
-            self.held_since.get_or_insert(context.now.tick);
-        }
+        self.start_timers(context.now.tick);
         if is_just_granted {
             self.on_granted(context, actions);
         }

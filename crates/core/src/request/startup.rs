@@ -1,7 +1,7 @@
 //! Startup limits: releases a pod's slots when it first becomes Ready, or after a timeout
 //! (docs/internals/design.md 5.15).
 //!
-//! The timeout starts when this process observes the open gate, so a failover can only prolong it.
+//! The timeout starts when this process observes the open gate, so a restart can only prolong it.
 //! Tested in `ledger/tests/startup.rs` and the simulation.
 
 use super::{Action, Actions, Release, ReleaseReason, Request};

@@ -1,7 +1,7 @@
 //! `terminatingTimeoutSeconds`: releases a pod that stays terminating, as on a lost node
 //! (docs/internals/design.md 5.3).
 //!
-//! The wait starts when this process observes the deletion, so a failover can only prolong it.
+//! The wait starts when this process observes the deletion, so a restart can only prolong it.
 //! Tested in `ledger/tests/terminating.rs` and the simulation.
 
 use super::{Action, Actions, Release, ReleaseReason, Request};
@@ -29,12 +29,11 @@ impl Request {
     }
 
     /// Releases the leases of a pod that has been terminating for too long.
-    pub(super) fn free_if_overdue(&mut self, context: &Context, actions: &mut Actions) {
+    pub(super) fn free_if_overdue(&self, context: &Context, actions: &mut Actions) {
         if !self.is_terminating_pod() {
             return;
         }
         let now = context.now.tick;
-        self.terminating_since.get_or_insert(now);
         let release = Release {
             reason: ReleaseReason::Presumed,
             used: true,
