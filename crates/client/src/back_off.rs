@@ -12,7 +12,7 @@ use sluice_api::worker::parse_key;
 use tracing::warn;
 
 use crate::client::Client;
-use crate::data::{AcquireError, Draft, Keys, Loss, locked, seconds};
+use crate::data::{AcquireError, Draft, Keys, Loss, OnLoss, locked, seconds};
 use crate::request::Request;
 use crate::reuse::Extended;
 
@@ -107,6 +107,8 @@ impl Client {
             is_back_off: true,
             own_claim: true,
             lease: Some(LEASE),
+            // Releasing the claim after a pause of the API server would let requests through.
+            on_loss: OnLoss::Continue,
             timeout: Some(GRANT_TIMEOUT),
             holder: Some("back-off".to_owned()),
             ..Draft::default()
@@ -117,7 +119,6 @@ impl Client {
             match Request::new(self.clone(), draft.clone()).acquire().await {
                 Ok(slots) => match slots.lost().await {
                     Loss::Closed => return Ok(()),
-                    Loss::Expired => {}
                     loss => return Err(loss.to_string()),
                 },
                 Err(AcquireError::Closed) => return Ok(()),
