@@ -98,6 +98,8 @@ impl Ledger {
                 units_per_copy: each.unwrap_or(units),
                 copies: reuse.copies,
                 allowed: reuse.allowed,
+                acknowledged: reuse.allowed,
+                acknowledged_at: now,
                 since: now,
                 recalled_at: now,
                 is_releasing: claim.phase != ClaimPhase::Granted || claim.release,

@@ -19,7 +19,7 @@ use std::collections::BTreeMap;
 
 use super::{PooledClaim, RecallRequester};
 use crate::data::bounds::{
-    RECALL_TIMEOUT, RECALL_TURN, RECALLS_PAUSE, REUSE_QUANTUM, REUSE_QUANTUM_PER_COPY,
+    RECALL_TIMEOUT, RECALL_TURN, RECALLS_PAUSE, REUSE_QUANTUM, REUSE_QUANTUM_PER_COPY, SLOW_WRITE,
 };
 use crate::data::{LimitKey, Name, Span, Tick, Uid, Units, sum};
 
@@ -65,6 +65,9 @@ impl PooledClaims {
             }
             if claim.allowed >= known.allowed {
                 claim.recalled_at = known.recalled_at;
+            }
+            if claim.acknowledged == known.acknowledged {
+                claim.acknowledged_at = known.acknowledged_at;
             }
             claim.since = known.since;
         }
@@ -126,6 +129,24 @@ impl PooledClaims {
                 claim.units(claim.copies.saturating_sub(claim.usable()))
             }
         }))
+    }
+
+    /// Returns `true` if slots that the requester could use are recalled, and may still be idle: the
+    /// recall or their release may be a slow write.
+    pub(crate) fn awaits_release(
+        &self,
+        key: &LimitKey,
+        requester: RecallRequester<'_>,
+        now: Tick,
+    ) -> bool {
+        let mut claims = self.claims(key).filter(|claim| requester.can_use(claim));
+        claims.any(|claim| {
+            let deadline = claim
+                .recalled_at
+                .max(claim.acknowledged_at)
+                .after(SLOW_WRITE);
+            claim.is_releasing || claim.usable() < claim.copies && now < deadline
+        })
     }
 
     /// Returns the units that would be released if the requester recalled every claim that it may

@@ -8,8 +8,8 @@
 
 use super::{Action, Actions, Request};
 use crate::data::bounds::{
-    CLAIM_TIMEOUT_GRACE, CLAIM_TIMEOUT_LOOK_EVERY, CLOCK_SETTLES_AFTER, RECALL_TIMEOUT,
-    RECOUNT_TIMEOUT_GRACE, TRY_ONCE_RECALL_TIMEOUT,
+    CLAIM_TIMEOUT_GRACE, CLAIM_TIMEOUT_LOOK_EVERY, CLOCK_SETTLES_AFTER, RECOUNT_TIMEOUT_GRACE,
+    SLOW_WRITE, TRY_ONCE_RECALL_TIMEOUT,
 };
 use crate::data::{Ask, Attempt, LimitKey, Now, ParsedRequest, RequestAction, Span};
 use crate::limit::RecountPhase;
@@ -56,11 +56,11 @@ impl Request {
             let waited = self.waited(context.now);
             // A recall takes two writes and two watch events, so its round trip gets more time
             // than the decision to recall.
+            let round_trip = SLOW_WRITE.plus(SLOW_WRITE);
             let is_recalled = context
                 .pooled
-                .pending_units(key, requester, context.now.tick)
-                > 0;
-            is_recalled && waited < TRY_ONCE_RECALL_TIMEOUT.plus(RECALL_TIMEOUT)
+                .awaits_release(key, requester, context.now.tick);
+            is_recalled && waited < TRY_ONCE_RECALL_TIMEOUT.plus(round_trip)
                 || waited < TRY_ONCE_RECALL_TIMEOUT
                     && context.pooled.recallable_units(key, requester) > 0
         };

@@ -9,8 +9,8 @@ use super::{Run, Violation};
 use crate::outcome::{Call, Failure};
 use crate::workload::{GiveUp, Workload};
 
-/// A try-once request may wait 1.25 s for pooled slots to be recalled, and the ledger polls its timeout every 0.2 s.
-const RECALL_WAIT: Duration = Duration::from_millis(1_450);
+/// A try-once request may wait 3.5 s for pooled slots to be recalled, and the ledger polls its timeout every 0.2 s.
+const RECALL_WAIT: Duration = Duration::from_millis(3_700);
 /// An unused allotment is released within this time, and then counts as fully used.
 const ALLOTMENT_IDLE: Duration = Duration::from_secs(7);
 /// The time that the API server needs for the writes of one claim.

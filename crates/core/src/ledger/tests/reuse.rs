@@ -240,8 +240,14 @@ fn slot_is_not_recalled_early_while_another_limit_is_full() {
 
 #[test]
 fn zero_timeout_request_waits_briefly_for_a_pooled_slot() {
-    // The client releases the recalled claim after this many milliseconds, or never.
-    for delay in [None, Some(0), Some(800)] {
+    // The recall takes this many milliseconds. The client releases after the second delay, or never.
+    for (recall, delay) in [
+        (0, None),
+        (0, Some(0)),
+        (0, Some(3_000)),
+        (3_000, Some(0)),
+        (3_000, Some(3_000)),
+    ] {
         let mut harness = harness(&[("api", 1)]);
         create_reusable(&mut harness, "a", "a1", "api=1");
         harness.settle(1);
@@ -250,7 +256,11 @@ fn zero_timeout_request_waits_briefly_for_a_pooled_slot() {
             (wants.timeout, wants.fail_on_timeout) = (Some(Span(0)), true);
         }
         let once = create(&mut harness, view);
-        for _ in 0..delay.unwrap_or(1400) / 20 {
+        assert!(harness.step(), "the controller observes the request");
+        for _ in 0..recall / 20 {
+            harness.advance(20);
+        }
+        for _ in 0..delay.unwrap_or(3_600) / 20 {
             harness.advance(20);
             harness.drain();
         }
@@ -259,7 +269,7 @@ fn zero_timeout_request_waits_briefly_for_a_pooled_slot() {
             Some(_) => ClaimPhase::Granted,
             None => ClaimPhase::TimedOut,
         };
-        assert_eq!(phase(&harness, &once), Some(expected), "{delay:?}");
+        assert_eq!(phase(&harness, &once), Some(expected), "{recall} {delay:?}");
     }
 }
 
