@@ -12,17 +12,28 @@
 
 use std::collections::BTreeMap;
 
-use crate::data::bounds::REPLACED_WITHIN;
+use crate::data::bounds::{RECHECK_EVERY, REPLACED_WITHIN};
 use crate::data::{LimitKey, Name, Now, RequestView, Tick, Units};
 
 use super::{SortKey, workload_of};
 
 /// A workload in a limit.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
-struct CreditKey {
+pub(crate) struct CreditKey {
     limit: LimitKey,
     namespace: Name,
     workload: Name,
+}
+
+impl CreditKey {
+    pub(crate) fn limit(&self) -> &LimitKey {
+        &self.limit
+    }
+
+    /// Returns `true` if a pod belongs to this workload.
+    pub(crate) fn owns(&self, pod: &RequestView) -> bool {
+        pod.namespace == self.namespace && workload_of(pod).as_ref() == Some(&self.workload)
+    }
 }
 
 /// The credit of one workload in one limit.
@@ -53,11 +64,6 @@ impl ReplacementCredits {
         let Some(workload) = workload_of(pod) else {
             return;
         };
-        if self.next_sweep_at <= now {
-            self.next_sweep_at = now.after(REPLACED_WITHIN);
-            self.units.retain(|_, credit| credit.expires_at > now);
-        }
-
         let key = CreditKey {
             limit: limit.clone(),
             namespace: pod.namespace.clone(),
@@ -67,11 +73,22 @@ impl ReplacementCredits {
             units: 0,
             expires_at: now,
         });
-        if credit.expires_at <= now {
-            credit.units = 0;
-        }
         credit.units = credit.units.saturating_add(units);
         credit.expires_at = now.after(REPLACED_WITHIN);
+    }
+
+    /// Drops expired credit, unless its workload still holds the limit and so could deadlock.
+    pub(crate) fn expire(&mut self, now: Tick, is_holding: impl Fn(&CreditKey) -> bool) {
+        if now < self.next_sweep_at {
+            return;
+        }
+        self.next_sweep_at = now.after(RECHECK_EVERY);
+        self.units.retain(|key, credit| {
+            if credit.expires_at <= now && is_holding(key) {
+                credit.expires_at = now.after(REPLACED_WITHIN);
+            }
+            credit.expires_at > now
+        });
     }
 
     /// Deducts the units granted to a pod from its workload's credit.
@@ -112,10 +129,7 @@ impl ReplacementCredits {
             namespace: namespace.clone(),
             workload: workload.clone(),
         };
-        let known = self
-            .units
-            .get(&key)
-            .filter(|credit| credit.expires_at > now);
+        let known = self.units.get(&key);
         known.map_or(0, |credit| credit.units)
     }
 }

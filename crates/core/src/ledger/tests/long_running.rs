@@ -59,6 +59,24 @@ fn replacement_pod_bypasses_a_reservation() {
 }
 
 #[test]
+fn late_replacement_bypasses_a_reservation_only_while_its_workload_holds_the_limit() {
+    for (remaining, starts) in [("web-2", true), ("api-1", false)] {
+        let mut harness = harness(&[("gpu", 2)]);
+        edit(&mut harness, "gpu", |spec| spec.order = Order::Strict);
+        let [replaced, _] = ["web-1", remaining].map(|it| deployment_pod(&mut harness, it));
+        harness.settle(1);
+        create(&mut harness, pod("large", "gpu=2"));
+        terminate(&mut harness, &replaced);
+        harness.settle(1);
+
+        harness.advance(3_600_000);
+        let late = deployment_pod(&mut harness, "web-3");
+        harness.settle(2);
+        assert_eq!(is_gate_open(&harness, &late), starts, "{remaining}");
+    }
+}
+
+#[test]
 fn replacement_is_granted_across_a_failover() {
     let (mut harness, web, _) = reserved();
     terminate(&mut harness, &web[0]);
