@@ -6,18 +6,19 @@ use std::time::Duration;
 
 use futures::StreamExt as _;
 use futures::stream::BoxStream;
-use sluice::controller::transport::{Kind, Watched};
-use sluice::controller::{self, Config};
-use sluice::election::LeaseNews;
+use sluice::controller::transport::{Failure, Kind, Watched};
+use sluice::controller::{self, Config, Election};
+use sluice::election::{LeaseNews, Timing};
 use sluice::ledger::{ClaimOptions, LedgerBug, LimitKey, LimitSpec, MemoryBounds, Name};
 use sluice_client::{Clock, Stamp};
 use sluice_sim::rng::Rng;
 use sluice_sim::server::{Call, Change, Server, Setup};
 use sluice_sim::transport::{Connection, ModelTransport, Response};
 use tokio::sync::{Notify, watch};
-use tokio::task::JoinSet;
+use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{Instant, sleep, sleep_until};
 
+use crate::impairment::Impairment;
 use crate::limit_spec::{self, NAMESPACE};
 use crate::workload::{Edit, Workload};
 
@@ -47,6 +48,9 @@ struct State {
     busy_until: Instant,
     /// The additional time before each write is applied, as with a slow admission webhook.
     write_delay: Duration,
+    impairment: Impairment,
+    /// The number of sweeps and pod lists.
+    pod_lists: usize,
     /// Whether the create of a claim has failed or was slow enough to be hedged.
     had_doubtful_create: bool,
     /// Dropping it stops the controller.
@@ -81,6 +85,8 @@ impl Cluster {
                 rng: Rng::new(workload.seed),
                 busy_until: started,
                 write_delay: Duration::ZERO,
+                impairment: Impairment::None,
+                pod_lists: 0,
                 had_doubtful_create: false,
                 controller: JoinSet::new(),
             }),
@@ -91,12 +97,55 @@ impl Cluster {
 
     /// Starts a controller.
     pub(crate) fn start_controller(&self, workload: &Workload, bug: Option<LedgerBug>) {
-        let (config, transport) = (config(workload, bug), ModelTransport(self.clone()));
+        self.spawn_controller(config(workload, bug));
+    }
+
+    /// Starts a controller that joins the leader election, with the default timings.
+    pub(crate) fn start_replica(&self, workload: &Workload, name: &str) -> AbortHandle {
+        let config = Config {
+            process: Some(name.to_owned()),
+            election: Some(Election {
+                namespace: NAMESPACE.to_owned(),
+                name: "sluice".to_owned(),
+                host: None,
+                timing: Timing::default(),
+            }),
+            ..config(workload, None)
+        };
+        self.spawn_controller(config)
+    }
+
+    fn spawn_controller(&self, config: Config) -> AbortHandle {
+        let transport = ModelTransport(self.clone());
         self.state().controller.spawn(async move {
             let (_stop, stopped) = watch::channel(false);
             // A controller that exits makes the run miss its deadline.
             let _ = controller::run(config, transport, stopped).await;
-        });
+        })
+    }
+
+    pub(crate) fn set_impairment(&self, impairment: Impairment) {
+        self.state().impairment = impairment;
+    }
+
+    /// Returns the number of sweeps and pod lists so far.
+    pub(crate) fn pod_lists(&self) -> usize {
+        self.state().pod_lists
+    }
+
+    /// Waits for the end of a pause of the API server, if one is in progress. Delayed messages then
+    /// continue in any order.
+    async fn unpaused(&self) {
+        let pause_end = self.state().impairment.pause_end(self.elapsed());
+        if let Some(end) = pause_end {
+            self.sleep_until(end + self.latency()).await;
+        }
+    }
+
+    /// Returns `true` for one in `count` calls while `impairment` is set.
+    fn is_hit(&self, impairment: Impairment, count: u64) -> bool {
+        let mut state = self.state();
+        state.impairment == impairment && state.rng.one_in(count)
     }
 
     pub(crate) fn set_write_delay(&self, delay: Duration) {
@@ -185,8 +234,17 @@ impl Cluster {
             if is_write {
                 sleep_until(cluster.enqueue_write()).await;
             }
+            if is_write && cluster.is_hit(Impairment::SlowWrites, 100) {
+                sleep(Impairment::SLOW_WRITE).await;
+            }
+            cluster.unpaused().await;
+
             let response = cluster.with(handle);
+            if is_write && cluster.is_hit(Impairment::SlowResponses, 100) {
+                sleep(Impairment::SLOW_WRITE).await;
+            }
             sleep(cluster.latency()).await;
+            cluster.unpaused().await;
             response
         });
         match response.await {
@@ -225,6 +283,7 @@ impl Cluster {
             };
             let due = Duration::from_micros(at) + cluster.latency();
             cluster.sleep_until(due).await;
+            cluster.unpaused().await;
             Some((event, (cluster, select, position)))
         })
         .boxed()
@@ -242,6 +301,13 @@ impl Clock for Cluster {
 
 impl Connection for Cluster {
     async fn send(&self, call: Call) -> Response {
+        if self.is_hit(Impairment::FailedRequests, 10) {
+            sleep(self.latency()).await;
+            return Err(Failure::Unknown("connection reset".to_owned()));
+        }
+        if matches!(call, Call::Page(_) | Call::List(Kind::Pod, _)) {
+            self.state().pod_lists += 1;
+        }
         self.request(call.is_write(), move |server| server.serve(0, &call))
             .await
     }
@@ -259,7 +325,10 @@ impl Connection for Cluster {
     }
 
     fn watch_lease(&self) -> BoxStream<'static, LeaseNews> {
-        futures::stream::pending().boxed()
+        self.changes(|_, change| match change {
+            Change::Lease(lease) => Some(lease.clone().map_or(LeaseNews::Doubt, LeaseNews::Seen)),
+            _ => None,
+        })
     }
 
     fn server_micros(&self) -> u64 {

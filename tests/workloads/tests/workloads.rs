@@ -11,8 +11,8 @@ use std::sync::Mutex;
 use sluice_client::SeededBug;
 use sluice_sim::thread_pool;
 use sluice_workloads::{
-    Disturbance, Options, Outage, Violation, Workload, check, generate, generate_focused, run,
-    sweep, violations,
+    Disturbance, Impairment, Options, Outage, PauseRun, Replicas, Violation, Workload, check,
+    generate, generate_focused, run, sweep, violations,
 };
 
 /// The number of seeds in `tests/run`. `SLUICE_SEEDS` sets another number, and `SLUICE_SEED` the first seed.
@@ -88,6 +88,40 @@ fn generated_workloads_are_safe_fast_cheap_and_leak_nothing() {
 #[test]
 fn generated_focused_workloads_keep_every_guarantee() {
     check_seeds(generate_focused);
+}
+
+#[test]
+fn generated_pauses_change_no_leader_and_stop_no_timer() {
+    let pauses = |seconds, every_seconds| Impairment::Pauses {
+        seconds,
+        every_seconds,
+    };
+    let mut cases = vec![(Impairment::FailedRequests, Replicas::LeaderKilled)];
+    for impairment in [
+        Impairment::SlowWrites,
+        Impairment::SlowResponses,
+        pauses(3, 30),
+        pauses(10, 120),
+        pauses(20, 3_600),
+    ] {
+        for replicas in [Replicas::One, Replicas::Two, Replicas::LeaderKilled] {
+            cases.push((impairment, replicas));
+        }
+    }
+
+    let mut failures = Vec::new();
+    for seed in seeds() {
+        let (impairment, replicas) = cases[seed as usize % cases.len()];
+        let run = PauseRun {
+            seed,
+            impairment,
+            replicas,
+        };
+        if let Err(violation) = run.check() {
+            failures.push(format!("SLUICE_SEED={seed}: {violation}: {run:?}"));
+        }
+    }
+    assert!(failures.is_empty(), "{}", failures.join("\n"));
 }
 
 #[test]
