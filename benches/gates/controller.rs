@@ -13,6 +13,9 @@ use super::stage::{Stage, TIMEOUT, cpu_seconds, eventually, memory};
 /// tests need, such as pausing tokio's clock, and they make it slower.
 const BINARY: &str = "SLUICE_BINARY";
 
+/// The only user that the admission policies allow to write statuses.
+pub(super) const CONTROLLER_USER: &str = "system:serviceaccount:sluice-system:sluice";
+
 /// The command that is measured.
 pub(super) fn binary() -> OsString {
     let built = || env!("CARGO_BIN_EXE_sluice").into();

@@ -21,6 +21,7 @@
 //! | `policy-floor`, `q` | the same as `policies` with trivial match conditions, which leaves the fixed cost of each policy |
 //! | `idle`, `r` | the CPU time of idle watches, with 1 and 50 listed namespaces, against an API server without a controller |
 //! | `old-cluster`, `s` | memory, traffic and latency beside 15,000 and 150,000 realistic pods, against an empty cluster |
+//! | `large-limit`, `t` | the API server's CPU time per handover with 100 and 1,000 holders, against 10 |
 //!
 //! Everything is a ratio between interleaved runs, so that a busy machine affects both sides. The scheduler and the
 //! controller manager are not started. So no other component writes, and every write to a pod, limit, lock or event that is
@@ -33,6 +34,7 @@ mod handoff;
 mod history;
 mod hostile;
 mod idle;
+mod large_limit;
 mod lease;
 mod load;
 mod names;
@@ -58,7 +60,7 @@ type Error = Box<dyn std::error::Error + Send + Sync>;
 type Result<T, E = Error> = std::result::Result<T, E>;
 
 /// The name and the letter of each part.
-const PARTS: [(&str, &str); 18] = [
+const PARTS: [(&str, &str); 19] = [
     ("baseline", "a"),
     ("throughput", "b"),
     ("handoff", "c"),
@@ -77,6 +79,7 @@ const PARTS: [(&str, &str); 18] = [
     ("policy-floor", "q"),
     ("idle", "r"),
     ("old-cluster", "s"),
+    ("large-limit", "t"),
 ];
 
 #[tokio::main]
@@ -104,6 +107,7 @@ async fn main() -> ExitCode {
         "policy-floor" => creation::run_floor(stage, report).await,
         "idle" => idle::run(stage, report).await,
         "old-cluster" => old_cluster::run(report).await,
+        "large-limit" => large_limit::run(report).await,
         _ => statuses::run(stage, report).await,
     })
     .await

@@ -5,6 +5,7 @@ mod pods;
 mod proxy;
 
 use std::process::{Command, Stdio};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use kube::api::{Patch, PatchParams, PostParams};
@@ -12,7 +13,7 @@ use serde_json::{Value, json};
 use sluice::api::{ConcurrencyLimit, ConcurrencyLimitSpec};
 use sluice_testenv::ControllerProcess;
 
-use super::controller::{Controller, binary, log_path};
+use super::controller::{CONTROLLER_USER, Controller, binary, log_path};
 use super::report::{About, Goal, Report, median, milliseconds};
 use super::stage::{LIMIT, Stage, eventually, memory};
 use super::{Result, policies};
@@ -21,8 +22,6 @@ use proxy::{Proxy, Traffic};
 const NAMESPACES: [&str; 4] = ["team-a", "team-b", "team-c", "team-d"];
 /// The namespace of the finished and unrelated pods, and of those that are timed.
 const HOME: &str = "home";
-/// The only user that the admission policies allow to write statuses.
-const CONTROLLER_USER: &str = "system:serviceaccount:sluice-system:sluice";
 /// The chart's memory limit.
 const LIMIT_MIB: f64 = 256.0;
 /// A multiple of the duration of every watch.
@@ -130,7 +129,7 @@ async fn populate(stage: &Stage) -> Result<()> {
     controller.stop().await
 }
 
-async fn start_proxy(stage: &Stage, size: Size, unrelated: usize) -> Result<Proxy> {
+async fn start_proxy(stage: &Stage, size: Size, unrelated: usize) -> Result<Arc<Proxy>> {
     let counts = [
         ("finished", size.finished),
         ("unrelated", unrelated),
