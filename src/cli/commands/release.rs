@@ -145,7 +145,7 @@ pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
     }
 
     if holder.holds.is_some() {
-        warn_if_it_can_run(&server, &holder).await;
+        advise_deletion(&server, &holder).await;
         let recorded = async || record(&server, &target, &object, &holder, reason).await;
         poll::retry(deadline, recorded).await?;
         let annotated = async || annotate(&server, &target, &limit.uid, &holder.uid, true).await;
@@ -296,7 +296,8 @@ fn holder(lease: &Lease) -> ReleaseTarget {
     }
 }
 
-async fn warn_if_it_can_run(server: &Server, holder: &ReleaseTarget) {
+/// Warns if the released holder can still run, or can never start.
+async fn advise_deletion(server: &Server, holder: &ReleaseTarget) {
     let keys = [(
         holder.uid.clone(),
         (holder.namespace.clone(), holder.name.clone()),
@@ -304,6 +305,15 @@ async fn warn_if_it_can_run(server: &Server, holder: &ReleaseTarget) {
     .into();
     let found = lookup::by_uid(&server.client, holder.kind, &keys).await;
 
+    let is_gated = found.values().flatten().any(|it| !it.view.is_gate_open());
+    if is_gated && holder.kind != HolderKind::Claim {
+        output::print_stderr(format_args!(
+            "warning: {holder} has not started, and cannot start after its release; run `kubectl delete {} {} -n {}`",
+            holder.kind.word(),
+            holder.name,
+            holder.namespace
+        ));
+    }
     if let Some(command) = found
         .values()
         .flatten()

@@ -89,6 +89,15 @@ pub enum Cause {
 }
 
 impl Cause {
+    /// Returns the cause for a pod or Job that the annotation `sluice.dev/release` of `limit` lists.
+    pub(crate) fn released_while_gated(limit: &LimitKey) -> Self {
+        let message = format!(
+            "it was released from {limit} by force (annotation sluice.dev/release), so it would \
+             run uncounted; delete it, and create it again"
+        );
+        Self::BadAnnotation(message.into())
+    }
+
     /// Returns the name of the reason, in CamelCase.
     pub const fn reason(&self) -> &'static str {
         self.code().as_str()

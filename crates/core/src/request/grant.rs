@@ -189,7 +189,9 @@ impl Request {
             Some(AbortReason::Deleting)
         } else if !is_same {
             Some(AbortReason::Edited)
-        } else if !plan.is_backed(self.uid(), context) {
+        } else if !plan.is_backed(self.uid(), context)
+            || self.released_while_gated(context).is_some()
+        {
             Some(AbortReason::NoLongerFits)
         } else if self.timed_out(context) {
             Some(AbortReason::TimedOut)

@@ -192,6 +192,9 @@ impl Request {
         if self.view.attempt == Some(Attempt::TimedOut) {
             return Some(self.final_cause(context));
         }
+        if let Some(key) = self.released_while_gated(context) {
+            return Some(Cause::released_while_gated(key));
+        }
         if let Some(GrantBackoff { until, cause }) = &self.retry_after
             && *until > context.now.tick
         {

@@ -273,6 +273,19 @@ impl Request {
         );
     }
 
+    /// Returns a limit from which an operator has released this gated pod or Job. The release would
+    /// also remove its next lease, so it must not start. A claim is revoked instead.
+    pub(super) fn released_while_gated<'a>(&self, context: &'a Context) -> Option<&'a LimitKey> {
+        if self.is_claim() {
+            return None;
+        }
+        let shape = context.queues.shape(self.queue_state.shape()?)?;
+        shape.demand.keys().find(|key| {
+            let limit = context.limits.get(key);
+            limit.is_some_and(|limit| limit.is_released(self.uid()))
+        })
+    }
+
     /// Reads an unresolved holder live, to find out whether its pod or claim still exists.
     pub(super) fn read_holder(&self, context: &Context, actions: &mut Actions) {
         // A claim is revoked before its slots are freed, so first find out whether it still exists.

@@ -90,6 +90,18 @@ impl Simulation {
             self.clean_up();
             self.heal_holders();
             self.release_unproven_holders();
+            self.delete_released_waiters();
+        }
+    }
+
+    /// An operator deletes the pods that were released before they started, as the manual advises.
+    fn delete_released_waiters(&mut self) {
+        let is_released = |uid: &Uid| self.server.limits().any(|it| it.released.contains(uid));
+        let released = self
+            .server
+            .pods_that(|pod| pod.is_gated() && is_released(&pod.uid));
+        for uid in released {
+            self.server.delete_pod(&uid);
         }
     }
 

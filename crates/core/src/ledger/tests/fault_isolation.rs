@@ -217,3 +217,23 @@ fn request_is_not_starved_while_the_lease_list_is_full() {
     }
     assert!(is_gate_open(&harness, &both));
 }
+
+#[test]
+fn pod_that_was_released_while_gated_never_starts() {
+    let mut harness = harness(&[("gpu", 1)]);
+    let released = submit(&mut harness, "ns", "released", "gpu=1");
+    harness.unpatchable.push(released.clone());
+    harness.settle(10);
+    operator_release(&mut harness, "gpu", &released);
+    harness.settle(10);
+
+    harness.unpatchable.clear();
+    harness.settle(200);
+    assert!(!is_gate_open(&harness, &released));
+    let status = harness.ledger().told(&released, |_| true).unwrap();
+    assert!(status.message.contains("delete it"), "{}", status.message);
+
+    let next = submit(&mut harness, "ns", "next", "gpu=1");
+    harness.settle(1);
+    assert!(is_gate_open(&harness, &next));
+}
