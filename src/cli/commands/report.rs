@@ -16,7 +16,7 @@ use crate::api::names;
 use crate::cli::args::{Scope, Server, TargetArgs};
 use crate::cli::error::CliError;
 use crate::cli::output;
-use crate::cli::query::read::limits;
+use crate::cli::query::read::{family, limits};
 use crate::controller::translate;
 use crate::ledger::{LimitKey, LimitKind, Units};
 
@@ -28,6 +28,8 @@ mod uses;
 
 /// Interval at which an unchanged count is rewritten, so that the report does not appear stale.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(60);
+/// Interval between reads of a worker's limit that does not exist yet.
+const WORKER_POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// Minimum value of `--every`.
 const INTERVAL_MIN: Duration = Duration::from_secs(1);
 
@@ -72,6 +74,9 @@ struct Count {
 pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
     let every = arguments.every.as_deref().map(parse_interval).transpose()?;
     let (server, target) = arguments.named.open(&arguments.scope).await?;
+    if every.is_some() {
+        wait_for_worker(&server, &target).await?;
+    }
     let mut last = report(&server, &target, &arguments.command).await?;
     print_count(&target, last)?;
 
@@ -79,6 +84,9 @@ pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
     loop {
         tokio::time::sleep(every).await;
         match report(&server, &target, &arguments.command).await {
+            Err(error @ CliError::Missing(_)) => {
+                output::print_stderr(format_args!("{error}; no report counts until it exists"));
+            }
             Ok(count) if count != last => {
                 print_count(&target, count)?;
                 last = count;
@@ -87,6 +95,28 @@ pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
             Err(error) => output::print_stderr(format_args!(
                 "{error}; the last report for {target} remains in effect"
             )),
+        }
+    }
+}
+
+/// Waits while `target` is a worker whose limit has not been created.
+async fn wait_for_worker(server: &Server, target: &LimitKey) -> Result<(), CliError> {
+    if limits::find(server, target).await?.is_some()
+        || family::family(server, target, None).await?.is_none()
+    {
+        return Ok(());
+    }
+
+    output::print_notes(&[format!(
+        "waiting for {target}, which is created when a request first needs it; the report does not \
+         count until then, so the first requests can start regardless of external usage"
+    )]);
+    loop {
+        tokio::time::sleep(WORKER_POLL_INTERVAL).await;
+        match limits::find(server, target).await {
+            Ok(Some(_)) => return Ok(()),
+            Ok(None) => {}
+            Err(error) => output::print_stderr(format_args!("{error}")),
         }
     }
 }

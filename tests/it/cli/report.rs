@@ -7,7 +7,7 @@ use sluice_testenv::write_script;
 
 use super::output_json;
 use super::run::{Running, UNTIL_GO};
-use crate::support::tools::run_to_exit;
+use crate::support::tools::{Process, run_to_exit};
 use crate::support::{Fixture, Shell, commands};
 
 /// Writes a script that prints these uses, and returns its path.
@@ -31,6 +31,29 @@ async fn annotation(fixture: &Fixture, limit: &str) -> Option<String> {
 async fn set_annotation(fixture: &Fixture, value: Option<&str>) {
     let patch = json!({"metadata": {"annotations": {(names::OUTSIDE): value}}});
     fixture.patch_limit("matlab", patch).await;
+}
+
+#[tokio::test]
+async fn reporter_waits_for_the_limit_of_its_worker() {
+    let fixture = Fixture::new("cli-report-worker").await;
+    fixture.family("gpu", 2).await;
+    let folder = tempfile::tempdir().unwrap();
+    let log = folder.path().join("log");
+    let line = report(&fixture, "gpu:w --every 1h", &script(&folder, "desk\\n"));
+    let mut command = fixture.sluice_command(&line);
+    let _reporter = Process::start(command.stderr(std::fs::File::create(&log).unwrap()));
+    let has_warned = async || {
+        std::fs::read_to_string(&log)
+            .unwrap()
+            .contains("does not count")
+    };
+    fixture.eventually("the warning", has_warned).await;
+
+    fixture.pod("first").slots("gpu").worker("w").create().await;
+    fixture.granted("first").await;
+    fixture.counted("sluice_slots_outside{").await;
+    fixture.pod("next").slots("gpu").worker("w").create().await;
+    fixture.used("gpu--w", 1, 1).await;
 }
 
 #[tokio::test]

@@ -59,11 +59,11 @@ impl Limit {
     }
 
     /// Returns `true` if deleting this worker limit would lose a manual slot count, a quarantine or
-    /// reported external usage.
+    /// a usage report. Even a report of 0 counts, because the next report needs the object.
     fn has_user_state(&self, owner: &Owner) -> bool {
         self.manual_units(owner.units).is_some()
             || self.object().is_some_and(|it| it.set_aside.is_some())
-            || self.outside().is_some_and(|it| it.units > 0)
+            || self.object().is_some_and(|it| it.outside.is_some())
     }
 
     /// Returns `true` if the limit stores nothing but the annotation that releases a holder.

@@ -107,7 +107,7 @@ fn worker_with_state_is_not_deleted() {
     let states: [fn(&mut Harness, bool); 4] = [
         |it, is_set| edit(it, "gpu--w", |spec| spec.capacity = 3 - u64::from(is_set)),
         |it, is_set| it.server.set_quarantine(&limit("gpu--w"), is_set),
-        |it, is_set| it.server.report(&limit("gpu--w"), Some(u64::from(is_set))),
+        |it, is_set| it.server.report(&limit("gpu--w"), is_set.then_some(0)),
         |it, is_set| {
             let period = Span::seconds(if is_set { 86_400 } else { 1 });
             edit(it, "gpu", |spec| {
@@ -413,4 +413,17 @@ fn try_once_claim_is_granted_by_a_new_worker() {
         harness.settle(5);
         assert!(harness.server.pods[&once].granted.is_some(), "seed {seed}");
     }
+}
+
+#[test]
+fn worker_with_a_report_of_zero_keeps_its_limit() {
+    let mut harness = family(3);
+    run(&mut harness, "w");
+    harness.server.report(&limit("gpu--w"), Some(0));
+    harness.settle(700);
+    assert_eq!(workers(&harness), ["w"]);
+
+    harness.server.report(&limit("gpu--w"), None);
+    harness.settle(700);
+    assert!(workers(&harness).is_empty());
 }
