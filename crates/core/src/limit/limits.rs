@@ -232,7 +232,7 @@ impl Limits {
             && !self.get(family).is_some_and(Limit::can_replace_workers);
         match self
             .get(key)
-            .and_then(|limit| limit.write.last_rejection().cloned())
+            .and_then(|limit| limit.update_rejection().cloned())
         {
             _ if full => Cause::TooManyWorkers(family.clone()),
             Some(message) => Cause::ChildRefused(key.clone(), message),

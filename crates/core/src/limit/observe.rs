@@ -178,6 +178,7 @@ impl Limit {
     fn reset_incarnation(&mut self, delta: &mut LimitDelta) {
         let queued = std::mem::take(&mut self.adds).into_keys();
         let sent = self.write.reset().map(|flight| flight.adds);
+        self.worker.forget_rejection();
         delta.changed.extend(queued);
         delta
             .changed

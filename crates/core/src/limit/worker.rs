@@ -8,7 +8,8 @@ use std::sync::Arc;
 
 use super::observed::Ticket;
 use super::{ChildAction, DesiredWorker, Limit, Observation, StaleReason, Standing};
-use crate::data::{ChildOutcome, ChildWrite, Owner, Span, Tick, Version};
+use crate::data::backoff::back_off;
+use crate::data::{ChildOutcome, ChildWrite, Name, Owner, Span, Tick, Version};
 
 /// The cause that is reported if an update of a worker limit is applied with another spec.
 const UPDATE_ALTERED: &str = "the stored spec differs from the family's; exclude worker limits from \
@@ -33,13 +34,36 @@ pub(super) struct WorkerState {
     pub(super) active_until: Option<Tick>,
     /// Whether its waiting requests do not keep the worker active (`ledger/worker_demand.rs`).
     yields: bool,
-    /// Why the last write failed, unless the standing has changed since.
-    rejection: Option<Arc<str>>,
+    /// The backoff of creations and updates. A change of the standing resets it.
+    update: Backoff,
+    /// The backoff of deletions. A new holder resets it.
+    deletion: Backoff,
 }
 
 impl WorkerState {
     pub(super) fn forget_rejection(&mut self) {
-        self.rejection = None;
+        self.update = Backoff::default();
+        self.deletion = Backoff::default();
+    }
+}
+
+/// The consecutive rejections of one operation. They delay no other operation, and no status write.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+struct Backoff {
+    rejections: u32,
+    retry_at: Tick,
+    message: Option<Arc<str>>,
+}
+
+impl Backoff {
+    fn on_rejected(&mut self, name: &Name, message: &str, now: Tick) {
+        self.rejections = self.rejections.saturating_add(1);
+        self.retry_at = now.after(back_off(self.rejections, name.as_str()));
+        self.message = Some(message.into());
+    }
+
+    fn delayed_until(&self, now: Tick) -> Option<Tick> {
+        (self.retry_at > now).then_some(self.retry_at)
     }
 }
 
@@ -53,9 +77,9 @@ impl Limit {
         self.object()?.owner.as_ref()
     }
 
-    /// Returns why this outdated worker could not be updated, if an update has failed.
+    /// Returns why this worker limit could not be created or updated, if that has failed.
     pub(crate) fn update_rejection(&self) -> Option<&Arc<str>> {
-        self.worker.rejection.as_ref()
+        self.worker.update.message.as_ref()
     }
 
     /// Returns `true` if deleting this worker limit would lose a manual slot count, a quarantine or
@@ -99,9 +123,10 @@ impl Limit {
         self.worker.deleting.is_some()
     }
 
-    /// Returns `true` if the last write was rejected or timed out, and its backoff has not elapsed.
+    /// Returns `true` if a deletion was rejected or a write timed out, and its backoff has not elapsed.
     pub(crate) fn is_backing_off(&self, now: Tick) -> bool {
-        self.read.is_needed() && self.no_write_before(now).is_some()
+        self.worker.deletion.delayed_until(now).is_some()
+            || self.read.is_needed() && self.no_write_before(now).is_some()
     }
 
     /// Deletes an idle worker limit before its timeout, so that another worker can be admitted.
@@ -145,7 +170,10 @@ impl Limit {
         if self.worker.is_being_written || undecided {
             return ChildAction::Nothing;
         }
-        if let Some(at) = self.no_write_before(now) {
+        if let Some(at) = self
+            .no_write_before(now)
+            .max(self.worker.update.delayed_until(now))
+        {
             return ChildAction::Wait(at);
         }
 
@@ -160,7 +188,12 @@ impl Limit {
                 self.mark_stale(StaleReason::WorkerRegistered);
                 ChildAction::Read
             }
-            Some(_) => self.update_worker(desired).unwrap_or(ChildAction::Nothing),
+            Some(_) => {
+                // The family retries a rejected eviction.
+                let retry_at = self.worker.deletion.delayed_until(now);
+                let wait = retry_at.map_or(ChildAction::Nothing, ChildAction::Wait);
+                self.update_worker(desired).unwrap_or(wait)
+            }
         };
         if let ChildAction::Write(_) | ChildAction::Revert(_) = action {
             self.worker.is_being_written = true;
@@ -227,6 +260,9 @@ impl Limit {
         let empty = self
             .status()
             .is_some_and(|status| status.entries().next().is_none());
+        if !empty {
+            self.worker.deletion = Backoff::default();
+        }
         let busy = is_needed
             || !empty
             || !self.adds.is_empty()
@@ -252,6 +288,7 @@ impl Limit {
         };
 
         let at = self.worker.idle_since.get_or_insert(since).after(after);
+        let at = at.max(self.worker.deletion.retry_at);
         if at > now {
             return ChildAction::Wait(at);
         }
@@ -275,7 +312,13 @@ impl Limit {
         self.worker.is_being_written = false;
         let deleting = self.worker.deleting.take();
         match outcome {
-            ChildOutcome::Written(object) => return Some(Observation::Written(*object)),
+            ChildOutcome::Written(object) => {
+                // The result for an outdated worker may have been altered.
+                if self.standing() == Standing::Current {
+                    self.worker.update = Backoff::default();
+                }
+                return Some(Observation::Written(*object));
+            }
             ChildOutcome::Deleted => return deleting.map(Observation::Absent),
             ChildOutcome::Unknown => {
                 self.mark_stale(StaleReason::OutcomeUnknown);
@@ -283,7 +326,12 @@ impl Limit {
             }
             ChildOutcome::Doubtful(message) => {
                 self.mark_stale(StaleReason::OutcomeUnknown);
-                self.on_worker_write_rejected(&message, now);
+                let backoff = if deleting.is_some() {
+                    &mut self.worker.deletion
+                } else {
+                    &mut self.worker.update
+                };
+                backoff.on_rejected(&self.key.name, &message, now);
             }
         }
         None
@@ -302,13 +350,10 @@ impl Limit {
             .owner()
             .is_some_and(|it| it.generation == family_generation);
         if is_result && is_latest && self.standing() == Standing::Outdated {
-            self.on_worker_write_rejected(UPDATE_ALTERED, now);
+            self.worker
+                .update
+                .on_rejected(&self.key.name, UPDATE_ALTERED, now);
         }
-    }
-
-    fn on_worker_write_rejected(&mut self, message: &str, now: Tick) {
-        self.worker.rejection = Some(message.into());
-        self.write.on_rejected(&self.key.name, message, now);
     }
 }
 

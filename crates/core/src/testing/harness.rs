@@ -68,7 +68,9 @@ pub struct Harness {
     /// Patch kinds that a policy denies.
     pub(crate) denied: Vec<PatchKind>,
     /// Pods that no account has permission to patch.
-    pub(crate) unpatchable: Vec<Uid>,
+    pub unpatchable: Vec<Uid>,
+    /// Whether a policy rejects every creation, update and deletion of a worker limit.
+    pub rejects_workers: bool,
     /// Whether a webhook changes the order in each update of a worker limit.
     pub(crate) alters_workers: bool,
     /// The seeded bug, if any.
@@ -401,6 +403,12 @@ impl Harness {
                 return Some(Command::JobPodsRead {
                     job: job.clone(),
                     running: Some(false),
+                });
+            }
+            Effect::WriteChild(write) if self.rejects_workers => {
+                return Some(Command::ChildWritten {
+                    limit: write.limit().clone(),
+                    outcome: crate::ChildOutcome::Doubtful("denied by a policy".into()),
                 });
             }
             Effect::WriteChild(write) if self.alters_workers => {

@@ -427,3 +427,32 @@ fn worker_with_a_report_of_zero_keeps_its_limit() {
     harness.settle(700);
     assert!(workers(&harness).is_empty());
 }
+
+#[test]
+fn rejected_worker_writes_back_off_and_delay_no_grant() {
+    let mut harness = family(3);
+    run(&mut harness, "w");
+    harness.rejects_workers = true;
+    let uncreated = submit(&mut harness, "new", 0);
+    harness.settle(700);
+
+    harness.traffic = Some(Vec::new());
+    harness.settle(120);
+    let traffic = harness.traffic.take().unwrap();
+    assert!(
+        !traffic
+            .iter()
+            .any(|it| matches!(it, Effect::WriteStatus(_)))
+    );
+    // Two workers, each with a delay of 15 to 30 s.
+    let retries = traffic
+        .iter()
+        .filter(|it| matches!(it, Effect::WriteChild(_)))
+        .count();
+    assert!((4..=16).contains(&retries), "{retries}");
+
+    run(&mut harness, "w");
+    harness.rejects_workers = false;
+    harness.settle(45);
+    assert!(is_gate_open(&harness, &uncreated));
+}
