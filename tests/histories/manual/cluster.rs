@@ -9,7 +9,7 @@ use sluice_core::testing::server::{Change, entries};
 use sluice_core::{
     ClaimPhase, LedgerBug, LimitKey, Micros, Name, PodPhase, RequestView, Span, Uid,
 };
-use sluice_manual::{Action, GUEST_LABEL, Key, State, Status};
+use sluice_manual::{Action, Disruption, GUEST_LABEL, Key, State, Status};
 
 use super::objects::{self, GUEST};
 
@@ -55,6 +55,9 @@ impl Cluster {
                 server.edit_spec(&objects::key(key), |it| it.mode = objects::mode(mode));
             }
             Action::Release(key, name) => server.touch_limit(&objects::key(key), [uid(name)]),
+            Action::Report(key, slots) => server.report(&objects::key(key), *slots),
+            Action::Disrupt(disruption) => self.set_disruption(disruption, true),
+            Action::Recover(disruption) => self.set_disruption(disruption, false),
             Action::Relabel(name, labels) => {
                 self.edit(name, |pod| pod.labels = Arc::new(objects::labels(labels)));
             }
@@ -73,6 +76,18 @@ impl Cluster {
                 }
                 _ => drop(server.delete_pod(&uid(name))),
             },
+        }
+    }
+
+    fn set_disruption(&mut self, disruption: &Disruption, is_active: bool) {
+        let harness = &mut self.harness;
+        match disruption {
+            Disruption::Quarantine(key) => {
+                harness.server.set_quarantine(&objects::key(key), is_active)
+            }
+            Disruption::RejectedUpdates(name) if is_active => harness.unpatchable.push(uid(name)),
+            Disruption::RejectedUpdates(_) => harness.unpatchable.clear(),
+            Disruption::RejectedWorkers => harness.rejects_workers = is_active,
         }
     }
 

@@ -11,7 +11,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use cluster::Cluster;
 use sluice_core::LedgerBug;
-use sluice_manual::{Action, Generator, Model, ROUND_SECONDS, Rule, Scope, Violation};
+use sluice_manual::{
+    Action, DISRUPTION_SECONDS, Disruption, Generator, Model, ROUND_SECONDS, Rule, Scope, Violation,
+};
 
 const ROUNDS: usize = 40;
 /// The interval between observations.
@@ -42,8 +44,13 @@ impl History {
     }
 
     fn round(&mut self) -> Result<(), Vec<Violation>> {
-        let change = self.generator.change(&self.model);
-        self.apply(change);
+        let disruption = self.generator.disruption(&self.model);
+        // A round makes one change, and a policy for workers needs one to have an effect.
+        if let [] | [Action::Disrupt(Disruption::RejectedWorkers)] = disruption[..] {
+            let change = self.generator.change(&self.model);
+            self.apply(change);
+        }
+        self.apply(disruption);
         let traffic = self.generator.traffic(&self.model);
         self.apply(traffic);
         if self.generator.restarts() {
@@ -52,7 +59,12 @@ impl History {
         }
 
         self.observe()?;
-        let decided = self.advance(ROUND_SECONDS - TICK_SECONDS)?;
+        self.advance(DISRUPTION_SECONDS)?;
+        for action in Generator::recovery(&self.model) {
+            self.apply(vec![action]);
+            self.observe()?;
+        }
+        let decided = self.advance(ROUND_SECONDS - DISRUPTION_SECONDS - TICK_SECONDS)?;
         // A reservation that lasts exactly one round ends in the last tick.
         let has_late_grant = !self.advance(TICK_SECONDS)?.is_subset(&decided);
 

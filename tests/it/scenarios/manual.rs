@@ -39,7 +39,9 @@ async fn run(seed: u64) {
         let change = generator.change(&history.model.borrow());
         // A running controller could recreate a worker's limit before a user's limit replaces it.
         let takes_name = |it: &Action| matches!(it, Action::Create(key, _) if key.contains(':'));
-        let is_down = generator.restarts() || change.iter().any(takes_name);
+        // No status reveals when a running controller has observed a report.
+        let is_report = matches!(change[..], [Action::Report(..)]);
+        let is_down = generator.restarts() || is_report || change.iter().any(takes_name);
         if is_down {
             history.log.borrow_mut().push("stop".to_owned());
             history.fixture.kill_controllers();
@@ -162,6 +164,14 @@ impl History {
             Action::ScaleWorker(key, slots) => self.set(key, "/spec/slots", &json!(slots)).await,
             Action::EditWorker(key, mode) => self.set(key, "/spec/mode", &json!(mode)).await,
             Action::Release(key, name) => self.release(key, name).await,
+            Action::Report(key, slots) => {
+                let report = slots.map(|slots| format!("{slots} 2026-01-01T00:00:00Z"));
+                let patch = json!({"metadata": {"annotations": {(names::OUTSIDE): report}}});
+                self.fixture.patch_limit(&self.locate(key).1, patch).await;
+            }
+            Action::Disrupt(_) | Action::Recover(_) => {
+                self.fail("disruptions need a simulated clock")
+            }
             Action::Relabel(name, labels) => {
                 let labels = json!({"team": labels.get("team"), "host": labels.get("host")});
                 let (_, namespace) = self.find(name).await;

@@ -20,8 +20,14 @@ pub enum Action {
     ScaleWorker(Key, u64),
     /// Sets the mode of a worker's limit, which Sluice must revert.
     EditWorker(Key, &'static str),
-    /// Releases the named holder from one limit by force.
+    /// Releases the named request from one limit by force.
     Release(Key, String),
+    /// Reports the usage of a limit outside Sluice, or removes the report.
+    Report(Key, Option<u64>),
+    /// Starts a disruption.
+    Disrupt(Disruption),
+    /// Ends the disruption.
+    Recover(Disruption),
     /// Replaces the labels of the named holder.
     Relabel(String, BTreeMap<String, String>),
     /// Creates a request.
@@ -30,6 +36,17 @@ pub enum Action {
     MarkReady(String),
     /// Terminates the named holder, or deletes the request if it is waiting.
     Finish(String),
+}
+
+/// A condition that prevents some writes at the start of a round.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Disruption {
+    /// An administrator has quarantined a limit or lock.
+    Quarantine(Key),
+    /// A policy rejects every update of the named pod.
+    RejectedUpdates(String),
+    /// A policy rejects every creation, update and deletion of a worker's limit.
+    RejectedWorkers,
 }
 
 impl fmt::Display for Action {

@@ -1,6 +1,7 @@
 //! Random histories. Each round makes one change as an administrator, and then finishes and submits
 //! requests.
 
+mod disruptions;
 mod specs;
 
 use std::collections::BTreeMap;
@@ -13,6 +14,9 @@ use crate::request::{Amount, Entry, IfMissing, Key, Kind, Namespace, Request};
 
 /// The length of a round. Every delay that a history can cause ends within it, or within none.
 pub const ROUND_SECONDS: u64 = 60;
+
+/// The length of a disruption. The backoff that it causes ends within the round.
+pub const DISRUPTION_SECONDS: u64 = 8;
 
 /// The length of a hold, which therefore ends early in the next round.
 const HOLD_SECONDS: u64 = ROUND_SECONDS + 10;
@@ -69,7 +73,7 @@ impl Generator {
         };
 
         let delete = Action::Delete(key.to_owned());
-        let action = match self.rng.u8(..24) {
+        let action = match self.rng.u8(..28) {
             0 => Some(delete),
             1 | 2 => return vec![delete, self.create(key)],
             3 if model.manifests.spec(NAMESAKE).is_some() => Some(Action::Delete(NAMESAKE.into())),
@@ -77,6 +81,7 @@ impl Generator {
             4..=9 => self.change_worker(model),
             10 | 11 => self.release(model),
             12 | 13 => self.relabel(model),
+            14..=17 => self.report(model),
             _ => None,
         };
         let edit = || Action::Edit(key.to_owned(), self.edit(key, spec));
@@ -106,6 +111,18 @@ impl Generator {
         has_gate.then(|| Action::Release(key, request.name.clone()))
     }
 
+    /// Reports usage for a limit that is known to exist, because it has a holder or a report.
+    fn report(&mut self, model: &Model) -> Option<Action> {
+        if self.one_in(2)
+            && let Some(key) = self.rng.choice(model.reports.keys())
+        {
+            let slots = self.one_of(&[None, Some(0), Some(1), Some(3)]);
+            return Some(Action::Report(key.clone(), slots));
+        }
+        let (key, _) = self.required_count(model)?;
+        (key != LOCK).then(|| Action::Report(key, Some(self.one_of(&[0, 0, 1]))))
+    }
+
     fn relabel(&mut self, model: &Model) -> Option<Action> {
         let (_, request) = self.required_count(model)?;
         (request.kind == Kind::Pod).then(|| Action::Relabel(request.name.clone(), self.labels()))
@@ -126,7 +143,8 @@ impl Generator {
         let mut actions = Vec::new();
         for (name, request) in &model.waiting {
             // A hold that started late would end in the middle of a check.
-            if self.one_in(2) || matches!(request.kind, Kind::Hold { .. }) {
+            let is_hold = matches!(request.kind, Kind::Hold { .. });
+            if self.one_in(2) || is_hold || model.released_while_gated.contains(name) {
                 actions.push(Action::Finish(name.clone()));
             }
         }

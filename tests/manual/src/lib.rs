@@ -29,8 +29,8 @@ mod model;
 mod request;
 mod verdict;
 
-pub use action::Action;
+pub use action::{Action, Disruption};
 pub use checks::{Rule, State, Status, Violation};
-pub use generate::{Generator, ROUND_SECONDS, Scope};
+pub use generate::{DISRUPTION_SECONDS, Generator, ROUND_SECONDS, Scope};
 pub use model::Model;
 pub use request::{Amount, Entry, GUEST_LABEL, IfMissing, Key, Kind, Namespace, Request};

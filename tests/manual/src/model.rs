@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::action::Action;
+use crate::action::{Action, Disruption};
 use crate::bucket::Bucket;
 use crate::holder::{Clock, Count, Holder};
 use crate::manifests::{Limit, Manifests, parent};
@@ -22,6 +22,11 @@ pub struct Model {
     pub(crate) buckets: BTreeMap<Key, Bucket>,
     /// The workers for which `maxWorkers` has permitted a limit.
     pub(crate) admitted: BTreeSet<Key>,
+    /// The latest usage report of each limit.
+    pub(crate) reports: BTreeMap<Key, u64>,
+    pub(crate) disruption: Option<Disruption>,
+    /// The pods that were released before they started. If one does start, it must be counted.
+    pub(crate) released_while_gated: BTreeSet<String>,
     /// When an edit last added `decay` to a manifest, in seconds.
     decay_added_at: BTreeMap<Key, u64>,
 }
@@ -46,6 +51,14 @@ impl Model {
             Action::Delete(key) => self.delete(key),
             Action::ScaleWorker(key, slots) => self.manifests.scale(key, *slots),
             Action::Release(key, name) => self.release(key, name),
+            Action::Report(key, Some(slots)) => {
+                self.reports.insert(key.clone(), *slots);
+            }
+            Action::Report(key, None) => {
+                self.reports.remove(key);
+            }
+            Action::Disrupt(disruption) => self.disruption = Some(disruption.clone()),
+            Action::Recover(_) => self.disruption = None,
             Action::Relabel(name, labels) => {
                 if let Some(holder) = self.holders.get_mut(name) {
                     holder.request.labels.clone_from(labels);
@@ -100,6 +113,7 @@ impl Model {
     fn delete_object(&mut self, key: &str) {
         self.manifests.delete(key);
         self.buckets.remove(key);
+        self.reports.remove(key);
         for holder in self.holders.values_mut() {
             holder.counts.remove(key);
             holder.released.remove(key);
@@ -119,6 +133,7 @@ impl Model {
 
     fn release(&mut self, key: &str, name: &str) {
         let Some(holder) = self.holders.get_mut(name) else {
+            self.released_while_gated.insert(name.to_owned());
             return;
         };
         holder.released.insert(key.to_owned());

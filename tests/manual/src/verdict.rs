@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use crate::action::Disruption;
 use crate::holder::{Count, Holder};
 use crate::manifests::{Demand, Limit, parent};
 use crate::model::Model;
@@ -28,6 +29,10 @@ pub(crate) enum Verdict {
 impl Model {
     /// "Grants are all-or-nothing."
     pub(crate) fn verdict(&self, request: &Request, estimate: Estimate) -> Verdict {
+        if estimate == Estimate::AtMost && self.released_while_gated.contains(&request.name) {
+            return Verdict::Blocked("it was released before it started");
+        }
+
         let resolution = self.manifests.resolve(request);
         let mut verdict = resolution.problem.map_or(Verdict::Starts, Verdict::Blocked);
         for (demand, limit) in self.enforced(&resolution.demands) {
@@ -76,6 +81,9 @@ impl Model {
 
         if limit.spec["mode"] == "Paused" {
             Some("the limit is paused")
+        } else if matches!(&self.disruption, Some(Disruption::Quarantine(key)) if *key == demand.manifest)
+        {
+            Some("the limit is quarantined")
         } else if demand.is_rate && !limit.has("decay") {
             Some("the limit has no decay")
         } else if request.kind == Kind::Job && !demand.is_rate && is_for_pods {
@@ -113,6 +121,8 @@ impl Model {
         used += limit.names_in_service().filter(is_withheld).count() as u64;
         if limit.has("decay") {
             used += self.consumed(&demand.key, estimate);
+        } else if !limit.has("slotNames") {
+            used += self.reports.get(&demand.key).unwrap_or(&0);
         }
 
         if used + demand.slots > limit.slots {
@@ -179,12 +189,13 @@ impl Model {
         busy.cloned().collect()
     }
 
-    /// Counts the workers "with a holder or a waiting request", and those whose limit "is scaled" or
-    /// "has a rate that has not refilled" (workers.md).
+    /// Counts the workers "with a holder or a waiting request", and those whose limit "is scaled",
+    /// "has a usage report" or "has a rate that has not refilled" (workers.md).
     fn active_workers(&self, family: &str) -> usize {
         let mut active = self.busy_workers(family, Estimate::AtMost);
         active.extend(self.waiting_demands().into_iter().map(|demand| demand.key));
         active.extend(self.manifests.scaled_workers().cloned());
+        active.extend(self.reports.keys().cloned());
         let is_refilling = |key: &&Key| self.consumed(key, Estimate::AtMost) > 0;
         active.extend(self.buckets.keys().filter(is_refilling).cloned());
 
