@@ -51,3 +51,24 @@ async fn pod_keeps_waiting_after_timeout_by_default() {
     fixture.granted("b").await;
     fixture.finish().await;
 }
+
+#[tokio::test]
+async fn shortest_timeout_fails_only_a_blocked_pod() {
+    let fixture = Fixture::new("shortest-timeout").await;
+    fixture.family("gpu", 1).await;
+    fixture
+        .limit_is("gpu", "ready", |it| it.holds("Ready").is_some())
+        .await;
+    let pod = |name| {
+        fixture
+            .pod(name)
+            .slots("gpu")
+            .worker("new")
+            .waits_at_most("1ms")
+    };
+    pod("free").create().await;
+    fixture.running("free").await;
+    pod("blocked").create().await;
+    fixture.failed("blocked").await;
+    fixture.finish().await;
+}

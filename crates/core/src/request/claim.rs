@@ -189,10 +189,10 @@ impl Request {
         denies.then_some(cause)
     }
 
-    /// Records that a scheduling pass could not grant the claim. Returns `true` if it needs to be
+    /// Records that a scheduling pass could not grant the request. Returns `true` if it needs to be
     /// reconciled.
     pub(crate) fn mark_tried(&mut self) -> bool {
-        let is_first = self.is_claim() && !self.claim.tried;
+        let is_first = self.fails_on_timeout() && !self.claim.tried;
         self.claim.tried |= is_first;
         is_first
     }

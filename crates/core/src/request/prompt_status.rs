@@ -64,7 +64,7 @@ impl Request {
         }
 
         let earliest = timeout.minus(TIMEOUT_RESOLUTION);
-        let is_near = self.claim_timed_out(earliest, context);
+        let is_near = self.exceeds_timeout(earliest, context);
         if !is_near {
             let delay = self.time_remaining(earliest, context.now);
             let at = context.now.tick.after(delay.max(CLAIM_TIMEOUT_LOOK_EVERY));

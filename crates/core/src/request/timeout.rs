@@ -29,21 +29,20 @@ impl Request {
 
     /// Returns `true` if the timeout has elapsed and the request must stop waiting.
     pub(super) fn timed_out(&self, context: &Context) -> bool {
-        let Some(parsed) = self.parsed() else {
+        let Some(timeout) = self.parsed().and_then(|parsed| parsed.timeout) else {
             return false;
         };
-        let Some(timeout) = parsed.timeout else {
-            return false;
-        };
-        if self.is_claim() {
-            return self.claim_timed_out(timeout, context);
-        }
-        parsed.fail_on_timeout && self.waited(context.now) >= timeout
+        self.fails_on_timeout() && self.exceeds_timeout(timeout, context)
     }
 
-    /// Returns `true` if a claim has timed out. A claim gets a grace period while its grant is in
-    /// progress or its cause is transient. A claim with a zero timeout is tried once.
-    pub(super) fn claim_timed_out(&self, timeout: Span, context: &Context) -> bool {
+    /// Returns `true` if a timeout ends the request, instead of only causing an event.
+    pub(super) fn fails_on_timeout(&self) -> bool {
+        self.is_claim() || self.parsed().is_some_and(|parsed| parsed.fail_on_timeout)
+    }
+
+    /// Returns `true` if the request has waited for `timeout`. It gets a grace period while its grant
+    /// is in progress or its cause is transient, so it is tried once even with a zero timeout.
+    pub(super) fn exceeds_timeout(&self, timeout: Span, context: &Context) -> bool {
         // A client may be about to release pooled slots.
         let may_be_released = |key: &LimitKey, within| {
             let requester = RecallRequester {
@@ -98,10 +97,10 @@ impl Request {
         CLAIM_TIMEOUT_GRACE
     }
 
-    /// Records whether a claim is waiting for a recount's list. It then needs time to be granted
+    /// Records whether the request is waiting for a recount's list. It then needs time to be granted
     /// after the list, too.
     pub(super) fn record_wait_for_list(&mut self, context: &Context) {
-        if self.is_claim() && self.is_waiting() {
+        if self.fails_on_timeout() && self.is_waiting() {
             let mut limits = self
                 .referenced
                 .iter()
@@ -147,7 +146,7 @@ impl Request {
         };
         let remaining = match self.time_remaining(timeout, context.now) {
             // Poll during the grace period.
-            Span(0) if self.is_claim() => CLAIM_TIMEOUT_LOOK_EVERY,
+            Span(0) if self.fails_on_timeout() => CLAIM_TIMEOUT_LOOK_EVERY,
             remaining => remaining,
         };
         if remaining > Span(0) {
