@@ -136,6 +136,15 @@ impl LimitKey {
         Some(format!("for {slots} slots of {name} write {name}={slots}"))
     }
 
+    /// Returns the hint for a request in `namespace` that adds a suffix such as `:read` to this lock.
+    pub fn mode_hint(&self, namespace: &Name) -> String {
+        let mut name = self.text();
+        if self.namespace != *namespace {
+            name = format!("{}/{name}", self.namespace);
+        }
+        format!("to request {self} in a mode, write {name}:shared or {name}:exclusive")
+    }
+
     /// Returns the key of the lock with this limit's name, or vice versa.
     pub fn other_kind(&self) -> Self {
         let kind = match self.kind {

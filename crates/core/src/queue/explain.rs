@@ -6,7 +6,7 @@
 use super::context::effective_demand;
 use super::{Context, QueueState, Shape, ShapeId};
 use crate::data::bounds::REQUEST_NAMES_MAX;
-use crate::data::{Amount, LimitKey, Mode, Name, Uid, Units, is_misspelt};
+use crate::data::{Amount, LimitKey, LimitKind, Mode, Name, Uid, Units, is_misspelt};
 use crate::limit::{Limit, Standing};
 use crate::messages::{
     Cause, Holders, WaitContext, WaitMessage, explain, how_to_resume, in_namespace, misspelt,
@@ -375,6 +375,13 @@ impl Context {
             return Some(in_namespace(found));
         }
 
+        if missing.kind == LimitKind::Lock
+            && let Some((lock, _)) = missing.parent()
+            && is_usable(&lock)
+        {
+            return Some(lock.mode_hint(namespace));
+        }
+
         if let Some(plain) = missing.intended_family()
             && is_usable(&plain)
             && self.limits.family(&plain).is_none()
@@ -506,10 +513,13 @@ impl Context {
 
 #[cfg(test)]
 mod tests {
-    use crate::data::{Admits, LimitKey, LimitKind, LimitSpec, Mode, Operator, Requirement};
+    use crate::data::{
+        Admits, Amount, Ask, LimitKey, LimitKind, LimitSpec, Mode, Operator, Requirement,
+    };
     use crate::testing::harness::Harness;
+    use crate::testing::helpers::add_mention;
     use crate::testing::random::family;
-    use crate::testing::{limit_spec, pod};
+    use crate::testing::{limit_spec, lock, pod};
 
     #[test]
     fn paused_worker_is_resumed_through_its_family() {
@@ -526,6 +536,25 @@ mod tests {
         let status = harness.controllers[0].ledger.told(&uid, |_| true).unwrap();
         let advice = "is paused; to resume, run `sluice resume gpu -n ns`";
         assert!(status.message.ends_with(advice), "{}", status.message);
+    }
+
+    #[test]
+    fn unknown_lock_mode_suggests_the_modes() {
+        let mut harness = Harness::new(1, 0, 1);
+        harness
+            .server
+            .create_limit(lock("schema"), limit_spec(crate::LOCK_UNITS));
+        let mut view = pod("a", "");
+        if let Ask::Wants(wants) = &mut view.ask {
+            add_mention(wants, lock("schema--read"), Amount::Exclusive);
+        }
+        let uid = harness.server.put_pod(view).uid;
+        harness.settle(1);
+        let message = harness.ledger().told(&uid, |_| true).unwrap().message;
+        assert!(
+            message.ends_with("write schema:shared or schema:exclusive"),
+            "{message}"
+        );
     }
 
     #[test]

@@ -170,6 +170,8 @@ pub(in crate::cli) async fn missing(server: &Server, target: &LimitKey) -> CliEr
             "{candidate} exists and serves namespace {}: use {}/{name} to refer to it",
             server.namespace, candidate.namespace
         )
+    } else if let Some(hint) = meant_as_mode(server, target).await {
+        hint
     } else if let Some(hint) = meant_as_worker(server, target).await {
         hint
     } else if let Some(hint) = worker::advice_without_family(&target.text()) {
@@ -205,6 +207,16 @@ async fn meant_as_slot_name(server: &Server, target: &LimitKey) -> Option<String
             parent.short()
         )
     })
+}
+
+/// Returns a hint if the key is that of an existing lock with a suffix, such as `schema:read`.
+async fn meant_as_mode(server: &Server, target: &LimitKey) -> Option<String> {
+    if target.kind != LimitKind::Lock {
+        return None;
+    }
+    let (lock, _) = target.parent()?;
+    find(server, &lock).await.ok()??;
+    Some(lock.mode_hint(&server.namespace.as_str().into()))
 }
 
 /// Returns a hint if the key looks like a worker's, and a limit with the family's name exists.
