@@ -11,7 +11,7 @@
 
 use super::Ledger;
 use crate::data::bounds::EPOCH_AHEAD_MAX;
-use crate::data::{Ask, Epoch, LimitKey, LimitState, Name, Uid};
+use crate::data::{Ask, Epoch, LimitKey, LimitState, Name, Now, Uid};
 
 /// This process's leadership term, and the terms observed from other leaders.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -63,6 +63,14 @@ impl Ledger {
     /// leader.
     pub fn leads(&self) -> bool {
         self.leadership.epoch >= Some(self.leadership.needed)
+    }
+
+    /// Stops treating the pods that were waiting at the start of this term as replacements. A ledger
+    /// that explains the decisions of an established leader calls this before it polls for effects.
+    pub fn revoke_initial_credit(&mut self) {
+        self.context
+            .replacement_credits
+            .on_term_start(Now::default());
     }
 
     /// Starts a leadership term, or raises the epoch of the current one.

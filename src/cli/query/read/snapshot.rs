@@ -179,6 +179,7 @@ impl Snapshot {
 
         let epoch = ledger.epoch_needed();
         ledger.handle(at, Command::Lead { epoch });
+        ledger.revoke_initial_credit();
         while ledger.poll_effect().is_some() {}
 
         Self {
