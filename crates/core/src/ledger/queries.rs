@@ -40,11 +40,24 @@ impl Ledger {
                 outside: limit.outside(),
                 kept: status.map_or(0, |status| status.pooled(is_reused)),
                 oldest_grant: status.and_then(|it| it.entries().map(|it| it.granted_at).min()),
-                waiting: self.context.queues.waiting(key),
+                waiting: self.waiting_in_summary(key),
                 fenced: status.is_some_and(|status| status.fenced),
                 quarantined: limit.quarantine().is_some(),
             }
         })
+    }
+
+    /// Returns the number of requests that a limit blocks. A family includes its workers that have no
+    /// limit, and so no summary.
+    fn waiting_in_summary(&self, key: &LimitKey) -> usize {
+        let queues = &self.context.queues;
+        if self.context.limits.family(key).is_none() {
+            return queues.waiting(key);
+        }
+        let workers = self.context.limits.workers(key);
+        let missing = workers.filter(|(_, worker)| !worker.exists());
+        let counts = missing.map(|(worker, _)| queues.waiting(worker));
+        counts.fold(queues.waiting(key), usize::saturating_add)
     }
 
     /// Returns the state of each slot name of a limit, as [`crate::LimitSpec::named_slots`] does.
@@ -119,9 +132,26 @@ impl Ledger {
     /// Returns a summary of the requests blocked by each limit or lock.
     ///
     /// A queued request counts only for the limit in its cause, not for others that it names.
-    /// Requests that are not queued are excluded.
+    /// A request that has no worker's limit counts for the family. Other requests that are not queued
+    /// are excluded.
     pub fn waits(&self) -> BTreeMap<LimitKey, Wait> {
         let mut waits: BTreeMap<LimitKey, Wait> = BTreeMap::new();
+        let mut add = |key: LimitKey, requests: usize, since: Micros, slots: Units| {
+            let wait = waits.entry(key).or_insert(Wait {
+                requests: 0,
+                since,
+                slots: 0,
+            });
+            wait.requests = wait.requests.saturating_add(requests);
+            wait.since = wait.since.min(since);
+            wait.slots = wait.slots.saturating_add(slots);
+        };
+
+        for request in self.requests.values() {
+            if let Some(family) = request.queue_state().family_without_worker() {
+                add(family, 1, request.view().arrival, 0);
+            }
+        }
         for (id, shape, requests, since) in self.context.queues.all() {
             let cause = self.context.queue_cause(id);
             let Some(key) = cause.as_ref().and_then(Cause::limit) else {
@@ -139,14 +169,12 @@ impl Ledger {
                 _ => 0,
             };
             let slots = each.saturating_mul(Units::try_from(requests).unwrap_or(Units::MAX));
-            let wait = waits.entry(key.clone()).or_insert(Wait {
-                requests: 0,
-                since,
-                slots: 0,
-            });
-            wait.requests = wait.requests.saturating_add(requests);
-            wait.since = wait.since.min(since);
-            wait.slots = wait.slots.saturating_add(slots);
+            let limits = &self.context.limits;
+            let key = match limits.parent_family(key) {
+                Some((family, _)) if limits.existing(key).is_none() => family,
+                Some(_) | None => key.clone(),
+            };
+            add(key, requests, since, slots);
         }
         waits
     }

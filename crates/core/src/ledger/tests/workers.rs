@@ -456,3 +456,26 @@ fn rejected_worker_writes_back_off_and_delay_no_grant() {
     harness.settle(45);
     assert!(is_gate_open(&harness, &uncreated));
 }
+
+#[test]
+fn requests_without_a_worker_limit_wait_for_the_family() {
+    let mut harness = family(3);
+    harness.rejects_workers = true;
+    submit(&mut harness, "rejected", 0);
+    let unlabelled = ["a", "b"].map(|name| create(&mut harness, pod(name, "gpu")));
+
+    let assert_waiting = |harness: &mut Harness, expected: usize| {
+        harness.settle(10);
+        assert_eq!(
+            usize::try_from(status(harness, "gpu").waiting),
+            Ok(expected)
+        );
+        assert_eq!(harness.ledger().limits().next().unwrap().waiting, expected);
+        assert_eq!(harness.ledger().waits()[&limit("gpu")].requests, expected);
+    };
+    assert_waiting(&mut harness, 3);
+    for (uid, left) in unlabelled.iter().zip([2, 1]) {
+        harness.server.delete_pod(uid);
+        assert_waiting(&mut harness, left);
+    }
+}
