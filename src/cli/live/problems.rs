@@ -14,13 +14,14 @@ use crate::cli::output::format::{self, Time};
 use crate::cli::query::model::{health, leases};
 use crate::cli::query::read::controller_health::{ControllerHealth, is_controller_absent};
 use crate::cli::query::read::events::REJECTION_REASONS;
+use crate::cli::query::read::snapshot::Snapshot;
 use crate::cli::query::read::unhealthy::{self, DESCRIBED_MAX, Unhealthy};
 use crate::cli::query::report::mode::Inactive;
 use crate::cli::query::report::request_status::request_status;
 use crate::cli::query::report::{named_slots, suggest};
 use crate::ledger::{
     BlockedRequests, BlockingServices, Condition, LimitKey, LimitObject, Mode, Name, Reason,
-    RequestState, RequestView,
+    RequestState, RequestView, Uid,
 };
 
 /// The subject of the problem that no controller is responding.
@@ -230,15 +231,12 @@ fn services(snapshot: &LiveSnapshot, is_selected: &dyn Fn(&Name) -> bool) -> Vec
     problems.collect()
 }
 
-/// Groups the requests whose updates the API server rejects, based on their latest events. The
-/// ledger cannot detect these.
+/// Groups the requests for which the API server rejects a write. The ledger cannot detect these.
 fn rejected(snapshot: &LiveSnapshot) -> impl Iterator<Item = BlockedRequests> {
     let mut groups: BTreeMap<(&Name, Reason), BlockedRequests> = BTreeMap::new();
     let requests = snapshot.cluster.requests.values().map(|it| &it.view);
     for view in requests.filter(|it| !it.is_gate_open()) {
-        let reported = snapshot.cluster.reported_status(&view.uid);
-        let reason = reported.map(|it| Reason::parse(&it.0));
-        let Some(reason) = reason.filter(|it| REJECTION_REASONS.contains(it)) else {
+        let Some(reason) = rejection(&snapshot.cluster, &view.uid) else {
             continue;
         };
 
@@ -247,6 +245,18 @@ fn rejected(snapshot: &LiveSnapshot) -> impl Iterator<Item = BlockedRequests> {
         group.add(view);
     }
     groups.into_values()
+}
+
+/// Returns the reason of a waiting request, if it is a rejected write.
+fn rejection(cluster: &Snapshot, uid: &Uid) -> Option<Reason> {
+    let reason = match cluster.ledger.request_state(uid)? {
+        // Composing a message for each request of a long queue would be slow.
+        RequestState::Waiting(Some(cause)) if cause.code() != Reason::LimitPending => {
+            Reason::parse(&cluster.reported_status(uid)?.0)
+        }
+        _ => request_status(cluster, uid)?.reason(),
+    };
+    REJECTION_REASONS.contains(&reason).then_some(reason)
 }
 
 /// Returns the problem of a limit that is quarantined, or that is overcommitted and has waiting

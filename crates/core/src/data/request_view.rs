@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 use std::sync::{Arc, LazyLock};
 
-use super::bounds::{PROGRESS_WITHIN, REQUEST_NAMES_MAX};
+use super::bounds::{GRANT_OVERDUE_AFTER, PROGRESS_WITHIN, REQUEST_NAMES_MAX};
 use super::claim_view::{ClaimPhase, ClaimView, Reuse};
 use super::ids::{Amount, Attempt, HolderKind, Name, Token, Uid, Version};
 use super::job_view::JobView;
@@ -354,13 +354,14 @@ impl RequestView {
     /// Returns why this holder makes no progress, according to this version alone.
     pub fn stall(&self, now: Micros) -> Option<Stall> {
         let (stall, from) = self.stall_after_grant(Micros(0))?;
-        (from <= now).then_some(stall)
+        (self.is_gate_open() && from <= now).then_some(stall)
     }
 
     /// Returns the state of a holder that was granted at this time, and the time from which it counts as a stall.
     pub fn stall_after_grant(&self, granted_at: Micros) -> Option<(Stall, Micros)> {
         if !self.is_gate_open() {
-            return None;
+            let from = granted_at.after(GRANT_OVERDUE_AFTER);
+            return self.claim.is_none().then_some((Stall::NotStarted, from));
         }
         if self.job.is_some_and(|job| job.suspended) && self.end() == End::Live {
             return Some((Stall::Suspended, Micros(0)));

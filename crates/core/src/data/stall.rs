@@ -16,7 +16,8 @@ pub enum Stall {
     NodeLost,
     /// The pod fits no node.
     Unschedulable,
-    /// The pod has a node but starts no container, for example because a volume is missing.
+    /// The holder starts no container, for example because a volume is missing, or because a policy
+    /// rejects the update that opens its gate.
     NotStarted,
     /// The main container has terminated, and another container keeps the pod running.
     SidecarOnly,

@@ -120,7 +120,12 @@ impl Ledger {
             BTreeMap::new();
         for (request, cause) in self.causes().filter(|(_, cause)| cause.needs_attention()) {
             let view = request.view();
-            let reason = cause.reason();
+            let reason =
+                if request.phase_kind() == PhaseKind::Aborting && !request.held().is_empty() {
+                    Reason::AbortRefused.as_str()
+                } else {
+                    cause.reason()
+                };
             let limit = cause.limit().cloned();
             let group = troubles.entry((&view.namespace, reason, limit.clone()));
             let group = group.or_insert_with(|| BlockedRequests::of(view, reason, limit));

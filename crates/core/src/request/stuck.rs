@@ -38,7 +38,8 @@ impl Request {
     /// Classifies the holder, and schedules a wakeup for when time alone changes the result.
     pub(super) fn track_stall(&mut self, context: &Context, actions: &mut Actions) {
         let now = context.now;
-        let is_holder = self.phase == Phase::Held && !self.held.is_empty();
+        let is_holder =
+            matches!(self.phase, Phase::Held | Phase::Aborting(_)) && !self.held.is_empty();
         self.diagnose_job(is_holder, context, actions);
         let mut own = is_holder.then(|| self.own_stall(context)).flatten();
         if let Some((_, from)) = own.take_if(|(_, from)| *from > now.server) {
@@ -66,7 +67,7 @@ impl Request {
     /// Returns the state in the holder's own status, and the time from which it counts as a stall.
     fn own_stall(&mut self, context: &Context) -> Option<(Stall, Micros)> {
         let mut granted_at = None;
-        if self.view.progress.stall.is_some() {
+        if self.view.progress.stall.is_some() || !self.view.is_gate_open() {
             granted_at = self
                 .leases(context)
                 .map(|(_, _, lease)| lease.granted_at)

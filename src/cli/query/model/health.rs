@@ -88,6 +88,11 @@ pub(in crate::cli) fn diagnose(
     let phase = &holder.phase;
     let pending = view.stall_after_grant(granted_at);
     let stall = pending.filter(|it| it.1 <= now).map(|it| it.0);
+    if !view.is_gate_open() {
+        let description =
+            "has not started, probably because a policy or webhook rejects its updates";
+        return Some(Problem::stuck(stall?, description));
+    }
 
     let state = match is_node_ready {
         Some(false) => Some("is not ready"),

@@ -22,9 +22,12 @@ const PODS_MAX: usize = 32;
 /// The maximum number of events to list per reason.
 const LISTED_MAX: u32 = 500;
 
-/// The reasons for writes that the API server rejected. These are visible only in events.
-pub(in crate::cli) const REJECTION_REASONS: [Reason; 2] =
-    [Reason::RevealRefused, Reason::AbortRefused];
+/// The reasons for writes that the API server rejected. Only events have the server's message.
+pub(in crate::cli) const REJECTION_REASONS: [Reason; 3] = [
+    Reason::RevealRefused,
+    Reason::AbortRefused,
+    Reason::LimitNotCreated,
+];
 
 /// Returns the latest event of each pod, omitting pods with no readable event. The API server
 /// retains events for about an hour.

@@ -12,6 +12,7 @@ pub(in crate::cli) mod explain;
 pub(in crate::cli) mod holds;
 pub(in crate::cli) mod mode;
 pub(in crate::cli) mod named_slots;
+mod overdue;
 pub(in crate::cli) mod overtaking;
 pub(in crate::cli) mod reapply;
 pub(in crate::cli) mod request_status;

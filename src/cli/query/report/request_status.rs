@@ -5,29 +5,20 @@
 //! `explain/tests.rs`.
 
 use super::mode::Inactive;
-use crate::cli::output::format;
-use crate::cli::query::model::leases;
+use super::overdue;
 use crate::cli::query::read::controller_health::{
     ControllerHealth, is_controller_absent, no_leader_message, unserved_message,
 };
 use crate::cli::query::read::limits;
 use crate::cli::query::read::snapshot::Snapshot;
 use crate::ledger::bounds::COUNTED_WITHIN;
-use crate::ledger::{
-    LimitKey, LimitObject, Micros, Reason, RequestPhase, RequestStatus, Uid, unread,
-};
+use crate::ledger::{LimitKey, LimitObject, Reason, RequestPhase, RequestStatus, Uid, unread};
 
 /// Returns the status of a request, or `None` if the ledger does not know it because it was just
 /// created or deleted.
 pub(in crate::cli) fn request_status(snapshot: &Snapshot, uid: &Uid) -> Option<RequestStatus> {
     let (namespace, controller_health) = controller_health(snapshot, uid);
     let status = observed_status(snapshot, uid, &controller_health)?;
-    let is_granted = || {
-        matches!(
-            status.phase(),
-            RequestPhase::Granting | RequestPhase::Aborting
-        )
-    };
 
     Some(match controller_health {
         _ if status.phase() == RequestPhase::Held => status,
@@ -47,31 +38,13 @@ pub(in crate::cli) fn request_status(snapshot: &Snapshot, uid: &Uid) -> Option<R
             Reason::NoController.as_str(),
             &no_leader_message(since),
         ),
-        ControllerHealth::Leader(..) | ControllerHealth::Unknown if is_granted() => {
-            match overdue_grant_time(snapshot, uid) {
-                Some(since) => RequestStatus {
-                    message: format!(
-                        "its slots were recorded at {}, but its gate is still closed; usually \
-                         an admission policy or webhook is denying updates to it. Check the \
-                         controller log for details",
-                        format::display_time(since)
-                    ),
-                    ..status
-                },
-                None if controller_health == ControllerHealth::Unknown
-                    && status.phase() == RequestPhase::Granting =>
-                {
-                    RequestStatus {
-                        message: format!(
-                            "{}, provided that a controller is running (you do not have permission to check)",
-                            status.message
-                        ),
-                        ..status
-                    }
-                }
-                None => status,
-            }
-        }
+        ControllerHealth::Unknown if status.phase() == RequestPhase::Granting => RequestStatus {
+            message: format!(
+                "{}, provided that a controller is running (you do not have permission to check)",
+                status.message
+            ),
+            ..status
+        },
         ControllerHealth::Leader(..) | ControllerHealth::Unknown => status,
     })
 }
@@ -100,16 +73,6 @@ fn controller_health(snapshot: &Snapshot, uid: &Uid) -> (String, ControllerHealt
             healths.find(is_absent).unwrap_or(first)
         }
     }
-}
-
-/// Returns the grant time of a request that has a lease but is still gated, if opening the gate is
-/// overdue.
-fn overdue_grant_time(snapshot: &Snapshot, uid: &Uid) -> Option<Micros> {
-    let names = snapshot.ledger.names(uid);
-    let limits = names.iter().filter_map(|it| snapshot.limits.get(it));
-    let mut leases = limits.flat_map(leases::entries).map(|it| it.0);
-    let since = leases.find(|it| it.uid == *uid)?.granted_at;
-    (snapshot.now.since(since) >= COUNTED_WITHIN).then_some(since)
 }
 
 /// Derives the status from limits, requests and events.
@@ -169,7 +132,20 @@ fn observed_status(
         });
     }
 
-    if is_unresponsive(snapshot, uid, &status) {
+    let is_uncounted = is_unresponsive(snapshot, uid, &status);
+    let has_leader = matches!(controller_health, ControllerHealth::Leader(..));
+    let is_leaderless = matches!(controller_health, ControllerHealth::NoLeader(_));
+    let evidence = overdue::Evidence {
+        has_leader,
+        is_uncounted,
+    };
+    if !is_leaderless
+        && let Some((reason, message)) = overdue::infer(snapshot, uid, &status, evidence)
+    {
+        return Some(with_reason(&status, reason.as_str(), &message));
+    }
+
+    if is_uncounted {
         let message = unresponsive_message(controller_health);
         return Some(with_reason(&status, Reason::NoController.as_str(), message));
     }

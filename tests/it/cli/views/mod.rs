@@ -2,10 +2,12 @@
 //!
 //! [`shapes`] builds each kind of limit in each state, and states its holders and waiters. The
 //! status and the metrics are compared here, `sluice ui` and `sluice top` in [`live`], and every
-//! command that takes a key in [`commands`]. All differences are reported together.
+//! command that takes a key in [`commands`]. All differences are reported together. [`reasons`]
+//! compares the views of each reason to wait.
 
 mod commands;
 mod live;
+mod reasons;
 mod shapes;
 
 use std::fmt::Debug;
