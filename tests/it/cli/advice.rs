@@ -2,6 +2,8 @@
 //!
 //! `why.rs` does the same for a corrected template, and `unhealthy.rs` for stuck holders.
 
+use std::time::Duration;
+
 use serde_json::{Value, json};
 
 use super::output_json;
@@ -75,6 +77,37 @@ async fn deployment_with_too_many_replicas_recovers_either_way() {
     follow(&fixture, "deploy/web", "kubectl scale").await;
     recovers(&fixture, 2).await;
     delete(fixture, "deployment/web").await;
+}
+
+#[tokio::test]
+async fn rollout_on_a_shared_limit_recovers_either_way() {
+    let fixture = Fixture::with_limit("advice-shared", "db", 2).await;
+    for name in ["web", "worker"] {
+        fixture
+            .deployment(name, 1, fixture.pod("").slots("db"))
+            .await;
+    }
+    recovers(&fixture, 2).await;
+
+    fixture.kubectl("set env deployment/web VERSION=2");
+    let problem = format!("the rollout of pod {}/web-", fixture.namespace());
+    let is_reported = async || {
+        // The command reads the whole cluster, which other tests share.
+        tokio::time::sleep(Duration::from_secs(5)).await;
+        run_to_exit(&mut fixture.sluice_command("check"))
+            .1
+            .contains(&problem)
+    };
+    fixture
+        .eventually("the deadlock in the check", is_reported)
+        .await;
+    follow(&fixture, "deploy/web", "kubectl patch").await;
+    recovers(&fixture, 2).await;
+
+    fixture.kubectl("set env deployment/worker VERSION=2");
+    follow(&fixture, "deploy/worker", "sluice set slots db 3 ").await;
+    recovers(&fixture, 2).await;
+    delete(fixture, "deployment --all").await;
 }
 
 #[tokio::test]

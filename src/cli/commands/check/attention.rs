@@ -1,7 +1,8 @@
 //! Reports the problems that `sluice ui` lists under *Needs attention*. Tested in
 //! `tests/it/cli/views`.
 
-use std::collections::BTreeMap;
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::finding::{CheckStatus, read_failure};
 use super::{CheckContext, Finding, holders};
@@ -13,9 +14,14 @@ use crate::cli::query::model::visibility::HiddenRequests;
 use crate::cli::query::read::events;
 use crate::cli::query::read::snapshot::Snapshot;
 use crate::cli::query::read::unhealthy::DESCRIBED_MAX;
+use crate::cli::query::report::explain::rollout;
 use crate::ledger::LimitObject;
+use crate::ledger::bounds::COUNTED_WITHIN;
 
 const REQUESTS: &str = "requests";
+const SERVICES: &str = "services";
+/// The maximum number of rollouts to inspect. Each costs several API requests.
+const ROLLOUTS_MAX: usize = 20;
 
 /// Returns a warning for each problem, and a finding for any part that could not be read.
 pub(super) async fn check(context: &CheckContext, limits: &[LimitObject]) -> Vec<Finding> {
@@ -33,6 +39,7 @@ pub(super) async fn check(context: &CheckContext, limits: &[LimitObject]) -> Vec
 
     let snapshot = LiveSnapshot::new(snapshot, History::default());
     let mut findings = findings(problems(&snapshot, &stuck, None));
+    findings.extend(deadlocked_rollouts(&server, &snapshot.cluster).await);
     findings.extend(unread);
 
     let visibility = &snapshot.cluster.visibility;
@@ -41,6 +48,41 @@ pub(super) async fn check(context: &CheckContext, limits: &[LimitObject]) -> Vec
             result: CheckStatus::Unknown,
             ..Finding::ok(REQUESTS, visibility.notes.join("; "))
         });
+    }
+    findings
+}
+
+/// Returns a warning for each of the first Deployments whose update cannot finish.
+async fn deadlocked_rollouts(server: &Server, snapshot: &Snapshot) -> Vec<Finding> {
+    let mut workloads = BTreeSet::new();
+    let mut candidates = Vec::new();
+    for (view, limit) in snapshot.ledger.waiting_requests() {
+        if let Some(limit) = limit
+            && let Some(owner) = &view.owner
+            && snapshot.now.since(view.arrival) >= COUNTED_WITHIN
+            && workloads.insert((&view.namespace, &owner.name))
+            && snapshot
+                .ledger
+                .held_beside_own_workload(&view.uid, &limit)
+                .is_some()
+        {
+            candidates.extend(snapshot.requests.get(&view.uid));
+        }
+    }
+    // Standby replicas have usually waited longer than a rollout.
+    candidates.sort_by_key(|pod| Reverse(pod.view.arrival));
+
+    let mut findings = Vec::new();
+    for pod in candidates.into_iter().take(ROLLOUTS_MAX) {
+        if let Some(diagnosis) = rollout::diagnose(server, pod, snapshot).await
+            && diagnosis.is_deadlock
+        {
+            let problem = format!(
+                "the rollout of pod {}/{} is deadlocked",
+                pod.view.namespace, pod.view.name
+            );
+            findings.push(Finding::warning(SERVICES, problem, diagnosis.advice));
+        }
     }
     findings
 }
@@ -70,7 +112,7 @@ fn check_name(kind: ProblemKind) -> Option<&'static str> {
         ProblemKind::Pause => Some("paused"),
         ProblemKind::Requests => Some(REQUESTS),
         ProblemKind::Holder => Some(holders::CHECK),
-        ProblemKind::Services => Some("services"),
+        ProblemKind::Services => Some(SERVICES),
         ProblemKind::Overcommitted => Some("capacity"),
         // These fail the checks `limits` and `policies` instead, which sets the exit code.
         ProblemKind::Quarantine | ProblemKind::Unguarded => None,

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::data::{LimitKey, Uid};
+use crate::data::{LimitKey, Uid, Units};
 use crate::ledger::Ledger;
 use crate::messages::{BlockingServices, LongRunningWorkload};
 use crate::queue::{Shape, long_running_owner};
@@ -26,6 +26,27 @@ impl Ledger {
             limit: limit.clone(),
             workloads,
         })
+    }
+
+    /// Returns the units of a limit that other long-running workloads hold, if a waiting pod fits beside
+    /// those, but only after a pod of its own workload has terminated.
+    pub fn held_beside_own_workload(&self, uid: &Uid, key: &LimitKey) -> Option<Units> {
+        let state = self.requests.get(uid)?.queue_state();
+        let shape = self.context.queues.shape(state.queued_in()?)?;
+        let own = shape.workload.as_ref()?;
+        if !self.context.is_held_by_long_running(shape, key) {
+            return None;
+        }
+
+        let limit = self.context.limits.get(key)?;
+        let others = limit.status()?.entries().filter_map(|lease| {
+            let owner = long_running_owner(self.requests.get(&lease.uid)?.view())?;
+            let is_own = lease.namespace == shape.namespace && owner.name == *own;
+            (!is_own).then(|| lease.amount.units())
+        });
+        let others = others.fold(0, Units::saturating_add);
+        let needed = others.saturating_add(shape.demand.get(key)?.units());
+        (needed <= limit.capacity()).then_some(others)
     }
 
     /// Returns the long-running workloads that hold a limit. If the namespace's share blocks the shape, returns

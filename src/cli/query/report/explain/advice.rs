@@ -23,11 +23,12 @@ impl Advice {
     ) -> Self {
         let (outdated, rollout, blocking) = tokio::join!(
             template::outdated(server, request),
-            rollout::advice(server, request, snapshot),
+            rollout::diagnose(server, request, snapshot),
             holders::blocking(server, request, snapshot),
         );
 
         let (outdated, command) = outdated.map(|it| (it.message, it.command)).unzip();
+        let rollout = rollout.map(|it| it.advice);
         let clauses = outdated.into_iter().chain(rollout).chain(blocking);
         Self {
             clauses: clauses.collect(),

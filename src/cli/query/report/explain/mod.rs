@@ -4,7 +4,7 @@ pub(in crate::cli) mod advice;
 mod classify;
 mod engine_run;
 pub(in crate::cli) mod holders;
-mod rollout;
+pub(in crate::cli) mod rollout;
 mod state;
 pub(in crate::cli) mod template;
 

@@ -14,18 +14,26 @@ use crate::cli::query::model::request::{self, RequestInfo};
 use crate::cli::query::model::workload::Workload;
 use crate::cli::query::read::lookup;
 use crate::cli::query::read::snapshot::Snapshot;
-use crate::ledger::{Cause, HolderKind, LimitKey, LimitKind, RequestState};
+use crate::ledger::{Cause, HolderKind, Lease, LimitKey, LimitKind, RequestState};
 
 /// The annotation that holds the template revision of a Deployment or ReplicaSet.
 const REVISION: &str = "deployment.kubernetes.io/revision";
 
-/// Returns advice if the pod is blocked only by pods of its own Deployment or
-/// StatefulSet.
-pub(super) async fn advice(
+/// Why a pod waits for its own workload.
+pub(in crate::cli) struct Diagnosis {
+    /// The cause and the commands that resolve it.
+    pub(in crate::cli) advice: String,
+    /// Whether an update cannot finish. Otherwise the pod may be an intended standby.
+    pub(in crate::cli) is_deadlock: bool,
+}
+
+/// Returns a diagnosis if the pod cannot start until another pod of its Deployment or StatefulSet
+/// terminates.
+pub(in crate::cli) async fn diagnose(
     server: &Server,
     pod: &RequestInfo,
     snapshot: &Snapshot,
-) -> Option<String> {
+) -> Option<Diagnosis> {
     let is_supported = |it: &&Workload| matches!(it.kind, "Deployment" | "StatefulSet");
     let workload = pod.workload.as_ref().filter(is_supported)?;
     let Some(RequestState::Waiting(Some(Cause::NoRoom(full)))) =
@@ -37,18 +45,27 @@ pub(super) async fn advice(
     let limit = snapshot.limits.get(&full)?;
     let status = limit.status.read()?;
     // Ready pods hold no slots of a startup limit, so every replica gets its turn.
-    let is_startup = limit.spec.read()?.startup_timeout.is_some();
-    if is_startup || status.entries().any(|it| it.kind != HolderKind::Pod) {
+    if limit.spec.read()?.startup_timeout.is_some() {
         return None;
     }
 
-    let keys = request::keys(status.entries());
+    let is_local_pod =
+        |it: &&Lease| it.kind == HolderKind::Pod && it.namespace == pod.view.namespace;
+    let keys = request::keys(status.entries().filter(is_local_pod));
     let holder_info = lookup::by_uid(&server.client, HolderKind::Pod, &keys).await;
-    let holders: Vec<RequestInfo> = holder_info.into_values().flatten().collect();
-    let is_own = |it: &RequestInfo| it.workload.as_ref() == Some(workload);
-    if holders.is_empty() || holders.len() != keys.len() || !holders.iter().all(is_own) {
+    let mut holders: Vec<RequestInfo> = holder_info.into_values().flatten().collect();
+    holders.retain(|it| it.workload.as_ref() == Some(workload));
+    if holders.is_empty() {
         return None;
     }
+    let (blockers, held_by_others) = if holders.len() == status.entries().count() {
+        ("all holders are", 0)
+    } else {
+        let held = snapshot
+            .ledger
+            .held_beside_own_workload(&pod.view.uid, &full)?;
+        ("the slots that it needs are held by", held)
+    };
 
     let demand = snapshot.ledger.demand(&pod.view.uid);
     let slots_per_pod = demand.iter().find(|it| it.0 == full)?.1.units();
@@ -62,18 +79,23 @@ pub(super) async fn advice(
     let rollout = Rollout {
         running: u64::try_from(holders.len()).ok()?,
         slots_per_pod,
+        held_by_others,
         ..rollout
     };
 
-    match rollout.remedy(workload, pod.view.namespace.as_str(), &full) {
-        Some(remedy) => Some(format!(
-            "all holders are pods of the same {workload}, {remedy}"
-        )),
-        None if is_current => None,
-        None => Some(format!(
+    let remedy = rollout.remedy(workload, pod.view.namespace.as_str(), &full);
+    let is_deadlock = remedy.is_some() && !rollout.is_same_template;
+    let advice = match remedy {
+        Some(remedy) => format!("{blockers} pods of the same {workload}, {remedy}"),
+        None if is_current => return None,
+        None => format!(
             "the pod was created from an earlier template of {workload} and will be replaced"
-        )),
-    }
+        ),
+    };
+    Some(Diagnosis {
+        advice,
+        is_deadlock,
+    })
 }
 
 /// Reads the Deployment of a waiting pod. Also returns whether the pod has the current template.
@@ -132,7 +154,7 @@ async fn read_stateful_set(
     })
 }
 
-/// The rollout state of a Deployment or StatefulSet whose pods hold all slots of a limit.
+/// The rollout state of a Deployment or StatefulSet whose pods leave too few slots of a limit.
 #[derive(Clone, Debug, Default)]
 struct Rollout {
     /// The desired number of pods.
@@ -146,6 +168,8 @@ struct Rollout {
     is_same_template: bool,
     /// The slots requested per pod.
     slots_per_pod: u64,
+    /// The slots that other long-running workloads hold.
+    held_by_others: u64,
     /// The holders that a scale-down would not remove, because a StatefulSet removes no pod while
     /// one with a lower ordinal is not ready.
     surplus: Vec<String>,
@@ -182,7 +206,11 @@ impl Rollout {
             LimitKind::Lock => String::new(),
             LimitKind::Limit => format!(
                 ", or add slots to the limit: `{}`",
-                set_slots(limit, pods.saturating_mul(self.slots_per_pod))
+                set_slots(
+                    limit,
+                    pods.saturating_mul(self.slots_per_pod)
+                        .saturating_add(self.held_by_others)
+                )
             ),
         };
 
