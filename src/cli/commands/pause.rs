@@ -11,10 +11,12 @@ use crate::cli::error::CliError;
 use crate::cli::output;
 use crate::cli::query::model::command_line;
 use crate::cli::query::model::lock_names::LockNames;
+use crate::cli::query::read::family::{self, Family};
+use crate::cli::query::read::limits;
 use crate::cli::query::read::loaded::LoadedLimit;
-use crate::cli::query::read::{family, limits};
 use crate::cli::query::report::named_slots;
 use crate::controller::translate;
+use crate::ledger::LimitKey;
 
 /// Arguments of `sluice pause`.
 #[derive(Debug, clap::Args)]
@@ -73,24 +75,37 @@ pub(in crate::cli) async fn resume(arguments: ResumeArgs) -> Result<(), CliError
     }
 }
 
+/// Explains how to pause or resume a worker, which has no mode of its own.
+fn worker_advice(target: &LimitKey, family: &Family, mode: &str) -> String {
+    let (verb, advice) = if mode == "Paused" {
+        (
+            "pause",
+            format!("`{}` for this worker", command_line::set_slots(target, 0)),
+        )
+    } else {
+        let advice = format!(
+            "`{}` to give this worker its own size, `{}` to give it the family's",
+            command_line::set_slots(target, "N"),
+            command_line::remove_override(&family.target, family.worker.as_str())
+        );
+        ("resume", advice)
+    };
+    format!(
+        "{target} is managed by its family, which would revert the change; use {advice}, or \
+         `sluice {verb} {}` to {verb} all of its workers",
+        qualified_args(&family.target)
+    )
+}
+
 async fn set_mode(target_args: &TargetArgs, scope: &Scope, mode: &str) -> Result<(), CliError> {
     let (server, target) = target_args.open(scope).await?;
-    let object = limits::get(&server, &target).await?;
-    if let Some(family) = family::family(&server, &target, Some(&object)).await? {
-        let (verb, slots) = match mode {
-            "Paused" => ("pause", 0),
-            _ => (
-                "resume",
-                family.object.data["spec"]["slots"].as_u64().unwrap_or(1),
-            ),
-        };
-        let one = command_line::set_slots(&target, slots);
-        let family = qualified_args(&family.target);
-        return Err(CliError::Conflict(format!(
-            "{target} is managed by its family, which would revert the change; use `{one}` for \
-             this worker, or `sluice {verb} {family}` to {verb} all of its workers"
-        )));
+    let object = limits::find(&server, &target).await?;
+    if let Some(family) = family::family(&server, &target, object.as_ref()).await? {
+        return Err(CliError::Conflict(worker_advice(&target, &family, mode)));
     }
+    let Some(object) = object else {
+        return Err(limits::missing(&server, &target).await);
+    };
 
     let label = LockNames::of(&target, &object).label(&target);
     let before = object.data["spec"]["mode"].as_str().unwrap_or("Active");

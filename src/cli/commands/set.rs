@@ -4,7 +4,7 @@
 mod names;
 
 use kube::api::DynamicObject;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::api::names::{MANUAL_SLOTS, PARENT_SLOTS};
 use crate::api::worker;
@@ -138,6 +138,7 @@ async fn worker_slots(
     ensure_enough_names(&family.target, &family.object, slots)?;
 
     let worker = family.worker.as_str();
+    let (before, restore) = previous_size(target, own.as_ref(), family);
     let patch = json!({"spec": {"perWorker": {"overrides": {worker: slots}}}});
     let changed = limits::merge(server, &family.target, &family.object, patch).await?;
     // A manual scale would outlast an override that already had this value.
@@ -149,15 +150,38 @@ async fn worker_slots(
         limits::merge(server, target, own, patch).await?;
     }
 
-    let held = own.map_or(0, |it| leases::held(&translate::limit(target.kind, it)));
+    let held = own.as_ref().map_or(0, |it| {
+        leases::held(&translate::limit(target.kind, it.clone()))
+    });
     output::print_line(&format!(
-        "worker {worker} of {} now has {} (spec.perWorker.overrides){}",
+        "worker {worker} of {} now has {} (spec.perWorker.overrides, was {before}){}; to restore it, run `{restore}`",
         family.target,
         counted(slots),
         excess_clause(held, slots)
     ))?;
     output::print_notes(mode_note(&translate::limit(target.kind, changed)).as_slice());
     Ok(())
+}
+
+/// Returns the slots of a worker before an override is set, and the command that restores them.
+fn previous_size<'a>(
+    target: &LimitKey,
+    own: Option<&'a DynamicObject>,
+    family: &'a Family,
+) -> (&'a Value, String) {
+    let spec = &family.object.data["spec"];
+    let individual = match own {
+        Some(own) if is_scaled(own) => &own.data["spec"]["slots"],
+        _ => &spec["perWorker"]["overrides"][family.worker.as_str()],
+    };
+    if individual.is_null() {
+        (
+            &spec["slots"],
+            command_line::remove_override(&family.target, family.worker.as_str()),
+        )
+    } else {
+        (individual, command_line::set_slots(target, individual))
+    }
 }
 
 /// Reads the workers of a limit that was just updated. The update is in effect, so a failure only

@@ -96,6 +96,24 @@ async fn page_behaves_as_documented() {
     fixture.finish().await;
 }
 
+#[tokio::test]
+async fn servicing_an_idle_worker_leaves_its_size_as_it_was() {
+    let fixture = Fixture::new("workers-service").await;
+    let spec = json!({"slots": 4, "perWorker": {"overrides": {"Small_1": 1}}});
+    fixture.limit_with("gpu", spec).await;
+    let before = fixture.limit_now("gpu").await;
+    let shell = Shell::open(fixture.plane(), fixture.namespace()).await;
+    let first_command = |text: &str| text.split('`').nth(1).unwrap().to_owned();
+
+    for (worker, slots) in [("Small_1", 1), ("usual", 4)] {
+        let advice = fixture.sluice_fails(&format!("pause gpu:{worker}"));
+        let drained = shell.run(&first_command(&advice)).await;
+        assert!(drained.contains(&format!("was {slots})")), "{drained}");
+        shell.run(&first_command(&drained)).await;
+        assert_eq!(fixture.limit_now("gpu").await.spec(), before.spec());
+    }
+}
+
 /// Returns the cells of a table that kubectl printed, except for ages such as `5s` and `2m`.
 fn cells_without_ages(table: &str) -> Vec<&str> {
     let is_age = |cell: &str| cell.starts_with(char::is_numeric) && cell.ends_with(['s', 'm']);

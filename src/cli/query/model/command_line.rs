@@ -44,3 +44,12 @@ pub(in crate::cli) fn set_slots(limit: &LimitKey, slots: impl std::fmt::Display)
         limit.namespace
     )
 }
+
+/// Returns the command that makes a worker follow the size of its family again.
+pub(in crate::cli) fn remove_override(family: &LimitKey, worker: &str) -> String {
+    let patch = serde_json::json!({"spec": {"perWorker": {"overrides": {worker: null}}}});
+    format!(
+        "kubectl patch climit/{} -n {} --type=merge -p '{patch}'",
+        family.name, family.namespace
+    )
+}
