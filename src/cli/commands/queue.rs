@@ -131,7 +131,8 @@ pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
         )));
     }
     // A missing limit is an error only if no request is waiting for it.
-    if items.is_empty() && !snapshot.limits.contains_key(&key) {
+    if items.is_empty() && !snapshot.limits.contains_key(&key) && snapshot.family_of(&key).is_none()
+    {
         return Err(limits::missing(&server, &key).await);
     }
 

@@ -111,6 +111,20 @@ async fn servicing_an_idle_worker_leaves_its_size_as_it_was() {
         assert!(drained.contains(&format!("was {slots})")), "{drained}");
         shell.run(&first_command(&drained)).await;
         assert_eq!(fixture.limit_now("gpu").await.spec(), before.spec());
+
+        let details = super::output_json(&fixture, &format!("get gpu:{worker}"));
+        assert_eq!(
+            [&details["slots"], &details["reason"]],
+            [&json!(slots), &json!("Idle")]
+        );
+        for (command, expected) in [
+            ("why", "0 holders"),
+            ("holders", "no holders"),
+            ("queue", "no pods"),
+        ] {
+            let output = fixture.sluice(&format!("{command} gpu:{worker}"));
+            assert!(output.contains(expected), "{command}: {output}");
+        }
     }
 }
 

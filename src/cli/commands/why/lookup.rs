@@ -12,7 +12,7 @@ use crate::cli::objects::{list_as, list_matching};
 use crate::cli::output::format;
 use crate::cli::query::model::request::{self, RequestInfo};
 use crate::cli::query::model::workload::{CRON_JOB, PIPELINE_RUN, SCALED_JOB, Workload};
-use crate::cli::query::read::{claims, jobs, limits, pods, requests};
+use crate::cli::query::read::{claims, family, jobs, limits, pods, requests};
 use crate::cli::query::report::explain::holders;
 use crate::controller::translate::{ExternalController, LeftAlone, MetaOnly, MetaWire};
 use crate::ledger::{HolderKind, LimitKey, LimitKind, Version};
@@ -365,7 +365,10 @@ async fn read_named(
 async fn find_limit(server: &Server, name: &str, note: Option<String>) -> Option<Found> {
     let key = target::parse(name, false, &server.namespace).ok()?;
     let lock = key.other_kind();
-    let (of_limit, of_lock) = tokio::join!(limits::find(server, &key), limits::find(server, &lock));
+    let (of_limit, of_lock) = tokio::join!(
+        family::find_or_derive(server, &key),
+        limits::find(server, &lock)
+    );
 
     let mut notes: Vec<String> = note.into_iter().collect();
     match (of_limit, of_lock) {

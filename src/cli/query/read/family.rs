@@ -4,11 +4,13 @@
 //! family first.
 
 use kube::api::DynamicObject;
+use serde_json::json;
 
 use super::limits;
 use crate::cli::args::Server;
 use crate::cli::error::CliError;
-use crate::ledger::{LimitKey, LimitKind, Name};
+use crate::controller::translate;
+use crate::ledger::{FamilyRef, LimitKey, LimitKind, Name};
 
 /// The family of a per-worker limit.
 pub(in crate::cli) struct Family {
@@ -43,4 +45,42 @@ pub(in crate::cli) async fn family(
         object,
         worker: Name::from(&*crate::api::worker::name(worker.as_str())),
     }))
+}
+
+/// Reads a limit or lock. For a worker that has no limit, returns the one that its family would create.
+pub(in crate::cli) async fn find_or_derive(
+    server: &Server,
+    key: &LimitKey,
+) -> Result<Option<DynamicObject>, CliError> {
+    if let Some(object) = limits::find(server, key).await? {
+        return Ok(Some(object));
+    }
+    let family = family(server, key, None).await?;
+    Ok(family.and_then(|family| derive(key, family.object)))
+}
+
+fn derive(key: &LimitKey, family: DynamicObject) -> Option<DynamicObject> {
+    let created = family.metadata.creation_timestamp.clone();
+    let family = translate::limit(key.kind, family);
+    let (_, worker) = key.parent()?;
+    let family_spec = family.spec.read()?;
+    let spec = family_spec.for_worker(&worker);
+    let reference = FamilyRef {
+        name: family.key.name.clone(),
+        uid: family.uid.clone(),
+        generation: family.generation,
+        units: spec.capacity,
+        manual_units: None,
+        is_overridden: family_spec.family.as_ref()?.overrides.contains_key(&worker),
+    };
+
+    let mut manifest = translate::child_manifest(key, &reference, &spec);
+    let message = format!(
+        "{} creates a worker's limit when a request needs it",
+        family.key
+    );
+    manifest["status"] = json!({"conditions": [{
+        "type": "Ready", "status": "True", "reason": "Idle", "message": message, "lastTransitionTime": created,
+    }]});
+    serde_json::from_value(manifest).ok()
 }

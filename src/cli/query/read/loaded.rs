@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 
 use kube::api::DynamicObject;
 
-use super::limits;
+use super::{family, limits};
 use crate::cli::args::Server;
 use crate::cli::error::CliError;
 use crate::cli::query::model::leases;
@@ -26,7 +26,9 @@ pub(in crate::cli) struct LoadedLimit {
 impl LoadedLimit {
     /// Reads a limit or lock and its workers. If it does not exist, the error includes a suggestion.
     pub(in crate::cli) async fn read(server: &Server, key: &LimitKey) -> Result<Self, CliError> {
-        let object = limits::get(server, key).await?;
+        let Some(object) = family::find_or_derive(server, key).await? else {
+            return Err(limits::missing(server, key).await);
+        };
         Self::with_workers(server, key.kind, object).await
     }
 
