@@ -2716,7 +2716,7 @@ spec:
       && !(request.namespace in ['kube-system'])
       && (['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].exists(k, k in object.metadata.?annotations.orValue({}))
         || object.metadata.?annotations.orValue({}).exists(k, (k in ['sluice.dev/attempt', 'sluice.dev/granted', 'sluice.dev/tokens', 'sluice.dev/lock-tokens', 'sluice.dev/confirmed-by'] || k.startsWith('sluice.dev/slot-names.')))
-        || object.metadata.?annotations.orValue({}).exists(k, (k.startsWith('sluice.dev/') ? !(k in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest', 'sluice.dev/rules']) && !(k in ['sluice.dev/attempt', 'sluice.dev/granted', 'sluice.dev/tokens', 'sluice.dev/lock-tokens', 'sluice.dev/confirmed-by'] || k.startsWith('sluice.dev/slot-names.')) : k.matches('^sluice([.-][a-z]+)?[/.](slot|lock|rate-limit)s?$')))
+        || object.metadata.?annotations.orValue({}).exists(k, (k.startsWith('sluice.dev/') ? !(k in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest', 'sluice.dev/rules']) && !(k in ['sluice.dev/attempt', 'sluice.dev/granted', 'sluice.dev/tokens', 'sluice.dev/lock-tokens', 'sluice.dev/confirmed-by'] || k.startsWith('sluice.dev/slot-names.')) : k.matches('^sluice(([.-][a-z]+)?[/.](slot|lock|rate-limit)s?)?$')))
         || 'sluice.dev/confirm-end' in object.metadata.?finalizers.orValue([]))
       && !('kubernetes.io/config.mirror' in object.metadata.?annotations.orValue({}))
       && (object.spec.?nodeName.orValue('') == '' || 'sluice.dev/granted' in object.metadata.?annotations.orValue({})
@@ -2749,7 +2749,7 @@ spec:
   - patchType: JSONPatch
     jsonPatch:
       expression: >-
-        (!variables.requests && !variables.annotations.exists(k, (k.startsWith('sluice.dev/') ? !(k in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest', 'sluice.dev/rules']) && !(k in ['sluice.dev/attempt', 'sluice.dev/granted', 'sluice.dev/tokens', 'sluice.dev/lock-tokens', 'sluice.dev/confirmed-by'] || k.startsWith('sluice.dev/slot-names.')) : k.matches('^sluice([.-][a-z]+)?[/.](slot|lock|rate-limit)s?$'))) ? []
+        (!variables.requests && !variables.annotations.exists(k, (k.startsWith('sluice.dev/') ? !(k in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest', 'sluice.dev/rules']) && !(k in ['sluice.dev/attempt', 'sluice.dev/granted', 'sluice.dev/tokens', 'sluice.dev/lock-tokens', 'sluice.dev/confirmed-by'] || k.startsWith('sluice.dev/slot-names.')) : k.matches('^sluice(([.-][a-z]+)?[/.](slot|lock|rate-limit)s?)?$'))) ? []
          : has(object.metadata.labels)
          ? [JSONPatch{op: 'add', path: '/metadata/labels/' + jsonpatch.escapeKey('sluice.dev/managed'), value: 'true'}]
          : [JSONPatch{op: 'add', path: '/metadata/labels', value: {'sluice.dev/managed': 'true'}}])
@@ -3301,7 +3301,7 @@ spec:
       : variables.changed.filter(k, k in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest'])
   - name: unknown
     expression: >-
-      variables.changed.filter(k, (k.startsWith('sluice.dev/') ? !(k in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest', 'sluice.dev/rules']) && !(k in ['sluice.dev/attempt', 'sluice.dev/granted', 'sluice.dev/tokens', 'sluice.dev/lock-tokens', 'sluice.dev/confirmed-by'] || k.startsWith('sluice.dev/slot-names.')) : k.matches('^sluice([.-][a-z]+)?[/.](slot|lock|rate-limit)s?$')))
+      variables.changed.filter(k, (k.startsWith('sluice.dev/') ? !(k in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest', 'sluice.dev/rules']) && !(k in ['sluice.dev/attempt', 'sluice.dev/granted', 'sluice.dev/tokens', 'sluice.dev/lock-tokens', 'sluice.dev/confirmed-by'] || k.startsWith('sluice.dev/slot-names.')) : k.matches('^sluice(([.-][a-z]+)?[/.](slot|lock|rate-limit)s?)?$')))
   - name: slotNames
     expression: variables.changed.filter(k, k.startsWith('sluice.dev/slot-names.'))
   # On a large cluster, the controller searches for unlabelled pods only every few hours.
@@ -3602,7 +3602,7 @@ spec:
   - expression: '!variables.guarded || variables.deniedAnnotations.size() == 0 || variables.bypasses'
     messageExpression: >-
       !variables.guarded ? '' : 'annotation ' + variables.deniedAnnotations[0]
-      + (variables.deniedAnnotations[0] in variables.annotations && (variables.deniedAnnotations[0].startsWith('sluice.dev/') ? !(variables.deniedAnnotations[0] in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest', 'sluice.dev/rules']) && !(variables.deniedAnnotations[0] in ['sluice.dev/attempt', 'sluice.dev/granted', 'sluice.dev/tokens', 'sluice.dev/lock-tokens', 'sluice.dev/confirmed-by'] || variables.deniedAnnotations[0].startsWith('sluice.dev/slot-names.')) : variables.deniedAnnotations[0].matches('^sluice([.-][a-z]+)?[/.](slot|lock|rate-limit)s?$'))
+      + (variables.deniedAnnotations[0] in variables.annotations && (variables.deniedAnnotations[0].startsWith('sluice.dev/') ? !(variables.deniedAnnotations[0] in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest', 'sluice.dev/rules']) && !(variables.deniedAnnotations[0] in ['sluice.dev/attempt', 'sluice.dev/granted', 'sluice.dev/tokens', 'sluice.dev/lock-tokens', 'sluice.dev/confirmed-by'] || variables.deniedAnnotations[0].startsWith('sluice.dev/slot-names.')) : variables.deniedAnnotations[0].matches('^sluice(([.-][a-z]+)?[/.](slot|lock|rate-limit)s?)?$'))
         ? ' is unknown; supported annotations are sluice.dev/slots, locks, rate-limits, timeout, on-timeout, priority, if-missing and only-latest; set sluice.dev/worker as a label'
         : variables.deniedAnnotations[0] in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest']
           && !['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].exists(k, k in variables.oldAnnotations) && !variables.wasGated
@@ -3902,8 +3902,8 @@ spec:
 # Warns about sluice.dev annotations and labels that have no effect, because the pods would silently run without their
 # slots. kubectl prints the warning, and the object is still created. The "request" and "template" policies deny most
 # typos. This policy covers the rest: pods created by users with the "bypass" verb, such as cluster administrators, and
-# metadata outside a pod template. It also warns about a Job whose parallel pods would all share one slot, and
-# about a scheduling gang whose pods request slots individually.
+# metadata outside a pod template. It also warns about a priority above the maximum, a Job whose parallel pods would all
+# share one slot, and a scheduling gang whose pods request slots individually.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -3938,7 +3938,7 @@ spec:
   matchConditions:
   # Skips objects that have a controller, as most pods do: a Deployment copies its annotations to its ReplicaSets, and
   # controllers ignore warnings. The remaining checks skip pods that do not use Sluice.
-  - name: managedAnnotationFields-by-its-user
+  - name: written-by-its-user
     expression: >-
       !(has(object.metadata.ownerReferences) && object.metadata.ownerReferences.exists(o, o.?controller.orValue(false)))
       && (request.kind.kind != 'Pod'
@@ -3966,18 +3966,30 @@ spec:
       variables.kind == 'Job' ? object.metadata.?annotations.orValue({}) : variables.jobTemplateMetadata.?annotations.orValue({})
   - name: unknownAnnotations
     expression: >-
-      variables.podAnnotations.filter(k, (k.startsWith('sluice.dev/') ? !(k in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest', 'sluice.dev/rules']) && !(k in ['sluice.dev/attempt', 'sluice.dev/granted', 'sluice.dev/tokens', 'sluice.dev/lock-tokens', 'sluice.dev/confirmed-by'] || k.startsWith('sluice.dev/slot-names.')) : k.matches('^sluice([.-][a-z]+)?[/.](slot|lock|rate-limit)s?$')))
+      variables.podAnnotations.filter(k, (k.startsWith('sluice.dev/') ? !(k in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest', 'sluice.dev/rules']) && !(k in ['sluice.dev/attempt', 'sluice.dev/granted', 'sluice.dev/tokens', 'sluice.dev/lock-tokens', 'sluice.dev/confirmed-by'] || k.startsWith('sluice.dev/slot-names.')) : k.matches('^sluice(([.-][a-z]+)?[/.](slot|lock|rate-limit)s?)?$')))
       + (variables.kind == 'Pod' ? [] : (object.metadata.?annotations.orValue({}).map(k, k)
-        + variables.jobTemplateMetadata.?annotations.orValue({}).map(k, k)).filter(k, (k.startsWith('sluice.dev/') ? !(k in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest', 'sluice.dev/rules']) && !(k in ['sluice.dev/attempt', 'sluice.dev/granted', 'sluice.dev/tokens', 'sluice.dev/lock-tokens', 'sluice.dev/confirmed-by'] || k.startsWith('sluice.dev/slot-names.')) : k.matches('^sluice([.-][a-z]+)?[/.](slot|lock|rate-limit)s?$'))))
+        + variables.jobTemplateMetadata.?annotations.orValue({}).map(k, k)).filter(k, (k.startsWith('sluice.dev/') ? !(k in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest', 'sluice.dev/rules']) && !(k in ['sluice.dev/attempt', 'sluice.dev/granted', 'sluice.dev/tokens', 'sluice.dev/lock-tokens', 'sluice.dev/confirmed-by'] || k.startsWith('sluice.dev/slot-names.')) : k.matches('^sluice(([.-][a-z]+)?[/.](slot|lock|rate-limit)s?)?$'))))
   - name: reservedLabels
     expression: >-
       variables.podLabels.filter(k, k.startsWith('sluice.dev/') && !(k in ['sluice.dev/managed', 'sluice.dev/worker']))
   # A request on the Job rather than in its pod template covers all of its pods together.
+  - name: job
+    expression: "variables.kind == 'CronJob' ? object.spec.jobTemplate : object"
   - name: isWholeJob
     expression: >-
-      variables.kind in ['Job', 'CronJob']
-      && ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].exists(k,
-        k in variables.jobAnnotations && !(k in variables.podAnnotations))
+      variables.kind in ['Job', 'CronJob'] && has(variables.job.metadata) && (['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].exists(k, k in variables.job.metadata.?annotations.orValue({}))
+        && !['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].exists(k, k in variables.job.spec.template.?metadata.?annotations.orValue({}))
+        && !('kueue.x-k8s.io/queue-name' in variables.job.metadata.?labels.orValue({}))
+        && !variables.job.metadata.?ownerReferences.orValue([]).exists(o, o.?controller.orValue(false)
+          && !(o.kind == 'CronJob' && o.apiVersion.startsWith('batch/'))))
+  - name: jobMetadataPath
+    expression: "(variables.kind == 'CronJob' ? 'spec.jobTemplate.' : '') + 'metadata.'"
+  # The only annotations that the controller reads.
+  - name: effective
+    expression: "variables.isWholeJob ? variables.jobAnnotations : variables.podAnnotations"
+  - name: hasRequest
+    expression: >-
+      ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].exists(k, k in variables.effective)
   - name: parallelPods
     expression: >-
       [variables.kind == 'Job' ? object.spec : object.spec.jobTemplate.spec].map(job,
@@ -4003,21 +4015,31 @@ spec:
       'f:sluice.dev/granted' in variables.managedAnnotationFields ? []
       : variables.managedAnnotationFields.filter(k, k.startsWith('f:' + 'sluice.dev/slot-names.'))
         .map(k, k.substring(2))
-  # The controller's annotations and label remain on a Job after its request is removed.
+  # The controller's label remains on a Job after its request is removed.
   - name: keysAllowedOnJob
-    expression: >-
-      ['sluice.dev/attempt', 'sluice.dev/granted', 'sluice.dev/managed']
-      + (variables.isWholeJob ? ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest', 'sluice.dev/worker'] : [])
+    expression: "['sluice.dev/managed'] + (variables.isWholeJob ? ['sluice.dev/worker'] : [])"
   # Tools often write the same annotations and labels on a workload and on its template, which is harmless.
   - name: misplacedAnnotations
     expression: >-
       variables.kind == 'Pod' ? []
-      : object.metadata.?annotations.orValue({}).filter(k,
-          k.startsWith('sluice.dev/') && !(k in variables.podAnnotations)
-          && !(k in variables.unknownAnnotations) && !(variables.kind == 'Job' && k in variables.keysAllowedOnJob))
-        + variables.jobTemplateMetadata.?annotations.orValue({}).filter(k,
-          k.startsWith('sluice.dev/') && !(k in variables.podAnnotations)
-          && !(k in variables.unknownAnnotations) && !(k in variables.keysAllowedOnJob))
+      : ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest'].filter(k,
+          [dyn(object.metadata.?annotations.orValue({})), dyn(variables.jobAnnotations), dyn(variables.podAnnotations)].exists(place,
+            k in place && !(k in variables.effective && variables.effective[k] == place[k])))
+  # A pod rule can add the request that the options of a pod template apply to.
+  - name: optionsWithoutRequest
+    expression: >-
+      variables.hasRequest
+      || variables.misplacedAnnotations.size() > 0 || variables.unknownAnnotations.size() > 0 ? []
+      : ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest'].filter(k, k in variables.effective)
+  # Only a pod has the value of its PriorityClass.
+  - name: priorityMax
+    expression: >-
+      variables.podTemplate.spec.?priority.orValue(0)
+  - name: isPriorityLowered
+    expression: >-
+      variables.hasRequest && variables.effective[?'sluice.dev/priority'].orValue('').matches('^-?[0-9]{1,10}$')
+      && (variables.kind == 'Pod' || !has(variables.podTemplate.spec.priorityClassName))
+      && int(variables.effective['sluice.dev/priority']) > variables.priorityMax
   - name: misplacedLabels
     expression: >-
       variables.kind == 'Pod' ? []
@@ -4037,7 +4059,9 @@ spec:
   - expression: variables.unknownAnnotations.size() == 0
     messageExpression: >-
       'annotation ' + variables.unknownAnnotations[0]
-      + ' is unknown and has no effect; supported annotations are sluice.dev/slots, locks, rate-limits, timeout, on-timeout, priority, if-missing and only-latest; set sluice.dev/worker as a label'
+      + ' is unknown and has no effect; ' + (variables.unknownAnnotations[0] == 'sluice'
+        ? 'helm --set splits a key at its dots, so put a backslash before the dot of sluice.dev, and quote the argument'
+        : 'supported annotations are sluice.dev/slots, locks, rate-limits, timeout, on-timeout, priority, if-missing and only-latest; set sluice.dev/worker as a label')
   - expression: variables.slotNameAnnotations.size() == 0
     messageExpression: >-
       'annotation ' + variables.slotNameAnnotations[0]
@@ -4070,8 +4094,25 @@ spec:
       + ' replaces failed pods without deleting them; remove the annotation to keep the pods waiting'
   - expression: variables.misplacedAnnotations.size() == 0
     messageExpression: >-
-      'annotation ' + variables.misplacedAnnotations[0] + ' has no effect outside the pod template: move it to '
-      + variables.podMetadataPath + 'annotations of this ' + variables.kind
+      'annotation ' + variables.misplacedAnnotations[0] + ' has no effect '
+      + (variables.isWholeJob
+        ? 'outside the Job, which requests slots as a whole: move it to ' + variables.jobMetadataPath + 'annotations'
+        : variables.misplacedAnnotations[0] != 'sluice.dev/only-latest'
+        ? 'outside the pod template: move it to ' + variables.podMetadataPath + 'annotations'
+        : variables.kind in ['Job', 'CronJob'] && variables.hasRequest
+        ? 'on a request in the pod template: move the request to ' + variables.jobMetadataPath + 'annotations'
+        : 'except on a pod or a Job with its own request: remove it from the annotations')
+      + ' of this ' + variables.kind
+      + (variables.misplacedAnnotations[0] in variables.effective ? ', and merge it with the different value there' : '')
+  - expression: variables.optionsWithoutRequest.size() == 0
+    messageExpression: >-
+      'annotation ' + variables.optionsWithoutRequest[0]
+      + ' has no effect without a request: remove it, or add sluice.dev/slots, sluice.dev/locks or sluice.dev/rate-limits'
+  - expression: "!variables.isPriorityLowered"
+    messageExpression: >-
+      'annotation sluice.dev/priority is lowered to ' + string(variables.priorityMax)
+      + (variables.kind == 'Pod' ? '' : ', unless the default PriorityClass is higher')
+      + ': remove it and use a PriorityClass, or ask a cluster administrator to raise the chart value controller.maxPriority'
   - expression: variables.misplacedLabels.size() == 0
     messageExpression: >-
       'label ' + variables.misplacedLabels[0] + ' has no effect outside the pod template: move it to '
@@ -4378,8 +4419,8 @@ spec:
     reason: Forbidden
 ---
 # Warns when a Job's annotations have no effect because another controller starts the Job, when they are added after its
-# creation, when a Job that has its slots is suspended, when podReplacementPolicy is not Failed, and when managedBy or a
-# gang's minCount weakens a guarantee. It denies nothing.
+# creation, when a Job that has its slots is edited or suspended, when podReplacementPolicy is not Failed, and when managedBy
+# or a gang's minCount weakens a guarantee. It denies nothing.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -4409,8 +4450,8 @@ spec:
       request.operation == 'CREATE'
       || !['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].exists(k, k in oldObject.metadata.?annotations.orValue({}))
       || 'sluice.dev/granted' in oldObject.metadata.?annotations.orValue({})
-         && object.spec.?suspend.orValue(false) && !oldObject.spec.?suspend.orValue(false)
-  # If the pod template also has a request, that one applies and no warning is needed.
+         && (object.spec.?suspend.orValue(false) && !oldObject.spec.?suspend.orValue(false) || ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest'].exists(k, object.metadata.?annotations[?k].orValue('') != oldObject.metadata.?annotations[?k].orValue('')))
+  # If the pod template also has a request, that one applies, and the "hint" policy compares the two.
   - name: asks-outside-its-template
     expression: >-
       ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].exists(k, k in object.metadata.?annotations.orValue({}))
@@ -4430,7 +4471,13 @@ spec:
           && !(o.kind == 'CronJob' && o.apiVersion.startsWith('batch/'))))) && object.spec.?suspend.orValue(false)
     message: >-
       sluice.dev annotations cannot make an existing Job wait: delete the Job, and create it again with the annotations
-  - expression: request.operation == 'CREATE' || variables.isAnnotatedLate
+  - expression: >-
+      request.operation == 'CREATE' || variables.isAnnotatedLate || !['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest'].exists(k, object.metadata.?annotations[?k].orValue('') != oldObject.metadata.?annotations[?k].orValue(''))
+    message: >-
+      this edit of the sluice.dev annotations has no effect, because the Job already has its slots: delete the Job, and
+      create it again
+  - expression: >-
+      request.operation == 'CREATE' || variables.isAnnotatedLate || !(object.spec.?suspend.orValue(false) && !oldObject.spec.?suspend.orValue(false))
     message: >-
       this suspends a Job that has its slots: Kubernetes deletes its pods, but the Job keeps the slots until it
       finishes. If the manifest contains "suspend: true", remove that line; Sluice suspends and resumes the Job

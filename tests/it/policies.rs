@@ -44,6 +44,7 @@ mod jobs;
 mod least_privilege;
 mod manifests;
 mod older;
+mod placement;
 mod pod_rules;
 mod replicas;
 mod roles;

@@ -159,7 +159,7 @@ has({{ . }}) && {{ . }}.exists(k, k.startsWith('sluice'))
 {{/* CEL: a pod's annotation key resembles one of Sluice's, but has no effect. It must match
 crates/api/src/request/unknown.rs. Argument: a CEL expression for the key. */}}
 {{- define "sluice.isUnknownKey" -}}
-({{ . }}.startsWith('sluice.dev/') ? !({{ . }} in [{{ include "sluice.keys.request" . }}, 'sluice.dev/rules']) && !{{ include "sluice.isControllerKey" . }} : {{ . }}.matches('^sluice([.-][a-z]+)?[/.](slot|lock|rate-limit)s?$'))
+({{ . }}.startsWith('sluice.dev/') ? !({{ . }} in [{{ include "sluice.keys.request" . }}, 'sluice.dev/rules']) && !{{ include "sluice.isControllerKey" . }} : {{ . }}.matches('^sluice(([.-][a-z]+)?[/.](slot|lock|rate-limit)s?)?$'))
 {{- end -}}
 
 {{/* The validations. If .Exempt is set, it is a CEL condition under which they all pass. It also skips the messages,

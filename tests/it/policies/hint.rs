@@ -55,7 +55,7 @@ impl PolicyCluster {
     }
 
     /// Creates a namespace and waits until the warning policies are active. The API server loads them shortly after the install.
-    async fn with_warnings(prefix: &str) -> Self {
+    pub(super) async fn with_warnings(prefix: &str) -> Self {
         let cluster = policy_cluster(prefix).await;
         let typo = pod("typo", json!({"annotations": {"sluice.dev/slot": "gpu"}}));
         eventually("warnings", async || match cluster.apply_warnings(&typo) {

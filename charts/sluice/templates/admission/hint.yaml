@@ -8,14 +8,13 @@
 {{- $isOurs := "k.startsWith('sluice.dev/')" }}
 {{- $isAllowedOnJob := "k in variables.keysAllowedOnJob" }}
 {{- $isLabelMissingFromPods := printf "%s && !(k in variables.podLabels)" $isOurs }}
-{{- $isAnnotationMissingFromPods := printf "%s && !(k in variables.podAnnotations)" $isOurs }}
-{{- $isKnown := "!(k in variables.unknownAnnotations)" }}
+{{- $maxPriority := .Values.controller.maxPriority }}
 {{- if .Values.admission.guards }}
 # Warns about sluice.dev annotations and labels that have no effect, because the pods would silently run without their
 # slots. kubectl prints the warning, and the object is still created. The "request" and "template" policies deny most
 # typos. This policy covers the rest: pods created by users with the "bypass" verb, such as cluster administrators, and
-# metadata outside a pod template. It also warns about a Job whose parallel pods would all share one slot, and
-# about a scheduling gang whose pods request slots individually.
+# metadata outside a pod template. It also warns about a priority above the maximum, a Job whose parallel pods would all
+# share one slot, and a scheduling gang whose pods request slots individually.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -44,7 +43,7 @@ spec:
   matchConditions:
   # Skips objects that have a controller, as most pods do: a Deployment copies its annotations to its ReplicaSets, and
   # controllers ignore warnings. The remaining checks skip pods that do not use Sluice.
-  - name: managedAnnotationFields-by-its-user
+  - name: written-by-its-user
     expression: >-
       !(has(object.metadata.ownerReferences) && object.metadata.ownerReferences.exists(o, o.?controller.orValue(false)))
       && (request.kind.kind != 'Pod'
@@ -79,11 +78,19 @@ spec:
     expression: >-
       variables.podLabels.filter(k, {{ $isOurs }} && !(k in ['sluice.dev/managed', 'sluice.dev/worker']))
   # A request on the Job rather than in its pod template covers all of its pods together.
+  - name: job
+    expression: "variables.kind == 'CronJob' ? object.spec.jobTemplate : object"
   - name: isWholeJob
     expression: >-
-      {{ $hasJobSpec }}
-      && [{{ include "sluice.keys.resources" . }}].exists(k,
-        k in variables.jobAnnotations && !(k in variables.podAnnotations))
+      {{ $hasJobSpec }} && has(variables.job.metadata) && {{ include "sluice.job.asks" "variables.job" }}
+  - name: jobMetadataPath
+    expression: "(variables.kind == 'CronJob' ? 'spec.jobTemplate.' : '') + 'metadata.'"
+  # The only annotations that the controller reads.
+  - name: effective
+    expression: "variables.isWholeJob ? variables.jobAnnotations : variables.podAnnotations"
+  - name: hasRequest
+    expression: >-
+      [{{ include "sluice.keys.resources" . }}].exists(k, k in variables.effective)
   - name: parallelPods
     expression: >-
       [{{ $jobSpec }}].map(job,
@@ -109,21 +116,35 @@ spec:
       'f:sluice.dev/granted' in variables.managedAnnotationFields ? []
       : variables.managedAnnotationFields.filter(k, k.startsWith('f:' + {{ include "sluice.keys.slotNamesPrefix" . }}))
         .map(k, k.substring(2))
-  # The controller's annotations and label remain on a Job after its request is removed.
+  # The controller's label remains on a Job after its request is removed.
   - name: keysAllowedOnJob
-    expression: >-
-      [{{ include "sluice.keys.jobController" . }}, 'sluice.dev/managed']
-      + (variables.isWholeJob ? [{{ include "sluice.keys.request" . }}, 'sluice.dev/worker'] : [])
+    expression: "['sluice.dev/managed'] + (variables.isWholeJob ? ['sluice.dev/worker'] : [])"
   # Tools often write the same annotations and labels on a workload and on its template, which is harmless.
   - name: misplacedAnnotations
     expression: >-
       variables.kind == 'Pod' ? []
-      : {{ $ownAnnotations }}.filter(k,
-          {{ $isAnnotationMissingFromPods }}
-          && {{ $isKnown }} && !(variables.kind == 'Job' && {{ $isAllowedOnJob }}))
-        + {{ $jobTemplateAnnotations }}.filter(k,
-          {{ $isAnnotationMissingFromPods }}
-          && {{ $isKnown }} && !({{ $isAllowedOnJob }}))
+      : [{{ include "sluice.keys.request" . }}].filter(k,
+          [dyn({{ $ownAnnotations }}), dyn(variables.jobAnnotations){{ if not .Values.admission.podRules }}, dyn(variables.podAnnotations){{ end }}].exists(place,
+            k in place && !(k in variables.effective && variables.effective[k] == place[k])))
+  # A pod rule can add the request that the options of a pod template apply to.
+  - name: optionsWithoutRequest
+    expression: >-
+      variables.hasRequest{{ if .Values.admission.podRules }} || variables.kind != 'Pod'{{ end }}
+      || variables.misplacedAnnotations.size() > 0 || variables.unknownAnnotations.size() > 0 ? []
+      : [{{ include "sluice.keys.request" . }}].filter(k, k in variables.effective)
+  # Only a pod has the value of its PriorityClass.
+  - name: priorityMax
+    expression: >-
+      {{- if kindIs "invalid" $maxPriority }}
+      variables.podTemplate.spec.?priority.orValue(0)
+      {{- else }}
+      [int(variables.podTemplate.spec.?priority.orValue(0)), {{ $maxPriority | int64 }}].max()
+      {{- end }}
+  - name: isPriorityLowered
+    expression: >-
+      variables.hasRequest && variables.effective[?'sluice.dev/priority'].orValue('').matches('^-?[0-9]{1,10}$')
+      && (variables.kind == 'Pod' || !has(variables.podTemplate.spec.priorityClassName))
+      && int(variables.effective['sluice.dev/priority']) > variables.priorityMax
   - name: misplacedLabels
     expression: >-
       variables.kind == 'Pod' ? []
@@ -143,7 +164,9 @@ spec:
   - expression: variables.unknownAnnotations.size() == 0
     messageExpression: >-
       'annotation ' + variables.unknownAnnotations[0]
-      + ' is unknown and has no effect; {{ include "sluice.grammar.supported" . }}'
+      + ' is unknown and has no effect; ' + (variables.unknownAnnotations[0] == 'sluice'
+        ? 'helm --set splits a key at its dots, so put a backslash before the dot of sluice.dev, and quote the argument'
+        : '{{ include "sluice.grammar.supported" . }}')
   - expression: variables.slotNameAnnotations.size() == 0
     messageExpression: >-
       'annotation ' + variables.slotNameAnnotations[0]
@@ -176,8 +199,25 @@ spec:
       + ' replaces failed pods without deleting them; remove the annotation to keep the pods waiting'
   - expression: variables.misplacedAnnotations.size() == 0
     messageExpression: >-
-      'annotation ' + variables.misplacedAnnotations[0] + ' has no effect outside the pod template: move it to '
-      + variables.podMetadataPath + 'annotations of this ' + variables.kind
+      'annotation ' + variables.misplacedAnnotations[0] + ' has no effect '
+      + (variables.isWholeJob
+        ? 'outside the Job, which requests slots as a whole: move it to ' + variables.jobMetadataPath + 'annotations'
+        : variables.misplacedAnnotations[0] != 'sluice.dev/only-latest'
+        ? 'outside the pod template: move it to ' + variables.podMetadataPath + 'annotations'
+        : {{ $hasJobSpec }} && variables.hasRequest
+        ? 'on a request in the pod template: move the request to ' + variables.jobMetadataPath + 'annotations'
+        : 'except on a pod or a Job with its own request: remove it from the annotations')
+      + ' of this ' + variables.kind
+      + (variables.misplacedAnnotations[0] in variables.effective ? ', and merge it with the different value there' : '')
+  - expression: variables.optionsWithoutRequest.size() == 0
+    messageExpression: >-
+      'annotation ' + variables.optionsWithoutRequest[0]
+      + ' has no effect without a request: remove it, or add sluice.dev/slots, sluice.dev/locks or sluice.dev/rate-limits'
+  - expression: "!variables.isPriorityLowered"
+    messageExpression: >-
+      'annotation sluice.dev/priority is lowered to ' + string(variables.priorityMax)
+      + (variables.kind == 'Pod' ? '' : ', unless the default PriorityClass is higher')
+      + ': remove it and use a PriorityClass, or ask a cluster administrator to raise the chart value controller.maxPriority'
   - expression: variables.misplacedLabels.size() == 0
     messageExpression: >-
       'label ' + variables.misplacedLabels[0] + ' has no effect outside the pod template: move it to '

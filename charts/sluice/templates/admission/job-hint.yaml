@@ -1,7 +1,9 @@
+{{- $isSuspended := "object.spec.?suspend.orValue(false) && !oldObject.spec.?suspend.orValue(false)" }}
+{{- $isEdited := printf "[%s].exists(k, object.metadata.?annotations[?k].orValue('') != oldObject.metadata.?annotations[?k].orValue(''))" (include "sluice.keys.request" .) }}
 {{- if .Values.admission.guards }}
 # Warns when a Job's annotations have no effect because another controller starts the Job, when they are added after its
-# creation, when a Job that has its slots is suspended, when podReplacementPolicy is not Failed, and when managedBy or a
-# gang's minCount weakens a guarantee. It denies nothing.
+# creation, when a Job that has its slots is edited or suspended, when podReplacementPolicy is not Failed, and when managedBy
+# or a gang's minCount weakens a guarantee. It denies nothing.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -24,8 +26,8 @@ spec:
       request.operation == 'CREATE'
       || ![{{ include "sluice.keys.resources" . }}].exists(k, k in oldObject.metadata.?annotations.orValue({}))
       || 'sluice.dev/granted' in oldObject.metadata.?annotations.orValue({})
-         && object.spec.?suspend.orValue(false) && !oldObject.spec.?suspend.orValue(false)
-  # If the pod template also has a request, that one applies and no warning is needed.
+         && ({{ $isSuspended }} || {{ $isEdited }})
+  # If the pod template also has a request, that one applies, and the "hint" policy compares the two.
   - name: asks-outside-its-template
     expression: >-
       [{{ include "sluice.keys.resources" . }}].exists(k, k in object.metadata.?annotations.orValue({}))
@@ -40,7 +42,13 @@ spec:
       !variables.isAnnotatedLate || {{ include "sluice.job.managed" "object" }} && object.spec.?suspend.orValue(false)
     message: >-
       sluice.dev annotations cannot make an existing Job wait: delete the Job, and create it again with the annotations
-  - expression: request.operation == 'CREATE' || variables.isAnnotatedLate
+  - expression: >-
+      request.operation == 'CREATE' || variables.isAnnotatedLate || !{{ $isEdited }}
+    message: >-
+      this edit of the sluice.dev annotations has no effect, because the Job already has its slots: delete the Job, and
+      create it again
+  - expression: >-
+      request.operation == 'CREATE' || variables.isAnnotatedLate || !({{ $isSuspended }})
     message: >-
       this suspends a Job that has its slots: Kubernetes deletes its pods, but the Job keeps the slots until it
       finishes. If the manifest contains "suspend: true", remove that line; Sluice suspends and resumes the Job

@@ -8,6 +8,10 @@ use std::fmt;
 use crate::key::quoted;
 use crate::names;
 
+/// The advice for the key `sluice`, which remains when `helm --set` splits a key at its dot.
+const ESCAPED_KEY: &str =
+    r"a key such as sluice.dev/slots, which `helm --set` needs as 'sluice\.dev/slots'";
+
 /// An annotation key that resembles one of Sluice's, but has no effect on a pod.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UnknownAnnotation {
@@ -27,6 +31,7 @@ pub fn unknown_annotation(annotations: &BTreeMap<String, String>) -> Option<Unkn
             Some(_) if is_known(key) => return None,
             Some(_) if key == names::WORKER => Some("a label with that key"),
             Some(name) => with_name_like(&names::REQUEST_ANNOTATIONS, name),
+            None if key == "sluice" => Some(ESCAPED_KEY),
             None => Some(with_similar_prefix(key)?),
         };
         Some(UnknownAnnotation {
@@ -102,6 +107,7 @@ mod tests {
             ("sluice.io/slots", "use sluice.dev/slots"),
             ("sluice/lock", "use sluice.dev/locks"),
             ("sluice.dev.slots", "use sluice.dev/slots"),
+            ("sluice", "use a key such as sluice.dev/slots"),
             ("sluice.dev/gpu", "supported annotations are sluice.dev/"),
         ] {
             let expected = format!("annotation \"{key}\" is unknown and has no effect; {advice}");
