@@ -89,9 +89,7 @@ pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
     }
     explanation.notes.extend(note);
 
-    if explanation.state == State::NotOurs {
-        explanation.append(template::misplaced(&server, &request).await.as_slice());
-    }
+    explanation.append(template::misplaced(&server, &request).await.as_slice());
     if explanation.state == State::Waiting {
         let advice = Advice::for_waiting(&server, &request, &snapshot).await;
         advice.add_to(&mut explanation);

@@ -111,6 +111,40 @@ async fn rollout_on_a_shared_limit_recovers_either_way() {
 }
 
 #[tokio::test]
+async fn annotation_of_a_job_that_has_no_effect_is_named() {
+    let fixture = Fixture::with_limit("advice-misplaced", "db", 1).await;
+    let with_request = fixture.pod("").slots("db");
+    let with_option = fixture
+        .pod("")
+        .ungated()
+        .annotation("sluice.dev/timeout", "1h");
+    for (name, pod, expected) in [
+        (
+            "split",
+            with_request,
+            "sluice.dev/locks outside its pod template",
+        ),
+        (
+            "whole",
+            with_option,
+            "sluice.dev/timeout in its pod template",
+        ),
+    ] {
+        let metadata = json!({"name": name, "annotations": {"sluice.dev/locks": "repo"}});
+        let spec = json!({"suspend": name == "whole", "template": pod.template()});
+        fixture.apply_json(json!({"apiVersion": "batch/v1", "kind": "Job", "metadata": metadata, "spec": spec})).await;
+        let why = format!("why job/{name}");
+        let is_named = async || {
+            run_to_exit(&mut fixture.sluice_here(&why))
+                .1
+                .contains(expected)
+        };
+        fixture.eventually(expected, is_named).await;
+    }
+    fixture.kubectl("delete jobs --all");
+}
+
+#[tokio::test]
 async fn paused_deployment_with_a_corrected_template_recovers_step_by_step() {
     let fixture = Fixture::with_limit("advice-paused", "db", 1).await;
     fixture

@@ -13,7 +13,7 @@ use crate::api::{self, names};
 use crate::cli::args::Server;
 use crate::cli::query::model::request::RequestInfo;
 use crate::cli::query::model::workload::{CRON_JOB, Workload};
-use crate::cli::query::read::requests;
+use crate::cli::query::read::{jobs, requests};
 use crate::cli::query::report::holds::quoted;
 use crate::ledger::HolderKind;
 use crate::webhook::pod_rules::recorded;
@@ -171,25 +171,52 @@ fn without_rules<'a>(waiting: &DynamicObject, key: &str, value: Option<&'a str>)
     entries.filter(|entry| !is_added(entry)).collect()
 }
 
-/// Returns advice if a pod requests nothing because its request is on its workload instead.
-pub(in crate::cli) async fn misplaced(server: &Server, pod: &RequestInfo) -> Option<String> {
-    let namespace = pod.view.namespace.as_str();
-    let owner = Owner::read(server, pod.workload.clone()?, namespace).await?;
-    let workload = &owner.workload;
-    let annotations = owner.object.annotations();
-    if let Some(unknown) = api::request::unknown_annotation(annotations) {
-        return Some(format!("on {workload}, {unknown}"));
-    }
+/// Returns advice if a whole Job, or the workload of a pod, has an annotation without effect.
+pub(in crate::cli) async fn misplaced(server: &Server, request: &RequestInfo) -> Option<String> {
+    let view = &request.view;
+    let is_whole_job = view.kind() == HolderKind::Job;
+    let workload = if is_whole_job {
+        Workload {
+            kind: "Job",
+            name: view.name.to_string(),
+        }
+    } else {
+        request.workload.clone()?
+    };
+    let owner = Owner::read(server, workload, view.namespace.as_str()).await?;
 
+    if !is_whole_job
+        && let Some(unknown) = api::request::unknown_annotation(owner.object.annotations())
+    {
+        return Some(format!("on {}, {unknown}", owner.workload));
+    }
+    // The pods of a whole Job can have a request from a pod rule, to which their options apply.
+    let is_part_of_job = !is_whole_job
+        && owner.workload.kind == "Job"
+        && jobs::unmanaged_reason(&owner.object).is_none();
+    if is_part_of_job {
+        return None;
+    }
+    without_effect(&owner, is_whole_job)
+}
+
+/// Compares the annotations of a workload with those of its pod template.
+fn without_effect(owner: &Owner, is_whole_job: bool) -> Option<String> {
+    let workload = &owner.workload;
     let template = &owner.object.data["spec"]["template"]["metadata"]["annotations"];
-    let mut keys = names::ASKING_ANNOTATIONS.into_iter();
-    let key = keys.find(|key| annotations.contains_key(*key) && template[*key].is_null())?;
-    // A Job may request slots as a whole.
-    (workload.kind != "Job").then(|| {
-        format!(
-            "{workload} has the annotation {key} outside its pod template, where it has no \
-             effect: move it to spec.template.metadata.annotations"
-        )
+    names::REQUEST_ANNOTATIONS.into_iter().find_map(|key| {
+        let own = owner.object.annotations().get(key).map(String::as_str);
+        let in_template = template[key].as_str();
+        let (ignored, place, fix) = if is_whole_job {
+            (in_template, "in", "move it to metadata.annotations")
+        } else if key == names::ONLY_LATEST {
+            (own, "outside", "remove it, or use a Job with the request in its metadata.annotations")
+        } else {
+            (own, "outside", "move it to spec.template.metadata.annotations")
+        };
+        (ignored.is_some() && own != in_template).then(|| {
+            format!("{workload} has the annotation {key} {place} its pod template, where it has no effect: {fix}")
+        })
     })
 }
 
