@@ -10,7 +10,7 @@
 //! | [`served_namespaces`] | a listed namespace is deleted and recreated |
 //! | [`keys`] | the generated annotation key lists |
 //! | [`release`], [`uninstall`] | install, uninstall and reinstall, without a controller |
-//! | [`end_to_end`] | [`scenarios`], [`claims`], [`pod_clients`], [`third_party`] with the release's RBAC; upgrade, uninstall |
+//! | [`end_to_end`] | [`scenarios`], [`claims`], [`pod_clients`], [`third_party`], [`user_charts`] with the release's RBAC; upgrade, uninstall |
 //! | [`read_only`] | `sluice ui` and `sluice top` make no writes |
 //! | [`upgrade`] | upgrade from an earlier version and rollback, with every feature in use |
 //! | [`ungate`] | `sluice ungate-all` |
@@ -49,4 +49,5 @@ mod third_party;
 mod ungate;
 mod uninstall;
 mod upgrade;
+mod user_charts;
 mod values;

@@ -19,13 +19,14 @@ use super::pod_clients::pod_bound_claim_lasts_until_pod_terminates;
 use super::quick_start;
 use super::running_release::LOST_NODE;
 use super::third_party::third_party_policy_labels_controller_writes;
+use super::user_charts::documented_helm_examples_work;
 use crate::support::{Fixture, PodFacts as _};
 
 /// One namespace of a fixture.
 pub(super) type TestNamespace = <Fixture as Deref>::Target;
 
 /// Number of namespaces that [`all`] uses, starting from the first.
-pub(super) const NAMESPACES: usize = 13;
+pub(super) const NAMESPACES: usize = 14;
 
 /// Number of concurrent writers to one limit, so that status writes usually conflict.
 const CONCURRENT_WRITERS: usize = 4;
@@ -46,6 +47,7 @@ pub(super) async fn all(fixture: &Fixture, audit: &Audit) {
         quick_start::run_documented_commands(fixture.nth_namespace(10)),
         third_party_policy_labels_controller_writes(fixture.nth_namespace(11)),
         hold_belongs_to_its_user(fixture.nth_namespace(12)),
+        documented_helm_examples_work(fixture.nth_namespace(13)),
     );
 }
 
