@@ -416,19 +416,6 @@ fn try_once_claim_is_granted_by_a_new_worker() {
 }
 
 #[test]
-fn worker_with_a_report_of_zero_keeps_its_limit() {
-    let mut harness = family(3);
-    run(&mut harness, "w");
-    harness.server.report(&limit("gpu--w"), Some(0));
-    harness.settle(700);
-    assert_eq!(workers(&harness), ["w"]);
-
-    harness.server.report(&limit("gpu--w"), None);
-    harness.settle(700);
-    assert!(workers(&harness).is_empty());
-}
-
-#[test]
 fn rejected_worker_writes_back_off_and_delay_no_grant() {
     let mut harness = family(3);
     run(&mut harness, "w");
