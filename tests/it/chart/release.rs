@@ -64,9 +64,13 @@ impl HelmCluster {
             .unwrap();
         let after = self.release_objects().await;
         let changed: Vec<&String> = after.iter().filter(|line| !before.contains(line)).collect();
-        // The hint about a claim's priority contains the maximum.
-        let hint = "ValidatingAdmissionPolicy sluice-claim-hint 2";
-        assert_eq!(changed, ["Deployment sluice 2", hint]);
+        // The warnings about a priority contain the maximum.
+        let expected = [
+            "Deployment sluice 2",
+            "ValidatingAdmissionPolicy sluice-claim-hint 2",
+            "ValidatingAdmissionPolicy sluice-hint 2",
+        ];
+        assert_eq!(changed, expected);
     }
 
     async fn user_roles_are_aggregated(&self) {
