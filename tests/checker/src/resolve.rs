@@ -92,7 +92,8 @@ fn serving(
         return Ok((named, None));
     };
     let Some(worker) = labels.get(label) else {
-        if limit.mode == Mode::Disabled {
+        // As for any limit, a grant from its time as Disabled can arrive while it is still open.
+        if limit.mode == Mode::Disabled || limit.status.open && !limit.status.fenced {
             return Ok((named, None));
         }
         // The grant may date from before this limit became a family.
