@@ -30,6 +30,20 @@ pub(super) fn log_path(stage: &Stage, namespace: &str) -> PathBuf {
 pub(super) struct Controller(ControllerProcess);
 
 impl Controller {
+    /// Launches a single controller as the user that the admission policies expect.
+    pub(super) fn launch_as_service_account(stage: &Stage, namespaces: &str) -> Result<Self> {
+        let kubeconfig = stage
+            .plane
+            .kubeconfig_as(CONTROLLER_USER, &["system:masters"])?;
+        Self::launch_binary(
+            &binary(),
+            stage,
+            namespaces,
+            &["--leader-elect=false"],
+            &[("KUBECONFIG", &kubeconfig.to_string_lossy())],
+        )
+    }
+
     /// Starts a controller and waits until it is ready.
     pub(super) async fn start(stage: &Stage, namespace: &str, events: bool) -> Result<Self> {
         let controller = Self::spawn(stage, namespace, events)?;

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use serde_json::json;
 use tokio::sync::mpsc;
 
-use super::controller::{CONTROLLER_USER, Controller, binary};
+use super::controller::Controller;
 use super::handoff::end;
 use super::observer::Observer;
 use super::report::{Goal, Report, median, milliseconds};
@@ -53,16 +53,7 @@ pub(super) async fn run(report: &mut Report) -> Result<()> {
 
 async fn measure(stage: &Stage, holders: usize) -> Result<Handovers> {
     let namespace = stage.plane.namespace("large").await?;
-    let kubeconfig = stage
-        .plane
-        .kubeconfig_as(CONTROLLER_USER, &["system:masters"])?;
-    let controller = Controller::launch_binary(
-        &binary(),
-        stage,
-        &namespace,
-        &["--leader-elect=false"],
-        &[("KUBECONFIG", &kubeconfig.to_string_lossy())],
-    )?;
+    let controller = Controller::launch_as_service_account(stage, &namespace)?;
     stage.create_limit(&namespace, holders).await?;
     let mut observer = Observer::start(stage, &namespace).await?;
     stage

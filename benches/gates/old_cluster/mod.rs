@@ -97,16 +97,8 @@ pub(super) async fn run(report: &mut Report) -> Result<()> {
 async fn populate(stage: &Stage) -> Result<()> {
     stage.plane.namespace_named(HOME).await?;
     policies::set(stage, HOME, &policies::render(&json!([])).await?, true).await?;
-    let kubeconfig = stage
-        .plane
-        .kubeconfig_as(CONTROLLER_USER, &["system:masters"])?;
-    let controller = Controller::launch_binary(
-        &binary(),
-        stage,
-        &format!("{HOME},{}", NAMESPACES.join(",")),
-        &["--leader-elect=false"],
-        &[("KUBECONFIG", &kubeconfig.to_string_lossy())],
-    )?;
+    let controller =
+        Controller::launch_as_service_account(stage, &format!("{HOME},{}", NAMESPACES.join(",")))?;
     for namespace in NAMESPACES {
         stage.plane.namespace_named(namespace).await?;
         stage.create_limit(namespace, 1).await?;
