@@ -86,6 +86,11 @@ impl Request {
 
     /// Handles the request's absence from a relist. Returns `true` if it needs to be reconciled.
     pub(crate) fn on_missing_from_list(&mut self, now: Tick) -> bool {
+        // A relist selects by label, so it is no evidence about an object that a sweep found.
+        if self.presence.is_only_listed() && !self.view.managed {
+            return false;
+        }
+
         let changed = self.presence.on_missing_from_list(self.view.version);
         if changed {
             self.live_read.schedule(now);

@@ -246,6 +246,21 @@ fn pod_that_a_follower_found_is_counted_before_the_first_grant() {
         };
         ledger.handle(now, Command::RequestFound(Box::new(bypassed.clone())));
         assert_eq!(ledger.poll_effect(), None);
+        // Lists of the labelled pods can finish at any time after the search.
+        let relisted = Command::RequestsRelisted {
+            kind: HolderKind::Pod,
+            scope: None,
+            present: [].into(),
+        };
+        let audited = Command::RequestsAudited {
+            kind: HolderKind::Pod,
+            scope: None,
+            present: [].into(),
+        };
+        for command in [relisted, audited] {
+            ledger.handle(now, command);
+            assert_eq!(ledger.poll_effect(), None);
+        }
         let mut controller = harness.start();
         controller.ledger = ledger;
         let waiting = harness.server.put_pod(pod("waiting", "gpu=1")).uid;
