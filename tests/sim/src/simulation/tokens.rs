@@ -28,12 +28,15 @@ impl Tokens {
         held.push((holder.original, token));
     }
 
-    /// Returns the token of a claim's current holder if an earlier holder had the same or a higher one. Clones share one
-    /// token.
-    pub fn repeated(&self, uid: &Uid) -> Option<i64> {
-        let (present, before) = self.0.get(uid)?.split_last()?;
-        let not_lower = |it: &&(usize, i64)| it.0 != present.0 && it.1 >= present.1;
-        before.iter().find(not_lower).map(|_| present.1)
+    /// Returns the token with which `holder` last started to work, if an earlier holder of the claim
+    /// had the same or a higher one. Clones count as one holder.
+    pub fn repeated(&self, uid: &Uid, holder: &Holder) -> Option<i64> {
+        let starts = self.0.get(uid)?;
+        let own = starts.iter().rposition(|it| it.0 == holder.original)?;
+        let ((_, token), earlier) = starts.get(..=own)?.split_last()?;
+
+        let mut others = earlier.iter().filter(|it| it.0 != holder.original);
+        others.any(|it| it.1 >= *token).then_some(*token)
     }
 }
 

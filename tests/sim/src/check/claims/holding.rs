@@ -115,7 +115,9 @@ impl Checker {
                 format!("processes {number} and {other} both consider themselves its holder");
             return claim_violation("7: two guards of one claim", seen, &what);
         }
-        if let Some(token) = processes.tokens.repeated(uid) {
+        if let Some(holder) = processes.get(number)
+            && let Some(token) = processes.tokens.repeated(uid, holder)
+        {
             let what = format!(
                 "process {number} has token {token}, which does not exceed a previous holder's"
             );
