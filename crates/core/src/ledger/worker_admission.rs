@@ -53,6 +53,7 @@ impl Ledger {
 
         let free = max.saturating_sub(workers.len());
         if free > 0 && !limit.is_deleting() {
+            let free = free.saturating_sub(self.busy_disowned_workers(key, &workers));
             let mut waiting: Vec<_> = self.unregistered_workers(key, &workers).collect();
             if waiting.len() > free {
                 waiting.select_nth_unstable(free);
@@ -78,6 +79,7 @@ impl Ledger {
             limit.has_only_releases(self.context.now.tick)
                 && !self.context.queues.is_wanted(key)
                 && self.is_busy_worker(key)
+                && !self.has_running_holder(key, |uid| !limit.is_released(uid))
         });
         Some(max.saturating_add(exempt.count()).min(WORKERS_MAX))
     }
@@ -94,6 +96,20 @@ impl Ledger {
                 registered.insert(worker.into());
             }
         }
+    }
+
+    /// Returns how many workers of a previous incarnation of the family still have holders. Each
+    /// needs an entry once its limit has been replaced.
+    fn busy_disowned_workers(&self, family: &LimitKey, registered: &BTreeSet<Name>) -> usize {
+        let limits = &self.context.limits;
+        let disowned = limits.workers(family).filter(|(key, limit)| {
+            limit.exists()
+                && key
+                    .worker_in(family)
+                    .is_some_and(|it| !registered.contains(it))
+                && !limits.may_be_worker_of(key, family)
+        });
+        disowned.filter(|(key, _)| self.is_busy_worker(key)).count()
     }
 
     /// Returns the workers that need an entry in the family's status, and have none.

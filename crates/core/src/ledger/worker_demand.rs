@@ -108,6 +108,15 @@ impl Ledger {
 
     /// Returns `true` if a holder is running on this worker, and the family counts its holders.
     pub(super) fn is_busy_worker(&self, key: &LimitKey) -> bool {
+        self.has_running_holder(key, |_| true)
+    }
+
+    /// Like [`Self::is_busy_worker`], but considers only the holders that `is_included` selects.
+    pub(super) fn has_running_holder(
+        &self,
+        key: &LimitKey,
+        is_included: impl Fn(&Uid) -> bool,
+    ) -> bool {
         let limits = &self.context.limits;
         let Some(worker) = limits.get(key) else {
             return false;
@@ -119,6 +128,7 @@ impl Ledger {
         let requests = worker
             .named_by()
             .iter()
+            .filter(|uid| is_included(uid))
             .filter_map(|uid| self.requests.get(uid));
         let mut holders = requests.filter(|request| request.view().is_gate_open());
         holders.any(|holder| {
