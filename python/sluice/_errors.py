@@ -109,6 +109,10 @@ class Unavailable(AcquireError, ConnectionError):
     retryable = True
 
 
+class LoginFailed(Unavailable, Forbidden):
+    """A credential plugin failed. The cause can be a network error or an expired login, so both handlers apply."""
+
+
 class ClientClosed(AcquireError):
     """The client was closed, or belongs to the parent process."""
 

@@ -49,6 +49,7 @@ pub(crate) fn not_granted(
             AcquireError::IdConflict { .. } => ("IdConflict", "", None),
             AcquireError::Forbidden(_) => ("Forbidden", "", None),
             AcquireError::Closed => ("ClientClosed", "", None),
+            _ if error.is_login_failure() => ("LoginFailed", "", None),
             // The binding uses no cancellation token and never blocks on the SDK's I/O thread.
             _ => ("Unavailable", "", None),
         },
@@ -155,7 +156,7 @@ pub(crate) fn not_released(py: Python<'_>, error: &ReleaseError) -> PyErr {
 pub(crate) fn not_connected(py: Python<'_>, error: &ConnectError) -> PyErr {
     let hint = match error {
         ConnectError::Credentials(_) => {
-            return acquire_error(py, AcquireError::Forbidden(error.to_string()).into());
+            return acquire_error(py, AcquireError::Unavailable(error.to_string()).into());
         }
         ConnectError::NoThread(_) => return exception(py, "Unavailable", error.to_string()),
         ConnectError::NoConfiguration(_)

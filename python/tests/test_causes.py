@@ -112,7 +112,10 @@ def mismatch(row: dict[str, Any], call: Callable[[], object]) -> str | None:
         result = call()
     except Exception as raised:
         error = raised if isinstance(raised, sluice.SluiceError) else raised.__cause__
-        found = type(error).__name__, getattr(error, "retryable", None)
+        public = next((it.__name__ for it in type(error).__mro__ if it.__name__ in sluice.__all__), None)
+        found = public, getattr(error, "retryable", None)
+        if row["setup"] == "failing plugin" and not isinstance(error, sluice.Forbidden):
+            return f"`except Forbidden` misses {raised!r}"
         has_message = all(part in str(raised) for part in row["message"])
         return None if found == (row["error"], row["retryable"]) and has_message else f"{found}: {raised!r}"
     return None if row["error"] is None else f"returned {result!r}"
@@ -143,7 +146,7 @@ def test_every_call_names_the_cause(
         disabled = {"slots": 1, "mode": "Disabled", "decay": RATE["decay"]}
         cluster.create({"db": RATE, "tokens:*": RATE, "disabled": disabled}, ("a",))
 
-    with cluster.client(kubeconfig=kubeconfig(row["setup"], tmp_path)) as client:
+    with cluster.client(kubeconfig=kubeconfig(row["setup"], tmp_path), timeout=row.get("timeout")) as client:
         if "back off" in row["calls"] and row["setup"] != "no kubeconfig":
             # Another client, because a back-off blocks its client's own takes.
             other = cluster.client(kubeconfig=tmp_path / "config")

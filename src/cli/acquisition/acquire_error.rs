@@ -11,7 +11,7 @@ use crate::cli::args::{Server, kind};
 use crate::cli::error::{CliError, with_exit_code};
 use crate::cli::exit;
 use crate::cli::query::read::{family, limits};
-use crate::client::{AcquireError, Advice, ConnectError, TryAcquireError};
+use crate::client::{AcquireError, Advice, TryAcquireError};
 use crate::ledger::{LimitKey, LimitKind, Reason};
 
 /// How long to check for a controller if the API server may be unreachable.
@@ -55,14 +55,6 @@ pub(in crate::cli) async fn to_cli_error(
 
     let message = message.unwrap_or_else(|| with_advice(&error, request));
     with_exit_code(exit_code(&error), worker::with_names(&message))
-}
-
-/// Converts an error of the first connection. A failed login counts as it does later.
-pub(super) fn not_connected(error: ConnectError) -> CliError {
-    match error {
-        ConnectError::Credentials(_) => with_exit_code(exit::REFUSED, error.to_string()),
-        error => error.into(),
-    }
 }
 
 fn exit_code(error: &AcquireError) -> u8 {

@@ -115,10 +115,7 @@ impl Backend {
             }
 
             Ok::<_, CliError>(Connected {
-                client: builder
-                    .connect()
-                    .await
-                    .map_err(acquire_error::not_connected)?,
+                client: builder.connect().await?,
                 server: self.scope.open().await?,
                 since: Instant::now(),
             })

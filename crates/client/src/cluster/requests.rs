@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use http::Method;
 use kube::Client;
+use kube::client::AuthError;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -79,12 +80,14 @@ fn authentication_failure(error: &kube::Error) -> Option<StoreError> {
         Some(rustls::Error::InvalidCertificate(_)) => Some(StoreError::Forbidden(format!(
             "failed to verify the API server: {cause}; check the kubeconfig's certificate authority"
         ))),
-        // A client connects only with valid credentials, so their source has worked before.
         _ if cause.is::<CredentialsError>() => Some(StoreError::NoCredentials(cause.to_string())),
-        _ if cause.is::<kube::client::AuthError>() => {
-            Some(StoreError::Forbidden(cause.to_string()))
-        }
-        _ => None,
+        // A kube client that the caller supplied runs its own plugin.
+        _ => match cause.downcast_ref()? {
+            AuthError::AuthExecStart(_) | AuthError::AuthExecRun { .. } => {
+                Some(StoreError::NoCredentials(cause.to_string()))
+            }
+            _ => Some(StoreError::Forbidden(cause.to_string())),
+        },
     })
 }
 

@@ -5,6 +5,8 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use super::login::LOGIN_FAILED;
+
 /// Maximum number of context names listed in an error.
 const LISTED_NAMES_MAX: usize = 10;
 
@@ -97,7 +99,7 @@ fn list_contexts(known: &[String]) -> String {
 /// # }
 /// ```
 #[derive(Clone, Debug, thiserror::Error)]
-#[error("failed to obtain credentials: {0}")]
+#[error("{LOGIN_FAILED}: {0}")]
 pub struct CredentialsError(Arc<dyn Error + Send + Sync>);
 
 impl CredentialsError {

@@ -6,6 +6,7 @@
 use std::io;
 use std::time::Duration;
 
+use super::login::LOGIN_FAILED;
 use super::{Denial, Loss};
 
 /// The error returned by a blocking wait on a client's I/O thread, which would deadlock.
@@ -91,7 +92,7 @@ pub enum AcquireError {
     /// The API server denied the request. [`AcquireError::denial`] returns why.
     #[error("permission denied: {}", with_advice(.0))]
     Forbidden(String),
-    /// The server or the controller was unreachable, or did not respond in time.
+    /// The server or the controller was unreachable or did not respond in time, or the login failed.
     #[error("failed to acquire: {0}")]
     Unavailable(String),
     /// The caller's [`CancellationToken`](crate::CancellationToken) was cancelled.
@@ -121,6 +122,12 @@ impl AcquireError {
             *waited += spent;
         }
         self
+    }
+
+    /// Returns whether the request was not sent because its credentials could not be obtained.
+    #[doc(hidden)]
+    pub fn is_login_failure(&self) -> bool {
+        matches!(self, Self::Unavailable(cause) if cause.contains(LOGIN_FAILED))
     }
 
     /// Returns whether the API server rejected the credentials (401) rather than the operation

@@ -4,6 +4,9 @@ use std::time::Duration;
 
 use super::seconds;
 
+/// Starts the cause of every failed login. `AcquireError::Unavailable` has no field that could mark one.
+pub(super) const LOGIN_FAILED: &str = "failed to obtain credentials";
+
 /// The time that a login gets even if the caller tries once.
 const LOGIN_TIMEOUT_MIN: Duration = Duration::from_secs(5);
 

@@ -46,9 +46,7 @@ fn outcome(label: &str, response: Result<(), StoreError>) -> Result<(), AcquireE
     let failed = |why: &str| format!("failed to create missing lock {label}: {why}");
     match response {
         Ok(()) | Err(StoreError::Exists(_)) => Ok(()),
-        Err(StoreError::Forbidden(why) | StoreError::NoCredentials(why)) => {
-            Err(AcquireError::Forbidden(failed(&why)))
-        }
+        Err(StoreError::Forbidden(why)) => Err(AcquireError::Forbidden(failed(&why))),
         Err(StoreError::Invalid(why)) => Err(AcquireError::Invalid(failed(&why))),
         Err(StoreError::NotFound(why)) => Err(AcquireError::Missing {
             request: format!("lock {label}"),

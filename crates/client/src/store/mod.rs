@@ -80,7 +80,7 @@ pub enum StoreError {
     /// The caller does not have permission. The request was not applied.
     #[error("forbidden: {0}")]
     Forbidden(String),
-    /// The credentials have expired, and their refresh failed. The request was not sent.
+    /// The login or the refresh of expired credentials failed. The request was not sent.
     #[error("{0}")]
     NoCredentials(String),
     /// The server is overloaded. The request was not applied.
@@ -114,7 +114,8 @@ impl StoreError {
     /// Returns the error of a call that fails because of this one. `request` summarizes the call.
     pub(crate) fn for_request(self, request: &str) -> AcquireError {
         match self {
-            Self::Forbidden(why) | Self::NoCredentials(why) => AcquireError::Forbidden(why),
+            Self::Forbidden(why) => AcquireError::Forbidden(why),
+            Self::NoCredentials(why) => AcquireError::Unavailable(why),
             Self::Invalid(why) | Self::Refused(why) => {
                 AcquireError::Invalid(format!("{request}: {why}"))
             }

@@ -87,7 +87,7 @@ impl Claims {
 /// Converts the error of the operation `what`.
 pub(super) fn failed(what: &str, error: StoreError) -> CliError {
     let (code, cause) = match error {
-        StoreError::Forbidden(message) | StoreError::NoCredentials(message) => {
+        StoreError::Forbidden(message) => {
             (exit::REFUSED, AcquireError::Forbidden(message).to_string())
         }
         StoreError::Invalid(message) => (exit::USAGE, message),
