@@ -112,6 +112,13 @@ impl Request {
         acquired.map_err(full_if_timed_out)
     }
 
+    /// Deducts the time that the CLI has spent before this request from its timeout.
+    #[doc(hidden)]
+    pub fn deduct(mut self, spent: Duration) -> Self {
+        self.draft.deduct(spent);
+        self
+    }
+
     /// Acquires the slots, runs `body`, and releases the slots.
     ///
     /// The slots are also released if `body` fails or panics, or if this future is dropped.
@@ -265,7 +272,7 @@ async fn acquire_in_queue(request: Request) -> Result<Slots, AcquireError> {
 /// Acquires without creating locks.
 async fn acquire_existing(request: Request) -> Result<Slots, AcquireError> {
     let is_remote = request.client.engine().store().direct().is_none();
-    let mode = WaitMode::first(request.draft.timeout, is_remote);
+    let mode = WaitMode::first(request.draft.timeout, request.draft.deducted, is_remote);
     let Some(successor) = mode.successor() else {
         return start_attempt(request, mode, Duration::ZERO)?.held().await;
     };

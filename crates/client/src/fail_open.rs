@@ -62,10 +62,11 @@ where
     };
 
     let waited = engine.now().at_most_since(started);
+    let deducted = request.draft.deducted;
     let step = decision::next_step(FailedCall {
         failure: (&error).into(),
-        waited,
-        timeout: request.draft.timeout,
+        waited: waited + deducted,
+        timeout: request.draft.timeout.map(|it| it.saturating_add(deducted)),
         is_queued: watch.is_queued(),
         was_interrupted: engine.responsive_part(waited) < waited,
         is_healthy: engine.health.current() == Health::Healthy,

@@ -169,6 +169,12 @@ impl RateLimit {
         Self(self.0.timeout(timeout))
     }
 
+    /// See [`Request::deduct`].
+    #[doc(hidden)]
+    pub fn deduct(self, spent: Duration) -> Self {
+        Self(self.0.deduct(spent))
+    }
+
     /// Sets the behaviour for limits that do not exist. Defaults to [`ClaimIfMissing::Deny`].
     pub fn if_missing(self, if_missing: ClaimIfMissing) -> Self {
         Self(self.0.if_missing(if_missing))

@@ -24,7 +24,7 @@ pub(in crate::cli) async fn to_cli_error(
     error: TryAcquireError,
 ) -> CliError {
     let error = match error {
-        TryAcquireError::Acquire(error) => error,
+        TryAcquireError::Acquire(error) => error.after_waiting(request.spent),
         full => {
             let message = match controller_warning(server, request).await {
                 Some(cause) => format!("{request} was not granted: {cause}"),

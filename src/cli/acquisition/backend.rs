@@ -195,7 +195,10 @@ impl Backend {
 
         let result = match request.timeout {
             Some(Duration::ZERO) => rate.try_acquire().await,
-            Some(timeout) => rate.timeout(timeout).acquire().await.map_err(Into::into),
+            Some(timeout) => {
+                let rate = rate.timeout(timeout).deduct(request.spent);
+                rate.acquire().await.map_err(Into::into)
+            }
             None => rate.acquire().await.map_err(Into::into),
         };
         match result {
@@ -206,21 +209,13 @@ impl Backend {
         }
     }
 
-    /// Connects, and returns the request with its worker resolved and the elapsed time deducted
-    /// from its timeout.
+    /// Connects, and returns the request with its worker resolved and the elapsed time recorded.
     pub(in crate::cli) async fn prepare(
         &self,
         request: &ValidatedRequest,
     ) -> Result<ValidatedRequest, CliError> {
         let started = Instant::now();
         self.log_in(request, request.timeout).await?;
-
-        let remaining = || {
-            let timeout = request.timeout.filter(|it| !it.is_zero())?;
-            // A zero timeout would mean a single attempt.
-            let remaining = timeout.saturating_sub(started.elapsed());
-            Some(remaining.max(Duration::from_millis(1)))
-        };
 
         let preparing = async {
             let connected = self.connected().await?;
@@ -239,7 +234,8 @@ impl Backend {
                 // The request proceeds immediately, so it needs no worker.
                 Ok(()) = client.wait_for_outage() => request.clone(),
             }
-        } else if let Some(remaining) = remaining() {
+        } else if let Some(timeout) = request.timeout.filter(|it| !it.is_zero()) {
+            let remaining = timeout.saturating_sub(started.elapsed());
             let allowed = remaining.max(CONNECT_TIMEOUT_MIN);
             let prepared = tokio::time::timeout(allowed, preparing).await;
             prepared.map_err(|_| {
@@ -254,7 +250,7 @@ impl Backend {
             preparing.await?
         };
 
-        prepared.timeout = remaining().or(request.timeout);
+        prepared.spent = started.elapsed();
         Ok(prepared)
     }
 
@@ -476,7 +472,7 @@ fn sdk_request(client: &Client, request: &ValidatedRequest) -> Request {
         .on_loss(request.outage.on_loss.into())
         .if_unavailable(request.outage.if_unavailable.into());
     if let Some(timeout) = request.timeout.filter(|it| !it.is_zero()) {
-        sdk_request = sdk_request.timeout(timeout);
+        sdk_request = sdk_request.timeout(timeout).deduct(request.spent);
     }
     if let Some(lease) = request.lease {
         sdk_request = sdk_request.lease(lease);

@@ -135,6 +135,8 @@ pub(in crate::cli) struct ValidatedRequest {
     /// The claim name that the user chose.
     pub(in crate::cli) id: Option<ObjectName>,
     pub(in crate::cli) timeout: Option<Duration>,
+    /// The time that logging in and connecting have taken. It counts towards the timeout.
+    pub(in crate::cli) spent: Duration,
     pub(in crate::cli) lease: Option<Duration>,
     pub(in crate::cli) worker: Option<String>,
     pub(in crate::cli) priority: Option<i32>,
@@ -232,6 +234,7 @@ impl RequestArgs {
             mentions,
             on_demand,
             id: None,
+            spent: Duration::ZERO,
             timeout: timeout(terms.timeout.as_deref())?,
             lease,
             worker: terms.worker,

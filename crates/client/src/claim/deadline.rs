@@ -28,6 +28,9 @@ pub(crate) enum WaitMode {
     Long,
     /// In the queue, with a timeout that may expire before the controller can respond.
     Short,
+    /// In the queue, with the short remainder of a long timeout. It waits for the API server like
+    /// `Short`, and for the controller like `Long`.
+    Remainder,
     /// Only for the controller's decision.
     TryOnce,
     /// Like `TryOnce`, after a short timeout has expired in the process.
@@ -41,13 +44,16 @@ pub(crate) enum WaitMode {
 }
 
 impl WaitMode {
-    /// Returns the mode of a request's first attempt. `is_remote` is false for an in-process store.
-    pub(crate) fn first(timeout: Option<Duration>, is_remote: bool) -> Self {
+    /// Returns the mode of a request's first attempt, after `deducted` of its timeout has been used.
+    /// `is_remote` is false for an in-process store.
+    pub(crate) fn first(timeout: Option<Duration>, deducted: Duration, is_remote: bool) -> Self {
         match timeout {
             Some(Duration::ZERO) => Self::TryOnce,
-            Some(timeout) if is_remote && timeout < REPORT_TIMEOUT => Self::Short,
-            Some(_) if is_remote => Self::Long,
-            Some(_) | None => Self::Plain,
+            None => Self::Plain,
+            Some(_) if !is_remote => Self::Plain,
+            Some(timeout) if timeout >= REPORT_TIMEOUT => Self::Long,
+            Some(timeout) if timeout + deducted >= REPORT_TIMEOUT => Self::Remainder,
+            Some(_) => Self::Short,
         }
     }
 
@@ -55,7 +61,7 @@ impl WaitMode {
     pub(crate) fn successor(self) -> Option<Self> {
         match self {
             Self::Short => Some(Self::AfterShort),
-            Self::Long => Some(Self::AfterLong),
+            Self::Long | Self::Remainder => Some(Self::AfterLong),
             _ => None,
         }
     }
@@ -128,7 +134,9 @@ impl Deadline {
     /// Returns when the attempt gives up, if ever.
     pub(super) fn due(&self) -> Option<Duration> {
         let due = match self.mode {
-            WaitMode::Plain | WaitMode::Long | WaitMode::Short => self.timeout?,
+            WaitMode::Plain | WaitMode::Long | WaitMode::Short | WaitMode::Remainder => {
+                self.timeout?
+            }
             WaitMode::TryOnce => DECISION_TIMEOUT,
             WaitMode::AfterShort => REPORT_TIMEOUT,
             WaitMode::AfterLong => CONFIRM_TIMEOUT,
@@ -153,7 +161,10 @@ impl Deadline {
 
     /// Returns whether the controller's report decides the result, instead of the timeout.
     pub(super) fn depends_on_report(&self) -> bool {
-        matches!(self.mode, WaitMode::Short | WaitMode::TryOnce) || self.mode.is_successor()
+        matches!(
+            self.mode,
+            WaitMode::Short | WaitMode::Remainder | WaitMode::TryOnce
+        ) || self.mode.is_successor()
     }
 
     /// Returns for how long the claim has existed without a report.
@@ -186,8 +197,11 @@ impl Deadline {
         let latency = now.saturating_sub(since);
         let allowance = if !has_claim {
             RESPONSE_TIMEOUT_MIN
-        } else if self.mode == WaitMode::AfterLong {
-            (latency * DECISION_WRITES).clamp(CONFIRM_TIMEOUT, DECISION_TIMEOUT)
+        } else if matches!(self.mode, WaitMode::AfterLong | WaitMode::Remainder) {
+            let left = self.timeout.unwrap_or_default().saturating_sub(now);
+            (latency * DECISION_WRITES)
+                .max(left + CONFIRM_TIMEOUT)
+                .min(DECISION_TIMEOUT)
         } else {
             DECISION_TIMEOUT
         };
@@ -244,15 +258,17 @@ impl Deadline {
 
         let is_in_process = self.progress == Progress::InProcess;
         match self.mode {
-            WaitMode::Short if is_in_process => Expiry::InProcess,
+            WaitMode::Short | WaitMode::Remainder if is_in_process => Expiry::InProcess,
             WaitMode::Short | WaitMode::AfterShort if !is_in_process => Expiry::Undecided,
-            WaitMode::Long | WaitMode::AfterLong | WaitMode::AfterShort => match local_wait() {
-                LocalWait::Blocked => Expiry::TimedOut,
-                LocalWait::Shared if is_in_process && self.mode == WaitMode::Long => {
-                    Expiry::InProcess
+            WaitMode::Long | WaitMode::Remainder | WaitMode::AfterLong | WaitMode::AfterShort => {
+                match local_wait() {
+                    LocalWait::Blocked => Expiry::TimedOut,
+                    LocalWait::Shared if is_in_process && self.mode == WaitMode::Long => {
+                        Expiry::InProcess
+                    }
+                    LocalWait::Shared | LocalWait::Dedicated => Expiry::Unreported,
                 }
-                LocalWait::Shared | LocalWait::Dedicated => Expiry::Unreported,
-            },
+            }
             _ => Expiry::TimedOut,
         }
     }
@@ -276,7 +292,7 @@ mod tests {
     /// Returns the seconds after which a request gives up, and the meaning of that.
     fn expire(timeout: u32, reached: Reached, local_wait: LocalWait) -> (u64, Expiry) {
         let timeout = Some(timeout * SECOND);
-        let mut deadline = Deadline::new(WaitMode::first(timeout, true), timeout);
+        let mut deadline = Deadline::new(WaitMode::first(timeout, Duration::ZERO, true), timeout);
         if reached != Reached::Process {
             deadline.on_creating(Duration::ZERO);
         }
@@ -314,6 +330,24 @@ mod tests {
         ] {
             let found = expire(timeout, reached, local_wait);
             assert_eq!(found, expected, "{timeout} s, {reached:?}, {local_wait:?}");
+        }
+    }
+
+    #[test]
+    fn remainder_of_a_long_timeout_expires_like_a_long_one() {
+        for left in [Duration::from_millis(1), Duration::from_millis(4_990)] {
+            let mode = WaitMode::first(Some(left), 5 * SECOND - left, true);
+            let mut deadline = Deadline::new(mode, Some(left));
+            deadline.on_creating(Duration::ZERO);
+            assert_eq!(deadline.due(), Some(5 * SECOND));
+
+            deadline.on_response(true, Duration::ZERO);
+            let due = left + 2 * SECOND;
+            assert_eq!(deadline.due(), Some(due));
+            assert_eq!(
+                deadline.expiry(due, || LocalWait::Dedicated),
+                Expiry::Unreported
+            );
         }
     }
 

@@ -117,7 +117,8 @@ impl AcquireError {
     }
 
     /// Adds the time that the request had spent before this attempt to a timeout.
-    pub(crate) fn after_waiting(mut self, spent: Duration) -> Self {
+    #[doc(hidden)]
+    pub fn after_waiting(mut self, spent: Duration) -> Self {
         if let Self::Timeout { waited, .. } = &mut self {
             *waited += spent;
         }

@@ -38,6 +38,8 @@ pub(crate) struct Draft {
     pub(crate) timeout: Option<Duration>,
     /// The timeout that the caller gave, if part of it is used up and the request has an ID.
     pub(crate) original_timeout: Option<Duration>,
+    /// How much has been deducted from the timeout that the caller gave.
+    pub(crate) deducted: Duration,
     pub(crate) lease: Option<Duration>,
     pub(crate) hold_max: Option<Duration>,
     pub(crate) id: Option<String>,
@@ -125,7 +127,9 @@ impl Draft {
         if self.id.is_some() {
             self.original_timeout.get_or_insert(timeout);
         }
-        self.timeout = Some(timeout.saturating_sub(spent).max(REMAINING_MIN));
+        let remaining = timeout.saturating_sub(spent).max(REMAINING_MIN);
+        self.deducted += timeout.saturating_sub(remaining);
+        self.timeout = Some(remaining);
     }
 
     /// Returns the timeout for the claim's spec.

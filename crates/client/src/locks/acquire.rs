@@ -63,7 +63,7 @@ impl Locks {
             if guard.is_some() {
                 return Ok(true);
             }
-            match self.request_lock(key_holder, left(), hold).await {
+            match self.request_lock(key_holder, started, timeout, hold).await {
                 Ok(slots) => {
                     let claim = self.shared_claim(key_holder, slots.uid().unwrap_or_default());
                     *guard = Some(self.guard(claim, Tenure::Sole(slots), hold));
@@ -158,6 +158,7 @@ impl Locks {
     async fn request_lock(
         &self,
         key_holder: &KeyHolder<'_>,
+        started: Stamp,
         timeout: Option<Duration>,
         hold: Option<Duration>,
     ) -> Result<Slots, AcquireError> {
@@ -190,9 +191,11 @@ impl Locks {
         let Some(timeout) = timeout else {
             return request.no_timeout().acquire().await;
         };
+        let remaining = self.remaining(started, timeout);
+        request.draft.deducted = timeout.saturating_sub(remaining);
         let explanation = Explanation::default();
         match request
-            .timeout(timeout)
+            .timeout(remaining)
             .explain(&explanation)
             .acquire()
             .await

@@ -32,6 +32,9 @@ use crate::client::store::{
 use crate::client::{AcquireError, Store as _, TryAcquireError, external, random};
 use crate::ledger::{Micros, Reason};
 
+/// The time that a new claim gets for its grant, even if the login has used up a long timeout.
+const GRANT_ALLOWANCE: Duration = Duration::from_secs(2);
+
 /// Delay before reading a claim again that another client or the controller is changing.
 const CONFLICT_DELAY: Duration = Duration::from_millis(300);
 /// How often a lock that is created on demand may be deleted as idle before the claim finds it.
@@ -102,7 +105,8 @@ impl<'a> Waiter<'a> {
 
         let timeout = match request.timeout {
             Some(Duration::ZERO) => DECISION_TIMEOUT,
-            timeout => timeout.unwrap_or(Duration::MAX),
+            Some(timeout) => timeout.saturating_sub(request.spent),
+            None => Duration::MAX,
         };
         let connected = Instant::now();
         self.defer_timeout(RESPONSE_TIMEOUT_MIN);
@@ -254,7 +258,7 @@ impl<'a> Waiter<'a> {
             let claim = self.enqueue(claims, request).await?;
             self.defer_timeout(match manifest::short_timeout(request) {
                 Some(_) => DECISION_TIMEOUT,
-                None => (sent.elapsed() * DECISION_WRITES).min(DECISION_TIMEOUT),
+                None => (sent.elapsed() * DECISION_WRITES).clamp(GRANT_ALLOWANCE, DECISION_TIMEOUT),
             });
 
             let Some(claim) = self.decided(claims, request, claim).await? else {
