@@ -203,6 +203,25 @@ impl Client {
         }
     }
 
+    /// Waits for the login as a request with this timeout would.
+    fn _log_in(&self, py: Python<'_>, timeout: &Bound<'_, PyAny>) -> PyResult<Pending> {
+        let mut request = self.with(py, |client| client.request())?;
+        if !timeout.is_none() {
+            request = match time::limit("timeout", timeout)? {
+                Some(timeout) => request.timeout(timeout),
+                None => request.no_timeout(),
+            };
+        }
+
+        Ok(pending(
+            async move { request.log_in().await },
+            |py, result| {
+                result.map_err(|error| acquire_error(py, error.into()))?;
+                Ok(py.None())
+            },
+        ))
+    }
+
     /// Reads the state of limits, or of locks if `locks` is set.
     fn _look(&self, py: Python<'_>, keys: Vec<String>, locks: bool) -> PyResult<Pending> {
         let client = self.with(py, Clone::clone)?;

@@ -44,6 +44,9 @@ def kubeconfig(setup: str, folder: Path) -> Path:
         user["user"] = {"token": "expired"}
     elif setup == "failing plugin":
         user["user"] = {"exec": {**plugin, "command": "false"}}
+    elif setup == "slow plugin":
+        script = "sleep 6; echo '{apiVersion: client.authentication.k8s.io/v1, status: {token: expired}}'"
+        user["user"] = {"exec": {**plugin, "command": "sh", "args": ["-c", script]}}
     elif setup == "hanging plugin":
         # The plugin outlives the test, so it must not keep the test's output open.
         user["user"] = {"exec": {**plugin, "command": "sh", "args": ["-c", "exec sleep 300 2>/dev/null"]}}
@@ -85,6 +88,10 @@ def calls(row: dict[str, Any]) -> dict[str, Callable[[], object]]:
             "prefect concurrency": lambda: hold(sync.concurrency(key, slots, timeout, strict=strict)),
             "prefect async": lambda: asyncio.run(ahold(prefect_async.concurrency(key, slots, timeout, strict=strict))),
             "prefect rate_limit": lambda: sync.rate_limit(key, slots, timeout, strict=strict),
+        },
+        "prefect with creation": {
+            "creating concurrency": lambda: hold(sync.concurrency(key, slots, timeout, create_if_missing=True)),
+            "creating rate_limit": lambda: asyncio.run(prefect_async.rate_limit(key, 1, timeout, create_if_missing=True)),
         },
         "lock": {
             "Lock.acquire": lambda: sluice.lock("a").acquire(timeout=timeout),

@@ -105,10 +105,19 @@ def test_login_continues_after_a_timeout(backend: Backend, kubeconfig: dict[str,
     path = write_plugin(kubeconfig, tmp_path, "echo run >> runs; until [ -e go ]; do sleep 0.05; done")
     client = backend.client(kubeconfig=path, context="other")
     with pytest.raises(sluice.Unavailable, match="credential plugin sh did not finish"):
-        client.concurrency("gpu", wait=False, if_unavailable="proceed").acquire()
+        client.concurrency("gpu", timeout=1).acquire()
     (tmp_path / "go").touch()
     with client.concurrency("gpu", timeout=TIMEOUT):
         assert (tmp_path / "runs").read_text() == "run\n"
+
+
+def test_call_proceeds_during_a_hung_login(backend: Backend, kubeconfig: dict[str, Any], tmp_path: Path) -> None:
+    backend.create({"gpu": 1})
+    path = write_plugin(kubeconfig, tmp_path, "until [ -e go ]; do sleep 0.05; done")
+    client = backend.client(kubeconfig=path, context="other", if_unavailable="proceed")
+    with client.concurrency("gpu", wait=False) as slots:
+        assert slots.bypassed
+    (tmp_path / "go").touch()
 
 
 def test_credential_plugin_is_used(backend: Backend, kubeconfig: dict[str, Any], tmp_path: Path) -> None:

@@ -79,12 +79,15 @@ impl Request {
     /// ```
     pub fn acquire(self) -> Acquisition {
         if self.client.engine().needs_login() {
-            return Acquisition(after_login(self, Self::acquire).boxed());
+            return Acquisition(after_login(self, Self::acquire_logged_in).boxed());
         }
+        self.acquire_logged_in()
+    }
 
+    fn acquire_logged_in(self) -> Acquisition {
         Acquisition(match self.max_retries {
             _ if self.draft.if_unavailable == IfUnavailable::Proceed => {
-                fail_open::acquire_or_proceed(self, Self::acquire).boxed()
+                fail_open::acquire_or_proceed(self, Self::acquire_logged_in).boxed()
             }
             Some(retries) => acquire_with_retries(self, retries).boxed(),
             None => acquire_in_queue(self).boxed(),
@@ -100,7 +103,7 @@ impl Request {
     pub async fn try_acquire(mut self) -> Result<Slots, TryAcquireError> {
         self.draft.timeout = Some(Duration::ZERO);
         if self.client.engine().needs_login() {
-            Box::pin(self.client.engine().log_in(self.draft.timeout)).await?;
+            Box::pin(self.log_in()).await?;
         }
 
         let acquired = match self.draft.if_unavailable {
@@ -110,6 +113,15 @@ impl Request {
             }
         };
         acquired.map_err(full_if_timed_out)
+    }
+
+    /// Waits for valid credentials as this request would, for a caller that must read first.
+    #[doc(hidden)]
+    pub async fn log_in(&self) -> Result<(), AcquireError> {
+        match self.draft.if_unavailable {
+            IfUnavailable::Fail => self.client.engine().log_in(self.draft.timeout).await,
+            IfUnavailable::Proceed => fail_open::log_in_or_proceed(self).await,
+        }
     }
 
     /// Deducts the time that the CLI has spent before this request from its timeout.
@@ -211,7 +223,7 @@ pub(crate) fn full_if_timed_out(error: AcquireError) -> TryAcquireError {
     }
 }
 
-/// Waits for the client's first login, and calls `acquire` with the rest of the request's timeout.
+/// Waits for the login, and calls `acquire` with the rest of the request's timeout.
 pub(crate) async fn after_login<T, F>(
     mut request: Request,
     acquire: impl FnOnce(Request) -> F,
@@ -221,7 +233,7 @@ where
 {
     let engine = Arc::clone(request.client.engine());
     let started = engine.now();
-    engine.log_in(request.draft.timeout).await?;
+    request.log_in().await?;
 
     let spent = engine.now().at_most_since(started);
     request.draft.deduct(spent);

@@ -111,7 +111,8 @@ impl ClientBuilder {
 
     /// Sets the default timeout for requests. Without one, requests wait indefinitely.
     ///
-    /// It also bounds the login in [`ClientBuilder::connect`], which gets at least five seconds.
+    /// It also bounds the login in [`ClientBuilder::connect`], which gets at least five seconds, or a
+    /// minute if the timeout is zero.
     pub fn timeout(mut self, timeout: Duration) -> Self {
         self.defaults.draft.timeout = Some(timeout);
         self

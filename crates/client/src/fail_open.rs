@@ -17,7 +17,38 @@ use crate::client::Client;
 use crate::data::{AcquireError, Health, IfUnavailable};
 use crate::engine::HealthWatch;
 use crate::request::Request;
+use crate::store::Retry;
 use decision::{FailedCall, NextStep};
+
+/// How long a login runs before the health monitor starts. Each command logs in, so a login that is
+/// merely slow must not count as an outage.
+const LOGIN_GRACE: Duration = Duration::from_secs(5);
+
+/// Waits until the client has logged in, or until a hung login has become an outage.
+pub(crate) async fn log_in_or_proceed(request: &Request) -> Result<(), AcquireError> {
+    let engine = request.client.engine();
+    let Some(plugin) = engine.store().pending_login() else {
+        return Ok(());
+    };
+    if may_be_superseded(request) {
+        return engine.log_in(request.draft.timeout).await;
+    }
+    if engine.health.current() != Health::Healthy {
+        return Ok(());
+    }
+
+    let outage = async {
+        engine.sleep(LOGIN_GRACE).await;
+        HealthWatch::start(engine).outage().await?;
+        tracing::warn!(target: "sluice::client", outage = "login", "credential plugin {plugin} has not finished");
+        Ok(())
+    };
+    tokio::select! {
+        biased;
+        result = engine.log_in_within(None, Retry::within(request.draft.timeout)) => result,
+        result = outage => result,
+    }
+}
 
 /// Calls `acquire`, or returns a guard without slots if there is an outage.
 pub(crate) async fn acquire_or_proceed<F>(

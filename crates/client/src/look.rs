@@ -70,7 +70,7 @@ impl Client {
     #[doc(hidden)]
     pub async fn look_up(&self, kind: LookupKind, keys: Vec<String>) -> Vec<Lookup> {
         let engine = self.engine();
-        let error = match engine.log_in(self.defaults().draft.timeout).await {
+        let error = match self.request().log_in().await {
             Ok(()) => {
                 let keys = keys.clone();
                 let query = |store: Arc<dyn Store>| async move {

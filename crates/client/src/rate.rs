@@ -116,7 +116,7 @@ impl Client {
         let engine = Arc::clone(self.engine());
         self.engine().spawn(async move {
             // The next request reports a failed login.
-            if engine.log_in(None).await.is_err() {
+            if engine.log_in(Some(Duration::ZERO)).await.is_err() {
                 return;
             }
 

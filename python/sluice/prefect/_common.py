@@ -42,6 +42,8 @@ ADVICE = {
 }
 """The advice for each cause of an error, where Prefect's parameters differ from Sluice's."""
 
+LONG_TIMEOUT = 5.0
+"""A shorter timeout has another result without a controller, so no deduction goes below this."""
 NOT_ENFORCED = {"slots": 1, "mode": "Disabled"}
 """The spec for `create_if_missing`. Prefect creates an inactive limit of one slot."""
 WORKER_NAME = re.compile(r"[A-Za-z0-9]([A-Za-z0-9._-]{0,61}[A-Za-z0-9])?")
@@ -140,9 +142,22 @@ class Call:
         listed = [names] if isinstance(names, str) else names
         self.keys = {key_of(prefix + name): name for name in listed}
         self._timeout = timeout
+        self.remaining = timeout
+        """The timeout of the acquisition."""
         self._labels = labels
         self._kind = kind
         self._client = sluice.client()
+
+    @contextmanager
+    def logging_in(self) -> Iterator[None]:
+        """Converts the errors of the body's login, and deducts its duration from the timeout."""
+        started = time.monotonic()
+        try:
+            yield
+        except sluice.AcquireError as error:
+            raise self._translated(error) from error
+        if isinstance(self.remaining, int | float) and self.remaining > LONG_TIMEOUT:
+            self.remaining = max(self.remaining - (time.monotonic() - started), LONG_TIMEOUT)
 
     @contextmanager
     def acquiring(self) -> Iterator[None]:
@@ -166,7 +181,7 @@ class Call:
         """Converts an error to Prefect's exception, so that existing handlers keep working."""
         cause = error._reworded(ADVICE)
         # A timeout before the deadline means that `max_retries` was exhausted.
-        if isinstance(error, TimeoutError) and self._timeout is not None and error.waited >= self._timeout:
+        if isinstance(error, TimeoutError) and self.remaining is not None and error.waited >= self.remaining:
             message = f"Attempt to acquire concurrency slots timed out after {self._timeout} second(s): {cause}"
             return self._kind.timeout_error(message)
         return self._kind.acquire_error(f"Unable to acquire concurrency slots on {list(self.keys.values())!r}: {cause}")

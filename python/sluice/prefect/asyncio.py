@@ -46,7 +46,7 @@ async def concurrency(
     request = sluice.concurrency(
         list(call.keys),
         occupy,
-        timeout=timeout_seconds,
+        timeout=call.remaining,
         max_retries=max_retries,
         lease=lease_of(lease_duration),
         if_missing=if_missing(strict),
@@ -100,7 +100,7 @@ async def rate_limit(
     holder = holder_of(None)
     with call.acquiring():
         await sluice.arate_limit(
-            list(call.keys), occupy, timeout=timeout_seconds, if_missing=if_missing(strict), holder=holder
+            list(call.keys), occupy, timeout=call.remaining, if_missing=if_missing(strict), holder=holder
         )
     await load_sizes(call)
     existing = call.existing()
@@ -118,6 +118,8 @@ async def load_sizes(call: Call) -> None:
 
 async def create_missing(call: Call) -> None:
     """Implements Prefect 3.0's `create_if_missing`."""
+    with call.logging_in():
+        await settled(sluice.client()._log_in(call.remaining))
     await load_sizes(call)
     for key in call.to_create():
         with call.acquiring():

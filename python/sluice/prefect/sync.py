@@ -42,7 +42,7 @@ def concurrency(
     request = sluice.concurrency(
         list(call.keys),
         occupy,
-        timeout=timeout_seconds,
+        timeout=call.remaining,
         max_retries=max_retries,
         lease=lease_of(lease_duration),
         if_missing=if_missing(strict),
@@ -95,7 +95,7 @@ def rate_limit(
         create_missing(call)
     with call.acquiring():
         sluice.rate_limit(
-            list(call.keys), occupy, timeout=timeout_seconds, if_missing=if_missing(strict), holder=holder_of(None)
+            list(call.keys), occupy, timeout=call.remaining, if_missing=if_missing(strict), holder=holder_of(None)
         )
     load_sizes(call)
     existing = call.existing()
@@ -113,6 +113,8 @@ def load_sizes(call: Call) -> None:
 
 def create_missing(call: Call) -> None:
     """Implements Prefect 3.0's `create_if_missing`."""
+    with call.logging_in():
+        sluice.client()._log_in(call.remaining).wait()
     load_sizes(call)
     for key in call.to_create():
         with call.acquiring():

@@ -27,7 +27,7 @@ use crate::cli::poll;
 use crate::cli::query::read::limits;
 use crate::client::store::Retryable as _;
 use crate::client::store::Wanted;
-use crate::client::{self, Client, Health, Pod, Request, TryAcquireError};
+use crate::client::{Client, Health, Pod, Request, TryAcquireError};
 
 /// Delay before any progress is displayed, since most requests are granted immediately.
 pub(super) const INITIAL_DELAY: Duration = Duration::from_secs(1);
@@ -79,7 +79,7 @@ pub(in crate::cli) enum Detail {
 struct Connected {
     client: Client,
     server: Server,
-    since: Instant,
+    logged_in_at: OnceLock<Instant>,
 }
 
 impl Backend {
@@ -115,9 +115,9 @@ impl Backend {
             }
 
             Ok::<_, CliError>(Connected {
-                client: builder.connect().await?,
-                server: self.scope.open().await?,
-                since: Instant::now(),
+                client: builder.build_before_login()?,
+                server: self.scope.open_before_login().await?,
+                logged_in_at: OnceLock::new(),
             })
         };
         self.connected.get_or_try_init(connect).await
@@ -260,16 +260,17 @@ impl Backend {
         request: &ValidatedRequest,
         timeout: Option<Duration>,
     ) -> Result<(), CliError> {
-        let (Some(plugin), Some(timeout)) = (client::plugin_of(&self.config), timeout) else {
-            return self.connected().await.map(drop);
-        };
+        let connected = self.connected().await?;
+        let mut login = sdk_request(&connected.client, request);
+        if let Some(timeout) = timeout {
+            login = login.timeout(timeout);
+        }
 
-        let allowed = client::login_timeout(timeout);
-        let Ok(connected) = tokio::time::timeout(allowed, self.connected()).await else {
-            let cause = client::login_timed_out(plugin, allowed);
-            return Err(with_exit_code(exit::FAILED, format!("{request}: {cause}")));
-        };
-        connected.map(drop)
+        if let Err(error) = login.log_in().await {
+            return Err(with_exit_code(exit::FAILED, format!("{request}: {error}")));
+        }
+        connected.logged_in_at.get_or_init(Instant::now);
+        Ok(())
     }
 
     /// Replaces each family in the request with the worker's limit. Other limits are unchanged, as
@@ -338,10 +339,14 @@ impl Backend {
         detail: Detail,
     ) -> String {
         // Stay silent for now: a credential plugin may be prompting on the terminal.
+        let is_ready = |connected: &&Connected| {
+            connected
+                .logged_in_at
+                .get()
+                .is_some_and(|at| at.elapsed() >= INITIAL_DELAY)
+        };
         let connected = self.connected.get();
-        let Some(Connected { server, .. }) =
-            connected.filter(|it| it.since.elapsed() >= INITIAL_DELAY)
-        else {
+        let Some(Connected { server, .. }) = connected.filter(is_ready) else {
             return String::new();
         };
 
@@ -392,7 +397,11 @@ impl Backend {
         waited: Duration,
         detail: Detail,
     ) -> String {
-        let Some(Connected { client, .. }) = self.connected.get() else {
+        let connected = self
+            .connected
+            .get()
+            .filter(|it| it.logged_in_at.get().is_some());
+        let Some(Connected { client, .. }) = connected else {
             return String::new();
         };
 

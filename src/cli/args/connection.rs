@@ -78,12 +78,17 @@ pub(in crate::cli) fn api<K: Listable>(
 
 impl Connection {
     pub(in crate::cli) async fn open(&self) -> Result<(Client, ServerClock), CliError> {
+        let config = self.config_with_timeouts().await?;
+        Ok(client::connect_within(config, RESPONSE_TIMEOUT).await?)
+    }
+
+    async fn config_with_timeouts(&self) -> Result<Config, CliError> {
         let mut config = self.config().await?;
         // Longer than the response timeout, so that its more helpful error is reported first.
         config.connect_timeout = Some(READ_TIMEOUT);
         config.read_timeout = Some(READ_TIMEOUT);
         config.reset_reader_on_write = true;
-        Ok(client::connect_within(config, RESPONSE_TIMEOUT).await?)
+        Ok(config)
     }
 
     async fn config(&self) -> Result<Config, CliError> {
@@ -117,14 +122,25 @@ impl Scope {
 
     pub(in crate::cli) async fn open(&self) -> Result<Server, CliError> {
         let (client, clock) = self.connection.open().await?;
+        Ok(self.server(client, clock))
+    }
+
+    /// Like [`Scope::open`], for a caller that logs in through the SDK.
+    pub(in crate::cli) async fn open_before_login(&self) -> Result<Server, CliError> {
+        let config = self.connection.config_with_timeouts().await?;
+        let (client, clock) = client::connect_before_login(config, RESPONSE_TIMEOUT)?;
+        Ok(self.server(client, clock))
+    }
+
+    fn server(&self, client: Client, clock: ServerClock) -> Server {
         let namespace = self
             .effective_namespace(client.default_namespace())
             .to_owned();
-        Ok(Server {
+        Server {
             namespace,
             client,
             clock,
-        })
+        }
     }
 
     /// Returns the namespace given on the command line, if any.

@@ -17,6 +17,9 @@ use super::run::send;
 use crate::support::tools::{Process, run_to_exit};
 use crate::support::{Fixture, Link, Proxy, Shell};
 
+const SLOW_PLUGIN: &str =
+    "sleep 6; echo '{apiVersion: client.authentication.k8s.io/v1, status: {token: expired}}'";
+
 #[derive(Debug, Deserialize)]
 struct Row {
     cause: String,
@@ -54,15 +57,16 @@ fn kubeconfig(fixture: &Fixture, setup: &str, folder: &Path) -> PathBuf {
     let file = std::fs::read_to_string(fixture.plane().kubeconfig()).unwrap();
     let mut config: Value = serde_yaml::from_str(&file).unwrap();
     // A hanging plugin outlives the command, so it must not keep the command's output open.
-    let plugin = |command: &str| {
+    let plugin = |command: &str, script: &str| {
         json!({"exec": {"apiVersion": "client.authentication.k8s.io/v1", "interactiveMode": "Never",
-            "command": command, "args": ["-c", "exec sleep 300 2>/dev/null"]}})
+            "command": command, "args": ["-c", script]}})
     };
     match setup {
         "closed port" => config["clusters"][0]["cluster"]["server"] = "https://127.0.0.1:1".into(),
         "expired token" => config["users"][0]["user"] = json!({"token": "expired"}),
-        "failing plugin" => config["users"][0]["user"] = plugin("false"),
-        "hanging plugin" => config["users"][0]["user"] = plugin("sh"),
+        "failing plugin" => config["users"][0]["user"] = plugin("false", ""),
+        "hanging plugin" => config["users"][0]["user"] = plugin("sh", "exec sleep 300 2>/dev/null"),
+        "slow plugin" => config["users"][0]["user"] = plugin("sh", SLOW_PLUGIN),
         "stranger" => config["users"][0]["user"]["as"] = "stranger".into(),
         _ => {}
     }

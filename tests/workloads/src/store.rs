@@ -1,5 +1,6 @@
 //! The SDK's [`Store`] on the simulated cluster. It sends the same conditional patches as the store for an API server.
 
+use std::collections::VecDeque;
 use std::fmt::Display;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -47,6 +48,16 @@ pub(crate) struct Connection {
     reads: AtomicUsize,
     requests: AtomicUsize,
     creates: AtomicUsize,
+    plugin: Mutex<Plugin>,
+}
+
+/// A simulated credential plugin.
+#[derive(Debug, Default)]
+pub(crate) struct Plugin {
+    /// The duration and result of each future run.
+    pub(crate) runs: VecDeque<(Duration, Result<(), StoreError>)>,
+    /// Whether there are no valid credentials. Requests wait until there are.
+    pub(crate) is_needed: bool,
 }
 
 /// How a working connection is impaired.
@@ -103,6 +114,7 @@ impl Connection {
             reads: AtomicUsize::new(0),
             requests: AtomicUsize::new(0),
             creates: AtomicUsize::new(0),
+            plugin: Mutex::default(),
         })
     }
 
@@ -110,6 +122,10 @@ impl Connection {
         self.degradation
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn plugin(&self) -> MutexGuard<'_, Plugin> {
+        self.plugin.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Drops all further requests.
@@ -148,6 +164,10 @@ impl Connection {
         is_write: bool,
         handle: impl FnOnce(&mut Server) -> Result<T, StoreError> + Clone + Send + 'static,
     ) -> Result<T, StoreError> {
+        while self.plugin().is_needed {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+
         let number = self.requests.fetch_add(1, Ordering::Relaxed);
         let planned = self.degradation().fault;
         let Some((_, fault)) = planned.filter(|(target, _)| *target == number) else {
@@ -277,6 +297,20 @@ impl Connection {
 impl Store for Connection {
     fn namespace(&self) -> &str {
         self.namespace
+    }
+
+    fn pending_login(&self) -> Option<&str> {
+        self.plugin().is_needed.then_some("login")
+    }
+
+    async fn log_in(&self) -> Result<(), StoreError> {
+        let run = self.plugin().runs.pop_front();
+        if let Some((duration, result)) = run {
+            tokio::time::sleep(duration).await;
+            result?;
+        }
+        self.plugin().is_needed = false;
+        Ok(())
     }
 
     fn address(&self) -> Option<String> {

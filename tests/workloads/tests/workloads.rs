@@ -2,6 +2,8 @@
 
 #![cfg(test)]
 
+#[cfg(test)]
+mod login;
 mod rule_bugs;
 mod scenarios;
 mod tables;

@@ -269,8 +269,8 @@ impl Store for Cluster {
         let Some(credentials) = self.identity.credentials() else {
             return Ok(());
         };
-        match credentials.current().await {
-            Ok(_) => Ok(()),
+        match credentials.log_in().await {
+            Ok(()) => Ok(()),
             Err(error) => Err(StoreError::NoCredentials(error.to_string())),
         }
     }

@@ -7,11 +7,18 @@ use super::seconds;
 /// Starts the cause of every failed login. `AcquireError::Unavailable` has no field that could mark one.
 pub(super) const LOGIN_FAILED: &str = "failed to obtain credentials";
 
-/// The time that a login gets even if the caller tries once.
+/// How long a credential plugin may run if no caller is waiting for it.
+pub(crate) const PLUGIN_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// The time that a login gets even with a shorter timeout.
 const LOGIN_TIMEOUT_MIN: Duration = Duration::from_secs(5);
 
 /// Returns how long a caller with this timeout waits for a login.
 pub fn login_timeout(timeout: Duration) -> Duration {
+    // Trying once means not to queue, and is no deadline.
+    if timeout.is_zero() {
+        return PLUGIN_TIMEOUT;
+    }
     timeout.max(LOGIN_TIMEOUT_MIN)
 }
 

@@ -15,7 +15,7 @@
 //! | `host_id` | identifies the host and network namespace in a session name |
 //! | `idle_claims_file` | lists unused claims, in case this process is killed |
 //! | `admission` | bounds the number of pending claims on each limit |
-//! | `login` | the first run of a credential plugin |
+//! | `login` | waits for a credential plugin |
 //! | `health` | whether the API server and a controller respond |
 //! | `responsiveness` | how slow the API server is |
 //! | `watch_status` | whether the claim watch works |
@@ -115,8 +115,7 @@ pub(crate) struct Engine {
     pub(crate) diagnoses: SingleFlight<(Vec<Wanted>, u64, Option<OutageEvidence>), Diagnosis>,
     /// The reads of rate limits in flight.
     limit_reads: SingleFlight<String, LimitStatus>,
-    /// The login in flight.
-    logins: SingleFlight<(), Result<(), AcquireError>>,
+    login: login::Login,
     /// Locks on claim names, so that no two processes of a pod use the same one.
     pub(crate) claim_names: NameLocks,
     /// Whether the one-time scan for claims left by a previous process in this container has
@@ -189,7 +188,7 @@ impl Engine {
             responsiveness: Mutex::default(),
             diagnoses: SingleFlight::default(),
             limit_reads: SingleFlight::default(),
-            logins: SingleFlight::default(),
+            login: login::Login::default(),
             claim_names: NameLocks::default(),
             restart_reaper_started: AtomicBool::new(false),
             changed: watch::Sender::new(0),
@@ -316,11 +315,11 @@ impl Engine {
 
     /// Sleeps using the I/O thread's timer, so the caller needs no runtime.
     pub(crate) async fn sleep(&self, time: Duration) {
-        // Return early if the timer task panics or the thread stops.
-        let timer = self
-            .handle
-            .spawn(async move { tokio::time::sleep(time).await });
-        let _ = timer.await;
+        // Dropping the receiver cancels the timer. It also returns if the thread stops.
+        let (mut sender, receiver) = tokio::sync::oneshot::channel::<()>();
+        self.handle
+            .spawn(async move { tokio::time::timeout(time, sender.closed()).await });
+        let _ = receiver.await;
     }
 
     /// Removes an acquisition that has no [`TaskCountGuard`] from the task count.

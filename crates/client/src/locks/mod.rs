@@ -215,7 +215,7 @@ impl Locks {
         }
     }
 
-    /// Waits for the client's first login, on behalf of a call with this timeout.
+    /// Waits for the login, on behalf of a call with this timeout.
     async fn log_in(&self, key: &str, timeout: Option<Duration>) -> Result<(), LockError> {
         let login = self.client.engine().log_in(timeout).await;
         login.map_err(|error| LockError::Acquire {
@@ -230,7 +230,8 @@ impl Locks {
         key_holder: &KeyHolder<'_>,
         retry: Retry,
     ) -> Result<Option<ClaimVersion>, LockError> {
-        self.log_in(key_holder.key, None).await?;
+        self.log_in(key_holder.key, self.client.defaults().draft.timeout)
+            .await?;
         let id = key_holder.id.clone();
         let found = self
             .call_store(retry, |store| async move { store.get(&id).await })

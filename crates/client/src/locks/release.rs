@@ -141,7 +141,8 @@ impl Locks {
 
     /// Reads the state of a lock. A lock that does not exist is free.
     pub(super) async fn read_lock(&self, key: &str, retry: Retry) -> Result<Found, LockError> {
-        self.log_in(key, None).await?;
+        self.log_in(key, self.client.defaults().draft.timeout)
+            .await?;
         let wanted = Wanted {
             lock: true,
             key: self.lock_of(key),

@@ -189,7 +189,7 @@ pub trait Store: Debug + Send + Sync + 'static {
         None
     }
 
-    /// Returns the credential plugin whose first run has not succeeded yet, if there is one.
+    /// Returns the credential plugin that must run before the next request, if there is one.
     fn pending_login(&self) -> Option<&str> {
         None
     }

@@ -80,6 +80,11 @@ impl Retry {
         }
     }
 
+    /// Returns the time from the first attempt in which further ones may start.
+    pub(crate) fn window(self) -> Duration {
+        self.window
+    }
+
     /// Calls `request` until it has a final result, or the window has passed.
     pub async fn run<T, E: Retryable, F>(self, mut request: impl FnMut() -> F) -> Result<T, E>
     where

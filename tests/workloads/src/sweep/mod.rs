@@ -5,7 +5,7 @@
 //! within ten seconds, and while the client is running. `tests/it/cli/sweep.rs` covers the CLI and
 //! the real transport.
 
-mod operations;
+pub(crate) mod operations;
 
 use std::time::Duration;
 

@@ -13,13 +13,13 @@ use crate::workload::{LEASE, Limit};
 
 pub(super) const SECOND: Duration = Duration::from_secs(1);
 
-const LIMIT: &str = "l0";
+pub(crate) const LIMIT: &str = "l0";
 const LOCK: &str = "l1";
 /// A rate limit that refills nothing during a run.
 pub(super) const SLOW_RATE: &str = "l2";
 const FAST_RATE: &str = "l3";
 
-pub(super) const LIMITS: [Limit; 4] = [
+pub(crate) const LIMITS: [Limit; 4] = [
     Limit::Slots {
         slots: 1,
         lock_delay: Duration::ZERO,

@@ -300,7 +300,7 @@ impl Drop for Pending<'_> {
 
 impl std::fmt::Debug for AuthClient {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Door")
+        f.debug_struct("AuthClient")
             .field("server", &self.config.cluster_url)
             .finish_non_exhaustive()
     }

@@ -21,16 +21,13 @@ use tracing::{debug, warn};
 
 use super::exec_plugin::{self, PluginError};
 use super::static_credentials::{self, AuthMaterial, StaticCredentialsError};
-use crate::data::{CredentialsError, locked, login_timed_out, login_timeout};
+use crate::data::{CredentialsError, PLUGIN_TIMEOUT, locked, login_timed_out, login_timeout};
 
 /// Plugin credentials are refreshed when a third of their lifetime remains, but at most this long
 /// before they expire.
 const REFRESH_LEAD_MAX: Duration = Duration::from_secs(300);
 /// How often credential files are reread.
 const FILE_REREAD_INTERVAL: Duration = Duration::from_secs(60);
-/// Timeout for a plugin refresh. The first run may prompt the user, so only a caller's timeout
-/// bounds it.
-const REFRESH_TIMEOUT: Duration = Duration::from_secs(60);
 /// Delay before retrying a failed refresh while the old credentials are still valid.
 const RETRY_INTERVAL: Duration = Duration::from_secs(10);
 /// Minimum interval before another refresh after a failure, or after fresh credentials were
@@ -49,8 +46,6 @@ enum RefreshError {
     Static(#[from] StaticCredentialsError),
     #[error("credential plugin {0}")]
     Plugin(#[from] PluginError),
-    #[error("the credential plugin timed out after {} s", REFRESH_TIMEOUT.as_secs())]
-    Timeout,
     #[error("{}", login_timed_out(.plugin, *.allowed))]
     LoginTimeout { plugin: String, allowed: Duration },
     #[error("failed to start the credential refresh thread: {0}")]
@@ -94,6 +89,17 @@ impl CachedCredentials {
     pub(crate) fn is_same(&self, other: &Self) -> bool {
         self.material == other.material
     }
+}
+
+/// The reason for a refresh.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Trigger {
+    /// A caller is waiting for the login, and decides when to abandon it.
+    Caller,
+    /// The credentials have expired, or are about to.
+    Expiry,
+    /// The server has rejected the credentials.
+    Rejection,
 }
 
 enum Source {
@@ -167,18 +173,26 @@ impl Credentials {
             {
                 let this = Arc::clone(self);
                 tokio::spawn(async move {
-                    if let Err(error) = this.refresh(refresh_lock, false).await {
+                    if let Err(error) = this.refresh(refresh_lock, Trigger::Expiry).await {
                         warn!(target: "sluice::client", %error, "failed to refresh credentials");
                     }
                 });
             }
             return Ok(cached);
         }
+        self.obtain(Trigger::Expiry).await
+    }
 
+    /// Obtains valid credentials, without a timeout. Dropping the future kills the plugin.
+    pub(crate) async fn log_in(&self) -> Result<(), CredentialsError> {
+        self.obtain(Trigger::Caller).await.map(drop)
+    }
+
+    async fn obtain(&self, trigger: Trigger) -> Result<Arc<CachedCredentials>, CredentialsError> {
         let refresh_lock = Arc::clone(&self.refresh_lock).lock_owned().await;
         match self.valid() {
             Some(cached) => Ok(cached),
-            None => self.refresh(refresh_lock, false).await,
+            None => self.refresh(refresh_lock, trigger).await,
         }
     }
 
@@ -192,12 +206,12 @@ impl Credentials {
         Some(left.max(backoff))
     }
 
-    /// Returns the plugin's command if it has never provided credentials.
+    /// Returns the plugin's command if there are no valid credentials.
     pub(crate) fn pending_plugin(&self) -> Option<&str> {
         let Source::Plugin(exec) = &self.source else {
             return None;
         };
-        if self.inner().cached.is_some() {
+        if self.valid().is_some() {
             return None;
         }
         exec.command.as_deref()
@@ -247,7 +261,7 @@ impl Credentials {
                 Ok(runtime) => runtime.block_on(async {
                     tokio::select! {
                         biased;
-                        done = this.current_within(timeout) => done,
+                        done = this.log_in_within(timeout) => done,
                         () = sender.closed() => Ok(()),
                     }
                 }),
@@ -258,20 +272,20 @@ impl Credentials {
         Ok((spawned.map_err(RefreshError::NoThread)?, receiver))
     }
 
-    async fn current_within(
+    async fn log_in_within(
         self: &Arc<Self>,
         timeout: Option<Duration>,
     ) -> Result<(), CredentialsError> {
         let (Source::Plugin(exec), Some(timeout)) = (&self.source, timeout) else {
-            return self.current().await.map(drop);
+            return self.log_in().await;
         };
 
         let allowed = login_timeout(timeout);
-        let Ok(result) = tokio::time::timeout(allowed, self.current()).await else {
+        let Ok(result) = tokio::time::timeout(allowed, self.log_in()).await else {
             let plugin = exec.command.clone().unwrap_or_default();
             return Err(RefreshError::LoginTimeout { plugin, allowed }.into());
         };
-        result.map(drop)
+        result
     }
 
     /// Returns credentials to replace those that the server rejected, or `None` if there are no
@@ -293,7 +307,7 @@ impl Credentials {
             return None;
         }
 
-        match self.refresh(refresh_lock, true).await {
+        match self.refresh(refresh_lock, Trigger::Rejection).await {
             Ok(next) => Some(next).filter(|next| next.material != rejected.material),
             Err(error) => {
                 warn!(target: "sluice::client", %error, "the server rejected the credentials, \
@@ -326,8 +340,9 @@ impl Credentials {
     async fn refresh(
         &self,
         refresh_lock: OwnedMutexGuard<()>,
-        rejected: bool,
+        trigger: Trigger,
     ) -> Result<Arc<CachedCredentials>, CredentialsError> {
+        let rejected = trigger == Trigger::Rejection;
         let (before, failed) = {
             let inner = self.inner();
             (inner.cached.clone(), inner.failed.clone())
@@ -342,7 +357,7 @@ impl Credentials {
             Source::Static(user) => static_credentials::read(user)
                 .map(|material| (material, None))
                 .map_err(RefreshError::from),
-            Source::Plugin(exec) => run_plugin(exec, before.is_none()).await,
+            Source::Plugin(exec) => run_plugin(exec, trigger, before.is_none()).await,
         };
         let (material, until) = match fetched {
             Ok(fetched) => fetched,
@@ -405,18 +420,21 @@ impl Credentials {
     }
 }
 
-/// Runs a plugin. The `first` run has no timeout and may prompt the user.
+/// Runs a plugin. Only a caller's first login may prompt, because a command can own the terminal later.
 async fn run_plugin(
     exec: &ExecConfig,
-    first: bool,
+    trigger: Trigger,
+    is_first: bool,
 ) -> Result<(AuthMaterial, Option<Timestamp>), RefreshError> {
     debug!(target: "sluice::client", plugin = exec.command, "running credential plugin");
-    let running = exec_plugin::run(exec, first);
-    let output = if first {
-        running.await?
+    let output = if trigger == Trigger::Caller {
+        exec_plugin::run(exec, is_first).await?
     } else {
-        let within = tokio::time::timeout(REFRESH_TIMEOUT, running).await;
-        within.map_err(|_| RefreshError::Timeout)??
+        let result = tokio::time::timeout(PLUGIN_TIMEOUT, exec_plugin::run(exec, false)).await;
+        result.map_err(|_| RefreshError::LoginTimeout {
+            plugin: exec.command.clone().unwrap_or_default(),
+            allowed: PLUGIN_TIMEOUT,
+        })??
     };
 
     let material = static_credentials::from_plugin(

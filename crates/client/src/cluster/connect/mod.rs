@@ -97,7 +97,16 @@ pub async fn connect_within(
     answers_within: Duration,
 ) -> Result<(Client, ServerClock), ConnectError> {
     wait_for_credentials(&config, None).await?;
-    let (client, clock, _) = open(config, Some(answers_within))?;
+    connect_before_login(config, answers_within)
+}
+
+/// Like [`connect_within`], but does not wait for the credential plugin.
+#[doc(hidden)]
+pub fn connect_before_login(
+    config: Config,
+    response_timeout: Duration,
+) -> Result<(Client, ServerClock), ConnectError> {
+    let (client, clock, _) = open(config, Some(response_timeout))?;
     Ok((object_check::wrap(client), clock))
 }
 

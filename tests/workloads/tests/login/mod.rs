@@ -1,0 +1,147 @@
+//! Tests the rules of "Logins" in docs/failures.md, for a first login and for a refresh.
+
+use std::time::Duration;
+
+use futures::FutureExt as _;
+use sluice_client::store::StoreError;
+use sluice_client::{AcquireError, Client, IfUnavailable, Request};
+use sluice_workloads::{PluginRun, client_before_login};
+use tokio::runtime::Handle;
+use tokio::time::{Instant, sleep};
+
+const SECOND: Duration = Duration::from_secs(1);
+const HUNG: PluginRun = (Duration::from_secs(86_400), Ok(()));
+
+fn request(client: &Client) -> Request {
+    client.concurrency("l0").own_claim()
+}
+
+/// Calls `test` with a new client, and with one whose credentials have expired.
+async fn with_plugin(runs: &[PluginRun], test: impl AsyncFn(Client, Instant)) {
+    for is_refresh in [false, true] {
+        fastrand::seed(1);
+        let client = client_before_login(runs, is_refresh).await.unwrap();
+        test(client, Instant::now()).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn failing_plugin_is_retried_within_the_timeout() {
+    let failure = (
+        Duration::ZERO,
+        Err(StoreError::NoCredentials("offline".to_owned())),
+    );
+    with_plugin(&vec![failure; 7], async |client, started| {
+        let error = request(&client)
+            .timeout(10 * SECOND)
+            .acquire()
+            .await
+            .unwrap_err();
+        assert_eq!(error, AcquireError::Unavailable("offline".to_owned()));
+        assert_eq!(started.elapsed().as_secs(), 10);
+        drop(request(&client).acquire().await.unwrap());
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn hung_plugin_is_restarted_although_calls_overlap() {
+    with_plugin(&[HUNG], async |client, _| {
+        for _ in 0..25 {
+            tokio::spawn(request(&client).timeout(10 * SECOND).acquire());
+            sleep(3 * SECOND).await;
+        }
+        drop(
+            request(&client)
+                .timeout(5 * SECOND)
+                .acquire()
+                .await
+                .unwrap(),
+        );
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn waiting_caller_keeps_a_browser_login_running() {
+    with_plugin(&[(300 * SECOND, Ok(())), HUNG], async |client, started| {
+        drop(request(&client).acquire().await.unwrap());
+        assert_eq!(started.elapsed().as_secs(), 300);
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn trying_once_allows_a_minute() {
+    with_plugin(&[HUNG, (59 * SECOND, Ok(()))], async |client, started| {
+        let error = request(&client).try_acquire().await.unwrap_err();
+        assert!(
+            error
+                .to_string()
+                .contains("login did not finish within 60 s"),
+            "{error}"
+        );
+        assert_eq!(started.elapsed().as_secs(), 60);
+
+        sleep(SECOND).await;
+        drop(request(&client).try_acquire().await.unwrap());
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn free_slot_is_granted_after_a_login_that_uses_up_the_timeout() {
+    with_plugin(
+        &[(Duration::from_millis(7_998), Ok(()))],
+        async |client, _| {
+            drop(
+                request(&client)
+                    .timeout(8 * SECOND)
+                    .acquire()
+                    .await
+                    .unwrap(),
+            );
+        },
+    )
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn abandoned_calls_leave_no_tasks() {
+    with_plugin(&[HUNG], async |client, _| {
+        let tasks = || Handle::current().metrics().num_alive_tasks();
+        let before = tasks();
+        for _ in 0..1_000 {
+            assert!(
+                request(&client)
+                    .timeout(600 * SECOND)
+                    .acquire()
+                    .now_or_never()
+                    .is_none()
+            );
+            sleep(Duration::from_millis(1)).await;
+        }
+        assert!(tasks() < before + 10, "{before} tasks became {}", tasks());
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn proceed_waits_for_a_slow_login_but_not_for_a_hung_one() {
+    for (run, is_bypassed, seconds) in [((9 * SECOND, Ok(())), false, 9..10), (HUNG, true, 10..12)]
+    {
+        with_plugin(&[run], async |client, started| {
+            for _ in 0..2 {
+                let request = request(&client).if_unavailable(IfUnavailable::Proceed);
+                let slots = request.timeout(3 * SECOND).acquire().await.unwrap();
+                assert_eq!(slots.is_bypassed(), is_bypassed);
+            }
+            assert!(
+                seconds.contains(&started.elapsed().as_secs()),
+                "{:?}",
+                started.elapsed()
+            );
+        })
+        .await;
+    }
+}
