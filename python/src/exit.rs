@@ -127,7 +127,10 @@ impl Exit {
         };
 
         let end = |entry: Option<Entry>| match entry {
-            Some(entry) => entry.slots.get().end_block(entry.watch.as_deref(), &error),
+            Some(entry) => {
+                let slots = entry.slots.get();
+                slots.end_block(entry.watch.as_deref(), &error, self.is_async)
+            }
             None => Err(not_acquired(&owner)),
         };
         match with_blocks::remove_if(self.id, |entry| entry.owner.is(&owner)) {

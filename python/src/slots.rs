@@ -2,6 +2,7 @@
 
 use std::sync::{Arc, Mutex};
 
+use pyo3::exceptions::PyGeneratorExit;
 use pyo3::prelude::*;
 use pyo3::sync::PyOnceLock;
 use pyo3::types::PyTuple;
@@ -16,6 +17,7 @@ use crate::pending::{Pending, pending, settled};
 use crate::ready::{Done, done, resolved};
 use crate::site::{Site, in_destructor};
 use crate::util::locked;
+use crate::wait::wait;
 
 /// Held slots and locks. Garbage collection releases them with a `RuntimeWarning`.
 #[pyclass(frozen, module = "sluice")]
@@ -54,9 +56,19 @@ impl Slots {
         &self.held
     }
 
-    /// Releases the slots without waiting for a response. Returns the loss if they had been lost.
-    fn end(&self) -> Option<Loss> {
-        self.held.take()?.check().err()
+    /// Releases the slots. Returns the loss if they had been lost.
+    ///
+    /// Synchronous code waits for the write, because a job runner may call `os._exit` next.
+    fn end(&self, py: Python<'_>, may_block: bool) -> PyResult<Option<Loss>> {
+        let Some(slots) = self.held.take() else {
+            return Ok(None);
+        };
+
+        let loss = slots.check().err();
+        if may_block && let Some(written) = slots.start_release() {
+            wait(py, written)?;
+        }
+        Ok(loss)
     }
 
     /// Ends a block that raised `error`, or `None`. That exception propagates to the caller;
@@ -65,12 +77,15 @@ impl Slots {
         &self,
         watch: Option<&Watch>,
         error: &Bound<'_, PyAny>,
+        is_async: bool,
     ) -> PyResult<()> {
+        // The garbage collector can close a generator anywhere, even in gevent's hub.
+        let may_block = !is_async && !error.is_instance_of::<PyGeneratorExit>();
         let py = error.py();
         let error = Some(error).filter(|error| !error.is_none());
 
         // Release first, because a signal handler can raise in any later step.
-        let ended = self.end();
+        let ended = self.end(py, may_block)?;
         let is_our_cancel = watch.map_or(Ok(false), |watch| watch.end(py, error))?;
 
         // Handle pending signals now, because `logging` would swallow their exceptions.
@@ -254,9 +269,10 @@ impl Slots {
         }
     }
 
-    /// Releases the slots without waiting, ignoring any loss.
-    fn _end(&self) {
-        self.end();
+    /// Releases the slots as the end of a block does, ignoring any loss.
+    #[pyo3(signature = (*, may_block = false))]
+    fn _end(&self, py: Python<'_>, may_block: bool) -> PyResult<()> {
+        self.end(py, may_block).map(drop)
     }
 
     /// Releases the slots with a warning that points to where they were acquired.
@@ -277,7 +293,7 @@ impl Slots {
         _traceback: &Bound<'_, PyAny>,
     ) -> PyResult<()> {
         let watch = locked(&self.watch).take();
-        self.end_block(watch.as_deref(), error)
+        self.end_block(watch.as_deref(), error, false)
     }
 
     fn __aenter__<'py>(slf: &Bound<'py, Self>) -> PyResult<Bound<'py, PyAny>> {
@@ -287,14 +303,15 @@ impl Slots {
         resolved(slf.py(), slf)
     }
 
-    #[pyo3(signature = (kind, error, traceback))]
+    #[pyo3(signature = (kind, error, _traceback))]
     fn __aexit__(
         &self,
         kind: &Bound<'_, PyAny>,
         error: &Bound<'_, PyAny>,
-        traceback: &Bound<'_, PyAny>,
+        _traceback: &Bound<'_, PyAny>,
     ) -> PyResult<Py<Done>> {
-        self.__exit__(kind, error, traceback)?;
+        let watch = locked(&self.watch).take();
+        self.end_block(watch.as_deref(), error, true)?;
         done(kind.py())
     }
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import ctypes
+import json
 import os
 import signal
 import subprocess
@@ -29,6 +30,29 @@ def run_in_child(body: Callable[[], None]) -> None:
             os.write(2, f"{error!r}\n".encode())
             os._exit(1)
     assert os.waitstatus_to_exitcode(os.waitpid(child, 0)[1]) == 0
+
+
+@pytest.mark.parametrize("form", ["with", "decorator", "slots", "lock"])
+def test_block_has_released_when_a_job_exits_without_cleanup(backend: Backend, form: str) -> None:
+    if not isinstance(backend, Cluster):
+        pytest.skip("embedded limits are not shared with a child")
+    backend.create({"gpu": 1}, ("disk",))
+
+    def job() -> None:
+        client = backend.client(lease=3600)
+        request = client.concurrency("gpu")
+        if form == "decorator":
+            request(lambda: None)()
+        else:
+            with client.lock("disk") if form == "lock" else request.acquire() if form == "slots" else request:
+                pass
+        os._exit(0)
+
+    run_in_child(job)
+    # Another client on this host would release the dead process's claim.
+    command = [os.environ["SLUICE_KUBECTL"], "get", "slotclaims", "-n", backend.namespace, "-o", "json"]
+    claims = json.loads(subprocess.check_output(command))["items"]
+    assert [it for it in claims if not it["spec"].get("release")] == []
 
 
 def test_forked_child_cannot_use_inherited_embedded_limits(backend: Backend) -> None:

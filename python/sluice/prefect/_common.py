@@ -192,10 +192,10 @@ class Call:
             where = "" if self._client.is_embedded else f" The client's namespace is {self._client._namespace}."
             logger().warning(f"Concurrency limits {names!r} do not exist - skipping acquisition.{where}")
 
-    def end(self, slots: sluice.Slots) -> None:
+    def end(self, slots: sluice.Slots, *, may_block: bool = False) -> None:
         """Releases the slots. If they were lost, logs a warning, because the body kept running without them."""
         is_lost = slots.state == "lost"
-        slots._end()
+        slots._end(may_block=may_block)
         if is_lost:
             logger().warning("The slots were lost while they were in use: the limit may have been exceeded.")
 

@@ -74,7 +74,7 @@ def held(call: Call, request: sluice.Request, *, fails: bool) -> Generator[sluic
                 raise
     finally:
         if slots is not None:
-            call.end(slots)
+            call.end(slots, may_block=True)
             call.emit("released", keys, events)
 
 

@@ -5,12 +5,18 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
+
 use crate::data::{
-    ClaimRef, LeaseState, Loss, NameError, NameQuery, OnDemandLock, ReleaseError, Token, Wanted,
+    ClaimRef, Health, LeaseState, Loss, NameError, NameQuery, OnDemandLock, ReleaseError, Token,
+    Wanted,
 };
 use crate::engine::Engine;
 use crate::hold::{HolderState, Intent};
 use sluice_api::worker::with_segments;
+
+/// How long the end of a block waits for its release, which continues in the background.
+const RELEASE_WAIT_MAX: Duration = Duration::from_secs(3);
 
 /// An RAII guard for acquired slots and locks.
 ///
@@ -320,6 +326,29 @@ impl Slots {
 
         drop(self);
         hold.finished().await
+    }
+
+    /// Like dropping the guard, but returns a future that waits up to three seconds for the release's
+    /// write. Returns `None` if the slots are pooled or embedded, or during a known outage.
+    #[doc(hidden)]
+    pub fn start_release(self) -> Option<BoxFuture<'static, ()>> {
+        let held = self.held.as_ref().filter(|it| it.hold.holds_alone())?;
+        let is_outage = held.engine.health.current() != Health::Healthy
+            || !held.engine.responsiveness().is_responding()
+            || self.state() != LeaseState::Held;
+        if is_outage || held.engine.store().direct().is_some() {
+            return None;
+        }
+
+        let engine = Arc::clone(&held.engine);
+        let hold = Arc::clone(&held.hold);
+        Some(Box::pin(async move {
+            tokio::select! {
+                biased;
+                _ = hold.finished() => {}
+                () = engine.sleep(RELEASE_WAIT_MAX) => {}
+            }
+        }))
     }
 
     /// Consumes the guard without releasing the slots, and returns a reference to the claim.
