@@ -5,6 +5,8 @@
 //! with the account's token replaces the mounted token, and the process listens on free loopback
 //! ports.
 
+use std::fs::File;
+use std::io::Read as _;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitStatus, Stdio};
@@ -15,7 +17,7 @@ use k8s_openapi::api::core::v1::Pod;
 use sluice_testenv::{Addresses, ControlPlane, ControllerProcess};
 use tokio::io::{AsyncBufReadExt as _, BufReader};
 
-use super::helm::{NAMESPACE, eventually};
+use super::helm::{NAMESPACE, RELEASE, eventually};
 use crate::support::SLUICE;
 
 /// The timeout for a process to exit after SIGTERM, in seconds. It is shorter than the pod's grace period.
@@ -37,7 +39,28 @@ pub(crate) struct Program {
 }
 
 /// A release's controller, which is killed on drop or when this process exits.
-pub(crate) struct Process(ControllerProcess);
+pub(crate) struct Process {
+    controller: ControllerProcess,
+    _denials: DenialCheck,
+}
+
+/// Fails the test on drop if this log records that one of the chart's policies denied a write.
+struct DenialCheck(File);
+
+impl Drop for DenialCheck {
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            return;
+        }
+
+        let mut log = Vec::new();
+        self.0.read_to_end(&mut log).unwrap();
+        let log = String::from_utf8_lossy(&log);
+        let policy = format!("ValidatingAdmissionPolicy '{RELEASE}-");
+        let denial = log.lines().find(|line| line.contains(&policy));
+        assert_eq!(denial, None, "the chart's policy denied its controller");
+    }
+}
 
 impl Program {
     /// Returns the command of this pod's container.
@@ -121,7 +144,10 @@ impl Program {
             self.override_address("--webhook-addr", addresses.webhook);
             self.command()
         };
-        Process(ControllerProcess::spawn(&log, command).unwrap())
+        Process {
+            controller: ControllerProcess::spawn(&log, command).unwrap(),
+            _denials: DenialCheck(File::open(&log).unwrap()),
+        }
     }
 
     /// Replaces the value of `flag` with this address, if the flag is present.
@@ -156,34 +182,40 @@ impl Program {
 impl Process {
     /// Waits until the readiness probe passes.
     pub(crate) async fn ready(&mut self) {
-        let what = format!("{} to be ready", self.0.log().display());
+        let what = format!("{} to be ready", self.controller.log().display());
         eventually(&what, async || {
-            if let Some(status) = self.0.exit_status() {
+            if let Some(status) = self.controller.exit_status() {
                 return Err(format!("the process exited: {status}"));
             }
-            self.0.probe("/readyz").await.map_err(|it| it.to_string())
+            self.controller
+                .probe("/readyz")
+                .await
+                .map_err(|it| it.to_string())
         })
         .await;
     }
 
     /// Returns the address of the webhook, which is served only if the release enables it.
     pub(crate) fn webhook(&self) -> SocketAddr {
-        self.0.addresses().webhook
+        self.controller.addresses().webhook
     }
 
     /// Returns the contents of the log.
     pub(super) fn log(&self) -> String {
-        String::from_utf8_lossy(&std::fs::read(self.0.log()).unwrap()).into_owned()
+        String::from_utf8_lossy(&std::fs::read(self.controller.log()).unwrap()).into_owned()
     }
 
     /// Sends SIGKILL and waits for the process to exit.
     pub(crate) async fn kill(self) {
-        self.0.kill();
+        self.controller.kill();
     }
 
     /// Sends SIGTERM and waits for the process to exit.
     pub(crate) async fn stop(self) -> ExitStatus {
-        let status = self.0.stop(Duration::from_secs(STOP_SECONDS)).await;
+        let status = self
+            .controller
+            .stop(Duration::from_secs(STOP_SECONDS))
+            .await;
         status.unwrap_or_else(|error| panic!("{error}"))
     }
 }

@@ -29,7 +29,9 @@ spec:
   - expression: >-
       request.operation != 'DELETE' || oldObject.spec.?release.orValue(false)
       || oldObject.?status.?phase.orValue('Pending') in ['Denied', 'TimedOut', 'Revoked', 'Released']
-    message: Sluice's service account may delete only claims that were released or are in a final phase
+      || oldObject.?status.?phase.orValue('Pending') == 'Granted' && oldObject.spec.?kind.orValue('') == 'RateLimit'
+      && (!oldObject.spec.?reusable.orValue(false) || size(oldObject.spec.?slots.orValue([])) != 1)
+    message: Sluice's service account may delete only claims that were released, are in a final phase, or have consumed their slots
     reason: Forbidden
 ---
 {{ include "sluice.binding" (list . "claim-cage" "Deny") }}

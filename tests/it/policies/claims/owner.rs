@@ -165,6 +165,39 @@ async fn controller_deletes_only_finished_claims_and_edits_none() {
 }
 
 #[tokio::test]
+async fn controller_deletes_a_granted_take_but_no_allotment() {
+    let cluster = policy_cluster("takes").await;
+    let controller = cluster.controller().await;
+    let one = json!([{"limit": "a"}]);
+    let two = json!([{"limit": "a"}, {"limit": "b"}]);
+    for (name, slots, reusable) in [
+        ("take", &one, false),
+        ("both", &two, true),
+        ("allotment", &one, true),
+    ] {
+        let spec =
+            json!({"kind": "RateLimit", "slots": slots, "reusable": reusable, "session": "s"});
+        cluster
+            .create(&cluster.dev(), &claim(name, spec))
+            .await
+            .unwrap();
+        let result = cluster.delete_claim(&controller, name).await;
+        assert_denied("claim-cage", result, "delete only claims");
+
+        cluster
+            .edit_claim_status(&controller, name, &phase("Granted"))
+            .await
+            .unwrap();
+        let result = cluster.delete_claim(&controller, name).await;
+        if name == "allotment" {
+            assert_denied("claim-cage", result, "delete only claims");
+        } else {
+            result.unwrap();
+        }
+    }
+}
+
+#[tokio::test]
 async fn claimer_role_is_sufficient() {
     let cluster = policy_cluster("claimer").await;
     let admin = cluster.plane.client();
