@@ -24,6 +24,15 @@ pub(super) async fn claims_share_a_queue_with_pods(ns: &TestNamespace) {
     write(ns, "first", "/spec/renew", json!({"seq": 1})).await;
     write(ns, "first", "/spec/release", json!(true)).await;
     ns.claim_granted("second").await;
+    create(
+        ns,
+        "late",
+        json!({"slots": [{"limit": "cpu"}], "timeoutSeconds": 0}),
+    )
+    .await;
+    ns.claim_is("late", ClaimPhase::TimedOut).await;
+    write(ns, "late", "/spec/release", json!(true)).await;
+    ns.claim_gone("late").await;
     ns.claim_gone("first").await;
     ns.is_gated("third").await;
     write(ns, "second", "/spec/release", json!(true)).await;

@@ -344,6 +344,8 @@ impl Request {
                 return;
             }
             ClaimPhase::Released => options.released,
+            // Its client has timed out too, and will not read the result.
+            ClaimPhase::TimedOut if claim.release => options.released,
             ClaimPhase::Denied | ClaimPhase::TimedOut | ClaimPhase::Revoked => options.ended,
         };
 
