@@ -9,6 +9,7 @@ import asyncio
 import json
 import logging
 import os
+import shlex
 import subprocess
 import time
 from collections.abc import Callable
@@ -91,7 +92,9 @@ def calls(row: dict[str, Any]) -> dict[str, Callable[[], object]]:
         },
         "prefect with creation": {
             "creating concurrency": lambda: hold(sync.concurrency(key, slots, timeout, create_if_missing=True)),
-            "creating rate_limit": lambda: asyncio.run(prefect_async.rate_limit(key, 1, timeout, create_if_missing=True)),
+            "creating rate_limit": lambda: asyncio.run(
+                prefect_async.rate_limit(key, 1, timeout, create_if_missing=True)
+            ),
         },
         "lock": {
             "Lock.acquire": lambda: sluice.lock("a").acquire(timeout=timeout),
@@ -166,6 +169,34 @@ def test_every_call_names_the_cause(
         if "back off" in row["calls"]:
             back_off(row, caplog)
         client.close(0)
+
+
+@pytest.mark.skipif(stage_of({"setup": "healthy"}) != STAGE, reason="needs a cluster with a controller")
+def test_advice_enforces_a_created_limit(caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(_common, "emit_event", lambda *_, **__: None)
+    cluster = Cluster()
+    cluster.create({"unused": 1})
+
+    def hold(slots: int) -> None:
+        with sync.concurrency("db:orders", slots, TIMEOUT, create_if_missing=True):
+            pass
+
+    def take(slots: int) -> None:
+        sync.rate_limit("api", slots, TIMEOUT, create_if_missing=True)
+
+    for call in (hold, take):
+        caplog.clear()
+        with cluster.client():
+            call(3)
+        [warning] = {it for it in caplog.messages if "To enforce it" in it}
+        command = shlex.split(warning.split("`")[1])
+        subprocess.run([os.environ["SLUICE_KUBECTL"], *command[1:]], check=True)
+        wait = ["wait", *command[2:6], "--for=jsonpath={.status.observedGeneration}=2", f"--timeout={TIMEOUT}s"]
+        subprocess.run([os.environ["SLUICE_KUBECTL"], *wait], check=True)
+        with cluster.client():
+            call(3)
+            with pytest.raises(Exception, match="ExceedsLimit"):
+                call(4)
 
 
 @pytest.mark.skipif(STAGE != "no controller", reason="needs a cluster without a controller")

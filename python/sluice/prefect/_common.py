@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import inspect
+import json
 import re
 import time
 from collections.abc import Callable, Iterable, Iterator, Mapping
@@ -232,7 +233,7 @@ class Call:
         missing = [key for key in self.keys if _sizes[self._client][key][1] is None]
         return [key for key in missing if key not in attempts or attempts[key] < time.monotonic() - SIZE_TTL]
 
-    def create(self, key: str) -> None:
+    def create(self, key: str, occupy: int, *, is_rate: bool) -> None:
         """Creates a limit that is not enforced. Without permission, the limit remains missing."""
         with suppress(sluice.Forbidden, sluice.NotFree):
             # The controller creates a worker's limit at its first request, and nothing must replace that.
@@ -240,9 +241,13 @@ class Call:
                 is_missing = bool(slots.missing)
             if is_missing:
                 self._client.concurrency(key, wait=False, create=NOT_ENFORCED).acquire().release()
+                spec: dict[str, object] = {"mode": "Active", "slots": occupy}
+                if is_rate:
+                    spec["decay"] = {"slots": occupy, "perSeconds": 1}
                 logger().warning(
                     f"Created concurrency limit {self.keys[key]!r} as Disabled, so it is not enforced. "
-                    f"To enforce it, run `sluice resume {key} -n {self._client._namespace}`."
+                    f"To enforce it, adjust the numbers and run `kubectl patch climit {key.replace(':', '--')} "
+                    f"-n {self._client._namespace} --type=merge -p '{json.dumps({'spec': spec})}'`."
                 )
         _creation_attempts[self._client][key] = time.monotonic()
         # The size is read again after the acquisition.

@@ -42,7 +42,7 @@ async def concurrency(
         return
     call = Call(names, timeout_seconds, {"slots-acquired": str(occupy)})
     if create_if_missing:
-        await create_missing(call)
+        await create_missing(call, occupy, is_rate=False)
     request = sluice.concurrency(
         list(call.keys),
         occupy,
@@ -96,7 +96,7 @@ async def rate_limit(
         return
     call = Call(names, timeout_seconds, {"slots-acquired": str(occupy)})
     if create_if_missing:
-        await create_missing(call)
+        await create_missing(call, occupy, is_rate=True)
     holder = holder_of(None)
     with call.acquiring():
         await sluice.arate_limit(
@@ -116,11 +116,11 @@ async def load_sizes(call: Call) -> None:
     call.warn_about_remapped_workers()
 
 
-async def create_missing(call: Call) -> None:
+async def create_missing(call: Call, occupy: int, *, is_rate: bool) -> None:
     """Implements Prefect 3.0's `create_if_missing`."""
     with call.logging_in():
         await settled(sluice.client()._log_in(call.remaining))
     await load_sizes(call)
     for key in call.to_create():
         with call.acquiring():
-            await asyncio.to_thread(call.create, key)
+            await asyncio.to_thread(call.create, key, occupy, is_rate=is_rate)

@@ -38,7 +38,7 @@ def concurrency(
         return
     call = Call(names, timeout_seconds, {"slots-acquired": str(occupy)})
     if create_if_missing:
-        create_missing(call)
+        create_missing(call, occupy, is_rate=False)
     request = sluice.concurrency(
         list(call.keys),
         occupy,
@@ -92,7 +92,7 @@ def rate_limit(
         return
     call = Call(names, timeout_seconds, {"slots-acquired": str(occupy)})
     if create_if_missing:
-        create_missing(call)
+        create_missing(call, occupy, is_rate=True)
     with call.acquiring():
         sluice.rate_limit(
             list(call.keys), occupy, timeout=call.remaining, if_missing=if_missing(strict), holder=holder_of(None)
@@ -111,11 +111,11 @@ def load_sizes(call: Call) -> None:
     call.warn_about_remapped_workers()
 
 
-def create_missing(call: Call) -> None:
+def create_missing(call: Call, occupy: int, *, is_rate: bool) -> None:
     """Implements Prefect 3.0's `create_if_missing`."""
     with call.logging_in():
         sluice.client()._log_in(call.remaining).wait()
     load_sizes(call)
     for key in call.to_create():
         with call.acquiring():
-            call.create(key)
+            call.create(key, occupy, is_rate=is_rate)
