@@ -167,13 +167,14 @@ def measure(title: str, contenders: list[Contender], sample: Callable[[Contender
         for contender in contenders:
             times[contender.name] = [sample(contender) for _ in range(LOOP)]
     else:
-        for _ in range(SAMPLES):
-            started = time.monotonic()
-            for contender in contenders:
+        for number in range(SAMPLES):
+            # The first sample after an idle interval is slower, so each contender is first equally often.
+            first = number % len(contenders)
+            for contender in contenders[first:] + contenders[:first]:
                 times[contender.name].append(sample(contender))
                 # Lets background work finish before the next contender's sample.
                 time.sleep(0.1)
-            time.sleep(max(0.0, started + IDLE - time.monotonic()))
+            time.sleep(IDLE)
     writes = (api_writes() - writes) / (len(times["rust"]) + len(times["python"]))
 
     print(f"{title}: {writes:.2f} API writes per sample of Sluice")
