@@ -19,7 +19,7 @@ use super::kube_transport::SharedTransport;
 use super::transport::{Address, Failure, Kind, NewEvent, Regarding};
 use crate::election::{
     Candidate, Heartbeat, LeaseFailure, LeaseNews, LeaseObject, LeaseStore, Loss, MandateSeen,
-    Record, stand,
+    Record, run_election,
 };
 use crate::ledger::{Epoch, Name};
 
@@ -107,10 +107,11 @@ impl Candidacy {
             mandate,
         };
 
+        let (grace_until, grace_rx) = watch::channel(None);
         let mut task = JoinSet::new();
-        task.spawn(stand(store, candidate));
+        task.spawn(run_election(store, candidate, grace_until));
         Self {
-            mandate: MandateSeen::new(mandate_rx),
+            mandate: MandateSeen::with_grace(mandate_rx, grace_rx),
             task,
             leave,
         }
