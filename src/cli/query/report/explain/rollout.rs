@@ -54,6 +54,10 @@ pub(in crate::cli) async fn diagnose(
     let keys = request::keys(status.entries().filter(is_local_pod));
     let holder_info = lookup::by_uid(&server.client, HolderKind::Pod, &keys).await;
     let mut holders: Vec<RequestInfo> = holder_info.into_values().flatten().collect();
+    // An unread holder may belong to the workload, and would make the advised numbers wrong.
+    if holders.len() < status.entries().filter(is_local_pod).count() {
+        return None;
+    }
     holders.retain(|it| it.workload.as_ref() == Some(workload));
     if holders.is_empty() {
         return None;
