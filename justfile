@@ -61,7 +61,7 @@ record-images:
     examples/demo/record.py
     SLUICE_PICTURES=docs/images tests/run --test it cli::ui::page_is_accessible
 
-# Record tests/kubelet from real nodes
+# Record tests/data/kubelet from real nodes
 record-kubelets:
     SLUICE_BLESS=1 .ci/e2e
     SLUICE_BLESS=1 .ci/e2e --kubernetes 1.34

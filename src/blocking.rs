@@ -11,7 +11,7 @@
 //! | `.run(\|slots\| ..)?` | `.run(async \|slots\| ..).wait()?` |
 //! | `.acquire_with(waiter)?` | `waiter.wait(call(&io_thread(), request.acquire()))??`, from the sluice-bridge crate |
 //!
-//! Tested by the programs in `tests/earlier` and by `tests/embedded.rs`.
+//! Tested by the programs in `tests/data/compatibility` and by `tests/embedded.rs`.
 
 use std::ops::Deref;
 use std::time::Duration;

@@ -83,19 +83,19 @@ mod earlier {
         };
     }
 
-    #[doc = include_str!("../tests/earlier/a42a605/sdk.txt")]
+    #[doc = include_str!("../tests/data/compatibility/a42a605/sdk.txt")]
     struct FirstDocument;
 
-    #[doc = include_str!("../tests/earlier/4aa6088/sdk.txt")]
+    #[doc = include_str!("../tests/data/compatibility/4aa6088/sdk.txt")]
     struct SecondDocument;
 
     programs! {
-        FirstBlocking "../tests/earlier/a42a605/blocking.rs"
-        Async "../tests/earlier/4aa6088/programs/async.rs"
-        Blocking "../tests/earlier/4aa6088/programs/blocking.rs"
-        Embedded "../tests/earlier/4aa6088/programs/embedded.rs"
-        Lock "../tests/earlier/4aa6088/programs/lock.rs"
-        RateLimit "../tests/earlier/4aa6088/programs/rate_limit.rs"
-        Worker "../tests/earlier/4aa6088/programs/worker.rs"
+        FirstBlocking "../tests/data/compatibility/a42a605/blocking.rs"
+        Async "../tests/data/compatibility/4aa6088/programs/async.rs"
+        Blocking "../tests/data/compatibility/4aa6088/programs/blocking.rs"
+        Embedded "../tests/data/compatibility/4aa6088/programs/embedded.rs"
+        Lock "../tests/data/compatibility/4aa6088/programs/lock.rs"
+        RateLimit "../tests/data/compatibility/4aa6088/programs/rate_limit.rs"
+        Worker "../tests/data/compatibility/4aa6088/programs/worker.rs"
     }
 }

@@ -1,4 +1,4 @@
-"""Tests every call against `tests/cases/causes.json`, which `tests/it/cli/causes.rs` applies to Rust and the CLI.
+"""Tests every call against `tests/data/cases/causes.json`, which `tests/it/cli/causes.rs` applies to Rust and the CLI.
 
 `suite.rs` runs this file for each stage of a control plane: without CRDs, without a controller, and healthy.
 """
@@ -24,7 +24,7 @@ from conftest import TIMEOUT, Cluster
 from sluice.prefect import SluiceLockManager, _common, sync
 from sluice.prefect import asyncio as prefect_async
 
-TABLE = json.loads((Path(__file__).parents[2] / "tests/cases/causes.json").read_text())
+TABLE = json.loads((Path(__file__).parents[2] / "tests/data/cases/causes.json").read_text())
 STAGE = os.environ.get("SLUICE_STAGE", "healthy")
 RATE = {"slots": 100, "decay": {"slots": 100, "perSeconds": 1}}
 

@@ -12,7 +12,7 @@ import pytest
 import sluice
 from sluice._limits import spec
 
-TABLE = json.loads((Path(__file__).parents[2] / "tests/cases/spellings.json").read_text(encoding="utf-8"))
+TABLE = json.loads((Path(__file__).parents[2] / "tests/data/cases/spellings.json").read_text(encoding="utf-8"))
 
 
 def granted(request: sluice.Request | sluice.Lock) -> dict[str, int]:

@@ -1,7 +1,7 @@
 //! The `sluice` command-line tool: argument parsing and dispatch.
 //!
-//! Subcommands are thin wrappers around the library, which makes all decisions about slots. Modules
-//! are layered, and each imports only from the rows below it (enforced by `tests/it/purity.rs`):
+//! Subcommands make no decisions about slots: they query a ledger, or use the SDK. Modules
+//! are layered, and each imports only from the rows below it (enforced by `tests/it/architecture.rs`):
 //!
 //! | Module | Purpose |
 //! |---|---|

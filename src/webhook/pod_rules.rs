@@ -1,7 +1,7 @@
 //! Pod rules: adds the request that a cluster administrator has configured to a new pod.
 //!
 //! The API server evaluates a rule's selectors, so only its entries are known here. The chart's
-//! `_rules.tpl` has the same mutation in CEL, and `tests/cases/pod_rules.yaml` is run against both.
+//! `_rules.tpl` has the same mutation in CEL, and `tests/data/cases/pod_rules.yaml` is run against both.
 
 use std::collections::BTreeMap;
 use std::str::FromStr;

@@ -1,4 +1,4 @@
-"""Saves pod statuses reported by real kubelets to tests/kubelet, as fixtures for `cargo test`."""
+"""Saves pod statuses reported by real kubelets to tests/data/kubelet, as fixtures for `cargo test`."""
 
 import json
 import os
@@ -49,6 +49,6 @@ def save(file: str, namespace: Namespace, scenarios: dict[str, str]) -> None:
                 ran_later = interval is not None and interval.end > version.received
                 lines.append({"scenario": scenario, "ranLater": ran_later, "pod": pod})
             previous = pod
-    path = REPOSITORY / f"tests/kubelet/1.{namespace.cluster.minor}/{file}.jsonl"
+    path = REPOSITORY / f"tests/data/kubelet/1.{namespace.cluster.minor}/{file}.jsonl"
     path.parent.mkdir(parents=True, exist_ok=True)
     path.write_text("".join(json.dumps(line, separators=(",", ":")) + "\n" for line in lines))

@@ -1,7 +1,7 @@
 //! Tests every CRD validation rule against a real API server, on the newest version and the oldest
 //! that it can emulate. `tests/testenv/older` covers earlier ones.
 //!
-//! The tests are table-driven, from `tests/cases/crd_rules.yaml`, `name_rules.yaml` and
+//! The tests are table-driven, from `tests/data/cases/crd_rules.yaml`, `name_rules.yaml` and
 //! `claim_rules.yaml`. Each case is a short sequence of writes to one object, and the last write
 //! must be accepted or rejected. `every_rule_has_both_cases` checks that the tables are complete.
 

@@ -7,6 +7,8 @@
 //! | [`chart`], [`policies`] | the Helm chart and its admission policies |
 //! | [`release`] | the release scripts |
 //! | [`cli`] | the CLI, end to end |
+//! | [`docs`] | the manual's commands, links and citations |
+//! | [`architecture`] | the layers of the crates, and their dependencies |
 //! | [`scenarios`] | the controller, end to end |
 //! | [`sdk`] | the Rust SDK |
 //! | [`autoscaler`] | resizing a limit with a HorizontalPodAutoscaler |
@@ -19,12 +21,13 @@
 //! `scenarios`, `election`, `faults` and `recovery` run the real `sluice controller` as a process,
 //! through [`support`]. Each test has a dedicated controller that serves only the test's
 //! namespaces, and finishes with `Fixture::finish`, which independently verifies the invariants
-//! against the etcd history. Tests wait for conditions with a deadline instead of sleeping for a
-//! fixed time.
+//! against the etcd history. Tests wait for conditions with a deadline, and sleep only to let a timer
+//! elapse.
 //!
 //! `tests/run --test it` runs these tests. A `mod timed` or `mod long` declares their tier; see tests/README.md.
 #![cfg(test)]
 
+mod architecture;
 mod autoscaler;
 mod chart;
 mod cli;
@@ -35,12 +38,10 @@ mod faults;
 mod listing;
 mod metrics;
 mod policies;
-mod purity;
 mod recovery;
 mod release;
 mod scenarios;
 mod sdk;
-mod sdk_docs;
 #[path = "../sdk_shared/mod.rs"]
 mod sdk_shared;
 mod support;

@@ -4,7 +4,7 @@
 //! The policies are cluster-wide, so all tests share one control plane. [`cluster`] installs the
 //! release and provides a client for each identity: `dev` and `eve`, who have every permission
 //! except `bypass`; an `operator`, who also has `bypass`; the controller's account; and a kubelet.
-//! [`claims`] covers `SlotClaim`s. The annotation cases come from `tests/cases/annotations.yaml`,
+//! [`claims`] covers `SlotClaim`s. The annotation cases come from `tests/data/cases/annotations.yaml`,
 //! which the parser tests also use.
 //!
 //! On clusters without mutating policies, a webhook replaces them. The gating and mutation cases

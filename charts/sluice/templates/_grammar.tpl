@@ -1,6 +1,6 @@
 {{/*
 The grammar of the request annotations in CEL, for pods and workload pod templates. It must match the parser in
-crates/api/src/request.rs; tests/cases/annotations.yaml is run against both.
+crates/api/src/request.rs; tests/data/cases/annotations.yaml is run against both.
 
 A policy that includes it must define two variables first:
   annotations  the annotations to validate

@@ -1,6 +1,6 @@
 {{/*
 CEL predicates for Jobs that request slots as a whole. The argument is the object to test: "object" or "oldObject". They
-must match src/controller/translate/job.rs; tests/cases/jobs.yaml is run against both.
+must match src/controller/translate/job.rs; tests/data/cases/jobs.yaml is run against both.
 */}}
 
 {{/* The Job requests slots as a whole. False if its pod template also has a request, if Kueue manages it, or if it has

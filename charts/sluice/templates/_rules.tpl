@@ -1,7 +1,7 @@
 {{/*
 Pod rules (admission.podRules): validation, and their translation to CEL for the "gate" policy.
 
-The webhook applies the same rules in src/webhook/pod_rules.rs. tests/cases/pod_rules.yaml is run against both.
+The webhook applies the same rules in src/webhook/pod_rules.rs. tests/data/cases/pod_rules.yaml is run against both.
 */}}
 
 {{/* A label selector as a JSON list of requirements. */}}

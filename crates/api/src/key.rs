@@ -5,7 +5,7 @@
 //! is one-to-one. A [`QualifiedKey`] can have a namespace prefix, such as `licences/matlab`.
 //!
 //! Parsing is purely syntactic, takes linear time, is bounded and never panics.
-//! `tests/cases/annotations.yaml` has more test cases.
+//! `tests/data/cases/annotations.yaml` has more test cases.
 
 use std::fmt;
 use std::str::FromStr;

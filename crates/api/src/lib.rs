@@ -17,7 +17,7 @@
 //! This crate contains only data types and parsers. It does no I/O, reads no clock and makes no
 //! grant decisions. The ledger does not use these types; the controller converts between the two.
 //!
-//! In addition to the unit and property tests, `tests/cases/annotations.yaml` tests the grammar,
+//! In addition to the unit and property tests, `tests/data/cases/annotations.yaml` tests the grammar,
 //! and `tests/it/crds.rs` tests the CRDs against a real API server.
 
 pub mod claim;

@@ -2,7 +2,7 @@
 //!
 //! A rate is a number, `/` and a period. The period is a unit with an optional count (`s`,
 //! `minute`, `15s`, `2 days`) or a [duration](crate::duration) (`1h30m`).
-//! `tests/cases/spellings.json` has the test cases.
+//! `tests/data/cases/spellings.json` has the test cases.
 
 use std::str::FromStr;
 use std::time::Duration;

@@ -5,7 +5,7 @@
 //! syntactic. In particular, it does not merge entries for the same limit, because only the UID
 //! shows whether two names refer to the same object.
 //!
-//! `tests/cases/annotations.yaml` is run against both this parser and the admission policy.
+//! `tests/data/cases/annotations.yaml` is run against both this parser and the admission policy.
 
 use std::collections::BTreeMap;
 use std::fmt;

@@ -4,7 +4,7 @@ use super::*;
 use proptest::prelude::*;
 use serde::Deserialize;
 
-/// A row of `tests/cases/annotations.yaml`, which documents the fields.
+/// A row of `tests/data/cases/annotations.yaml`, which documents the fields.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
 struct Case {
@@ -66,7 +66,7 @@ fn canonical(annotation: &str, spec: &RequestSpec) -> String {
 
 #[test]
 fn annotation_cases_parse_as_expected() {
-    let table = include_str!("../../../tests/cases/annotations.yaml");
+    let table = include_str!("../../../tests/data/cases/annotations.yaml");
     let cases: Vec<Case> = serde_yaml::from_str(table).expect("a well-formed table");
     assert!(
         cases.len() >= 80,

@@ -197,7 +197,10 @@ mod tests {
         let read = |path: &str| std::fs::read_to_string(root.join(path)).unwrap();
         let document = read("docs/compatibility.md");
         for crd in all_crds() {
-            let first = format!("tests/earlier/4aa6088/crds/{}.yaml", crd.spec.names.plural);
+            let first = format!(
+                "tests/data/compatibility/4aa6088/crds/{}.yaml",
+                crd.spec.names.plural
+            );
             let first: Value = serde_yaml::from_str(&read(&first)).unwrap();
             let ours = serde_json::to_value(&crd).unwrap();
             let missing = missing_features(&ours, schema(&first)).into_iter();

@@ -39,7 +39,7 @@
 //! cases the claims are left to expire with their leases.
 
 // Layers, from the top. Each module depends only on the layers below it (enforced by
-// `tests/it/purity.rs`), and code belongs in the lowest layer that has everything it needs.
+// `tests/it/architecture.rs`), and code belongs in the lowest layer that has everything it needs.
 //
 // acquire, request, rate, rate_charge          the request API
 // builder, drain, worker, scope, locks, wait,  the rest of the public API

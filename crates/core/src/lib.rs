@@ -30,8 +30,8 @@
 //! # Purity
 //!
 //! The core uses only `std` and its own modules: no IO, clock, async, randomness, hash-ordered
-//! iteration or Kubernetes types. The lints below deny such calls, and a test compiles this folder
-//! without any dependency. `handle` cannot fail: an invalid object is quarantined with a cause, and
+//! iteration or Kubernetes types. The lints below deny such calls, and a test checks that the crate
+//! has no dependency. `handle` cannot fail: an invalid object is quarantined with a cause, and
 //! all other objects proceed.
 //!
 //! # Protocol
@@ -47,7 +47,7 @@
 //!
 //! # Testing
 //!
-//! Besides unit tests and the golden scenarios in `tests/scenarios`, random histories run against a
+//! Besides unit tests and the golden scenarios in `tests/data/golden`, random histories run against a
 //! modelled API server that can inject a fault into any request. Each state is checked by [`audit`]
 //! and by the history checker, which reads only the server's log.
 #![deny(

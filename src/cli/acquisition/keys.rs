@@ -201,7 +201,7 @@ mod tests {
 
     #[test]
     fn key_syntax_matches_sdks() {
-        let table = include_str!("../../../tests/cases/spellings.json");
+        let table = include_str!("../../../tests/data/cases/spellings.json");
         let table: Value = serde_json::from_str(table).unwrap();
         let cases = |name: &str| {
             let cases = table[name].as_array().unwrap().iter();

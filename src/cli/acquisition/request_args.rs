@@ -373,7 +373,7 @@ mod tests {
 
     #[test]
     fn timeout_syntax_matches_sdks() {
-        let table = include_str!("../../../tests/cases/spellings.json");
+        let table = include_str!("../../../tests/data/cases/spellings.json");
         let table: serde_json::Value = serde_json::from_str(table).unwrap();
         for case in table["durations"].as_array().unwrap() {
             let millis = timeout(case[0].as_str())

@@ -525,7 +525,7 @@ mod tests {
 
     #[test]
     fn rate_syntax_matches_sdks() {
-        let table = include_str!("../../../tests/cases/spellings.json");
+        let table = include_str!("../../../tests/data/cases/spellings.json");
         let table: Value = serde_json::from_str(table).unwrap();
         for case in table["rates"].as_array().unwrap() {
             let parsed = decay(case[0].as_str().unwrap());

@@ -15,7 +15,7 @@ use crate::ledger::{
     Parsed, RequestView, Tick, Uid,
 };
 
-const STORED: &str = include_str!("../../../tests/earlier/4aa6088/stored.jsonl");
+const STORED: &str = include_str!("../../../tests/data/compatibility/4aa6088/stored.jsonl");
 
 fn objects(kind: &str) -> Vec<Value> {
     let all = STORED.lines().map(|it| serde_json::from_str(it).unwrap());

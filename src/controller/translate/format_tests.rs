@@ -1,7 +1,7 @@
 //! Rollback compatibility: the first format 1 version must be able to read what this version writes
 //! in that format.
 //!
-//! Each value is validated against the first version's CRDs (`tests/earlier`), which describe
+//! Each value is validated against the first version's CRDs (`tests/data/compatibility`), which describe
 //! exactly what its types can parse. This also shows that a server with those CRDs accepts the
 //! value.
 //!
@@ -40,10 +40,10 @@ const DROPPED: [(&str, &str); 2] = [
 fn first_version_schema(plural: &str) -> Value {
     let text = match plural {
         "concurrencylimits" => {
-            include_str!("../../../tests/earlier/4aa6088/crds/concurrencylimits.yaml")
+            include_str!("../../../tests/data/compatibility/4aa6088/crds/concurrencylimits.yaml")
         }
-        "locks" => include_str!("../../../tests/earlier/4aa6088/crds/locks.yaml"),
-        _ => include_str!("../../../tests/earlier/4aa6088/crds/slotclaims.yaml"),
+        "locks" => include_str!("../../../tests/data/compatibility/4aa6088/crds/locks.yaml"),
+        _ => include_str!("../../../tests/data/compatibility/4aa6088/crds/slotclaims.yaml"),
     };
     let crd: Value = serde_yaml::from_str(text).unwrap();
     crd["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"].clone()

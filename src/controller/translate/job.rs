@@ -4,7 +4,7 @@
 //! A Job requests slots "as a whole" if its own annotations contain a request and no [`LeftAlone`]
 //! reason applies. Any other Job becomes an empty request with an open gate. The policies in
 //! `charts/sluice/templates/admission/job-*.yaml` implement the same rule, and
-//! `tests/cases/jobs.yaml` is run against both.
+//! `tests/data/cases/jobs.yaml` is run against both.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -406,7 +406,7 @@ mod tests {
     #[test]
     fn job_level_requests_match_shared_cases() {
         let cases: Vec<Value> =
-            serde_yaml::from_str(include_str!("../../../tests/cases/jobs.yaml")).unwrap();
+            serde_yaml::from_str(include_str!("../../../tests/data/cases/jobs.yaml")).unwrap();
         for case in cases {
             let template = json!({"metadata": case.get("template").unwrap_or(&json!({}))});
             let job = json!({"metadata": case["metadata"], "spec": {"template": template}});

@@ -1,7 +1,7 @@
 //! Derives from a pod's status which containers have terminated, and which component reported it.
 //!
 //! [`RequestView::end`](crate::ledger::RequestView::end) makes the decision. The chart's `_termination.tpl` has the same rule in
-//! CEL. Both are tested against the statuses that real kubelets wrote, in `tests/kubelet`.
+//! CEL. Both are tested against the statuses that real kubelets wrote, in `tests/data/kubelet`.
 
 use super::parse_guard::MetaWire;
 use super::pod_wire::{ConditionWire, ContainerStatusWire, PodWire};

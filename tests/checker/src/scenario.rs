@@ -1,4 +1,4 @@
-//! Parses the scenarios in `tests/scenarios` into commands and expected outcomes, for the
+//! Parses the scenarios in `tests/data/golden` into commands and expected outcomes, for the
 //! simulation and for a real control plane.
 //!
 //! The core must reproduce a transcript exactly. The other two runners write statuses at different
@@ -279,7 +279,7 @@ mod tests {
     /// Only the long tier runs scenarios with claims, so a reworded transcript would otherwise go unnoticed.
     #[test]
     fn reads_claim_phases_and_events_from_a_transcript() {
-        let text = include_str!("../../scenarios/29-claim-denied.txt");
+        let text = include_str!("../../data/golden/29-claim-denied.txt");
         let step = &Scenario::read("denied", text).steps[0];
 
         let phases: Vec<&String> = step.outcome.claims.values().collect();
@@ -290,7 +290,7 @@ mod tests {
 
     #[test]
     fn every_transcript_line_is_known() {
-        let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/../scenarios");
+        let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/../data/golden");
         for entry in std::fs::read_dir(folder).unwrap() {
             let path = entry.unwrap().path();
             let text = std::fs::read_to_string(&path).unwrap();

@@ -6,7 +6,7 @@
 //! | [`core`] | the ledger, with arbitrarily ordered events and contradictory responses |
 //!
 //! `cargo fuzz run input` and `cargo fuzz run core` run coverage-guided fuzzing on a nightly
-//! toolchain. On stable, `tests/run` runs each target briefly (`tests/short.rs`) with inputs that
+//! toolchain. On stable, `tests/run` runs each target briefly (`tests/fuzz.rs`) with inputs that
 //! [`mutate`] derives from valid examples.
 
 pub mod examples;

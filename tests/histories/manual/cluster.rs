@@ -9,7 +9,7 @@ use sluice_core::testing::server::{Change, entries};
 use sluice_core::{
     ClaimPhase, LedgerBug, LimitKey, Micros, Name, PodPhase, RequestView, Span, Uid,
 };
-use sluice_manual::{Action, Disruption, GUEST_LABEL, Key, State, Status};
+use sluice_reference_model::{Action, Disruption, GUEST_LABEL, Key, State, Status};
 
 use super::objects::{self, GUEST};
 

@@ -1,4 +1,4 @@
-//! Checks the ledger against the model of the manual (`tests/manual`).
+//! Checks the ledger against the model of the manual (`tests/reference-model`).
 //!
 //! A round's actions all reach the server before the controller observes the first, and its requests
 //! arrive in any order. To replay one history, set `SLUICE_SEED`.
@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use cluster::Cluster;
 use sluice_core::LedgerBug;
-use sluice_manual::{
+use sluice_reference_model::{
     Action, DISRUPTION_SECONDS, Disruption, Generator, Model, ROUND_SECONDS, Rule, Scope, Violation,
 };
 

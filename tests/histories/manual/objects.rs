@@ -11,7 +11,7 @@ use sluice_core::{
     Mention, Micros, Mode, Name, NamedSlots, Operator, Order, ParsedRequest, ReleasePolicy,
     RequestView, Requirement, Sharing, Span,
 };
-use sluice_manual::{self as manual, IfMissing, Kind, Namespace, Request};
+use sluice_reference_model::{self as manual, IfMissing, Kind, Namespace, Request};
 
 /// The name of [`Namespace::Guest`].
 pub(super) const GUEST: &str = "guest";

@@ -2,7 +2,7 @@
 //! leases to a worker that it already holds, while a pod is waiting for that worker.
 
 use serde_json::{Value, json};
-use sluice_manual::{Action, Amount, Entry, IfMissing, Kind, Namespace, Request};
+use sluice_reference_model::{Action, Amount, Entry, IfMissing, Kind, Namespace, Request};
 
 use super::cluster::Cluster;
 

@@ -5,7 +5,7 @@
 //! the same holders.
 //!
 //! `tests/testenv/rollback` builds the earlier version and runs this test. It can also record the
-//! objects stored by that version in `tests/earlier`, for tests that need no control plane.
+//! objects stored by that version in `tests/data/compatibility`, for tests that need no control plane.
 
 mod clients;
 mod earlier_client;

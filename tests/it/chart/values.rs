@@ -54,7 +54,7 @@ async fn invalid_values_are_rejected() {
 #[tokio::test]
 async fn invalid_log_level_is_rejected() {
     let helm = Helm::offline().await;
-    let levels = std::fs::read_to_string(repository().join("tests/cases/log_levels.yaml"));
+    let levels = std::fs::read_to_string(repository().join("tests/data/cases/log_levels.yaml"));
     let levels: Value = serde_yaml::from_str(&levels.unwrap()).unwrap();
     for (verdict, is_valid) in [("accepted", true), ("refused", false)] {
         for level in levels[verdict].as_array().unwrap() {

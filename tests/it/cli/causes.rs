@@ -1,4 +1,4 @@
-//! Tests every command and every call of the Rust SDK against `tests/cases/causes.json`, and follows
+//! Tests every command and every call of the Rust SDK against `tests/data/cases/causes.json`, and follows
 //! the advice of the errors. `python/tests/test_causes.py` applies the same table to Python.
 
 use std::os::unix::process::ExitStatusExt as _;
@@ -231,7 +231,7 @@ async fn check_rows(fixture: &Fixture, rows: &[&Row], unserved: &str) -> Vec<Str
 const WAITING: [&str; 3] = ["no controller", "closed port", "hanging plugin"];
 
 fn table() -> Vec<Row> {
-    serde_json::from_str(include_str!("../../cases/causes.json")).unwrap()
+    serde_json::from_str(include_str!("../../data/cases/causes.json")).unwrap()
 }
 
 /// Creates the table's limits in the fixture's namespace, and in one without a controller, which it returns.

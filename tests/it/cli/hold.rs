@@ -39,7 +39,7 @@ pub(super) async fn until(namespace: &TestNamespace, name: &str) -> Timestamp {
 }
 
 /// Fails unless the hold ends this many hours from now, give or take the duration of a test.
-pub(super) async fn ends_in_hours(namespace: &TestNamespace, name: &str, hours: i64) {
+pub(crate) async fn ends_in_hours(namespace: &TestNamespace, name: &str, hours: i64) {
     let expected = Timestamp::now() + SignedDuration::from_hours(hours);
     let early = expected
         .duration_since(until(namespace, name).await)

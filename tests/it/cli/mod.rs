@@ -10,10 +10,9 @@ mod claims;
 mod getting_started;
 mod help;
 mod history;
-mod hold;
+pub(crate) mod hold;
 mod hold_expiry;
 mod hold_faults;
-mod holds_page;
 mod http_proxy;
 mod kubeconfig;
 mod live;
@@ -21,7 +20,6 @@ mod lock_names;
 mod log;
 mod lost;
 mod named_slots;
-mod named_slots_page;
 mod no_controller;
 mod no_overlap;
 mod options;
@@ -31,7 +29,6 @@ mod outlive;
 mod pod;
 mod portable;
 mod query;
-mod recipes;
 mod release;
 mod report;
 mod report_scripts;
@@ -45,14 +42,13 @@ mod ui;
 mod unhealthy;
 mod views;
 mod why;
-mod workers_page;
 
 use serde_json::Value;
 
 use crate::support::Fixture;
 
 /// Runs a command with `-o json`, and parses its output.
-fn output_json(fixture: &Fixture, line: &str) -> Value {
+pub(crate) fn output_json(fixture: &Fixture, line: &str) -> Value {
     serde_json::from_str(&fixture.sluice(&format!("{line} -o json"))).unwrap()
 }
 

@@ -1,4 +1,4 @@
-//! Loads the test cases in `tests/cases/*_rules.yaml`, and expands their shorthand.
+//! Loads the test cases in `tests/data/cases/*_rules.yaml`, and expands their shorthand.
 
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -42,8 +42,8 @@ pub(super) enum Verdict {
 pub(super) fn cases() -> Vec<Case> {
     let read =
         |text| -> Vec<Case> { serde_yaml::from_str(text).expect("failed to parse the case table") };
-    let mut cases = read(include_str!("../../cases/crd_rules.yaml"));
-    for mut case in read(include_str!("../../cases/claim_rules.yaml")) {
+    let mut cases = read(include_str!("../../data/cases/crd_rules.yaml"));
+    for mut case in read(include_str!("../../data/cases/claim_rules.yaml")) {
         case.kinds = vec![Kind::Claim];
         cases.push(case);
     }
@@ -54,7 +54,7 @@ pub(super) fn cases() -> Vec<Case> {
 /// Returns the cases for limits with slot names.
 pub(super) fn name_cases() -> Vec<Case> {
     let mut cases: Vec<Case> =
-        serde_yaml::from_str(include_str!("../../cases/name_rules.yaml")).unwrap();
+        serde_yaml::from_str(include_str!("../../data/cases/name_rules.yaml")).unwrap();
     cases.extend(serde_json::from_value::<Vec<Case>>(largest_name_cases()).unwrap());
     for case in &mut cases {
         case.kinds = vec![Kind::Limit];

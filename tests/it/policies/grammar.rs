@@ -20,7 +20,7 @@ pub(super) const WORKLOADS: [&str; 6] = [
     "ReplicaSet",
 ];
 
-/// A case from `tests/cases/annotations.yaml`, which documents the fields.
+/// A case from `tests/data/cases/annotations.yaml`, which documents the fields.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Case {
@@ -76,7 +76,7 @@ pub(super) fn whole_job(kind: &str, metadata: &Value) -> Value {
 
 /// Returns all cases.
 pub(super) fn cases() -> Vec<Case> {
-    let table = read_repository_file("tests/cases/annotations.yaml");
+    let table = read_repository_file("tests/data/cases/annotations.yaml");
     let cases: Vec<Case> = serde_yaml::from_str(&table).unwrap();
     assert!(
         cases.len() >= 80,

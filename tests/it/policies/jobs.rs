@@ -51,7 +51,8 @@ fn is_waiting(job: &DynamicObject) -> bool {
 }
 
 async fn requesting_jobs_are_suspended(cluster: PolicyCluster) {
-    let cases: Vec<Value> = serde_yaml::from_str(include_str!("../../cases/jobs.yaml")).unwrap();
+    let cases: Vec<Value> =
+        serde_yaml::from_str(include_str!("../../data/cases/jobs.yaml")).unwrap();
     for case in cases {
         let template = case.get("template").cloned().unwrap_or(json!({}));
         let mut job = workload("Job", case["name"].as_str().unwrap(), &template);

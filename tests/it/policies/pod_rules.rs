@@ -1,4 +1,4 @@
-//! Tests pod rules with each gating mechanism: the cases in `tests/cases/pod_rules.yaml`, edits, and
+//! Tests pod rules with each gating mechanism: the cases in `tests/data/cases/pod_rules.yaml`, edits, and
 //! the lifecycle of a release.
 //!
 //! Rules change the "gate" policy, so these tests have dedicated control planes.

@@ -1,4 +1,4 @@
-//! Runs the golden scenarios in `tests/scenarios` on a real control plane, in separate namespaces
+//! Runs the golden scenarios in `tests/data/golden` on a real control plane, in separate namespaces
 //! served by one controller.
 //!
 //! After each step, the cluster must converge to the state in the transcript. Time advances as
@@ -61,7 +61,7 @@ const POLL_INTERVALS: [Duration; 2] = [Duration::from_millis(50), Duration::from
 
 /// Returns the scenarios that can run on a real control plane.
 fn scenarios() -> impl Iterator<Item = Scenario> {
-    let folder = std::fs::read_dir(repository().join("tests/scenarios")).unwrap();
+    let folder = std::fs::read_dir(repository().join("tests/data/golden")).unwrap();
     let scenarios = folder.map(|entry| {
         let file = entry.unwrap().path();
         let name = file.file_stem().unwrap().to_str().unwrap();

@@ -1,4 +1,4 @@
-//! Runs the pod histories of the model of the manual (`tests/manual`) on a real control plane.
+//! Runs the pod histories of the model of the manual (`tests/reference-model`) on a real control plane.
 //!
 //! Separate watches deliver limits and pods, so a running controller is given time to observe each
 //! change before the next action. To replay one history, set `SLUICE_SEED`.
@@ -13,7 +13,7 @@ use kube::api::{DeleteParams, DynamicObject, Patch, PatchParams};
 use kube::{Api, ResourceExt as _};
 use serde_json::{Value, json};
 use sluice::api::names;
-use sluice_manual::{
+use sluice_reference_model::{
     Action, Amount, Generator, IfMissing, Key, Model, Namespace, Request, Scope, State, Status,
 };
 

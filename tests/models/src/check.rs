@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 use stateright::HasDiscoveries::{self, AnyFailures, AnyOf};
 use stateright::{Checker, CheckerBuilder, Expectation, Model};
 
-/// Maximum number of states of a configuration that `tests/small.rs` checks.
+/// Maximum number of states of a configuration that `tests/models.rs` checks.
 pub const SMALL_STATES_MAX: usize = 500_000;
 /// Maximum number of states of any configuration.
 pub const LARGE_STATES_MAX: usize = 20_000_000;
@@ -26,7 +26,7 @@ const STEPS_MAX: usize = 10 * LARGE_STATES_MAX;
 /// Where a configuration runs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Size {
-    /// In `tests/small.rs` and in the binary.
+    /// In `tests/models.rs` and in the binary.
     Small,
     /// Only in the binary.
     Large,

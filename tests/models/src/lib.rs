@@ -10,7 +10,7 @@
 //! code's terminology (lease, attempt, gate, raise, recount, open). The ledger's tests and the
 //! simulation verify that the code implements the design.
 //!
-//! `tests/run --test small` runs all small configurations.
+//! `tests/run --test models` runs all small configurations.
 //! `cargo run --release -p sluice-models` can run any configuration.
 
 mod check;

@@ -1,4 +1,4 @@
-//! Runs the pod, limit and lock scenarios from `tests/scenarios` in the simulation, several times
+//! Runs the pod, limit and lock scenarios from `tests/data/golden` in the simulation, several times
 //! with different latencies.
 //!
 //! After each step, the cluster must reach the state in the transcript. Every change is also
@@ -20,7 +20,7 @@ use crate::simulation::Simulation;
 use crate::simulation::plan::Plan;
 
 /// The scenario directory.
-const FOLDER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../scenarios");
+const FOLDER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../data/golden");
 /// The namespace of the scenarios. Nothing else is in it.
 const NAMESPACE: &str = "story";
 /// How long the cluster may take to reach the state after a step, in seconds.

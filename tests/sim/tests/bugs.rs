@@ -90,7 +90,7 @@ fn every_core_bug_has_a_directed_test() {
                 assert!(is_there, "{name}: there is no run {run_name}");
             }
             Check::Test(test) if test.ends_with(".txt") => {
-                let scenario = root.join("tests/scenarios").join(&test);
+                let scenario = root.join("tests/data/golden").join(&test);
                 assert!(scenario.exists(), "{name}: there is no scenario {test}");
             }
             Check::Test(test) => {

@@ -1,5 +1,5 @@
 //! Conversion of a string or a list of strings into keys, in the grammar that annotations and the
-//! CLI use. `tests/cases/spellings.json` has the test cases.
+//! CLI use. `tests/data/cases/spellings.json` has the test cases.
 
 use std::collections::BTreeMap;
 
@@ -163,7 +163,7 @@ mod tests {
     fn spellings_match_the_cli_and_python() {
         let path = concat!(
             env!("CARGO_MANIFEST_DIR"),
-            "/../../tests/cases/spellings.json"
+            "/../../tests/data/cases/spellings.json"
         );
         let table: BTreeMap<String, Vec<(String, Option<Value>)>> =
             serde_json::from_str(&std::fs::read_to_string(path).unwrap()).unwrap();

@@ -16,7 +16,7 @@
 //! remaining rate, so all clients together never take more than a single client could.
 //!
 //! `queue/pass.rs` decides which request is granted. Tested in `rate/tests/`, by a scenario in
-//! `tests/scenarios`, and on a real control plane in `tests/it`.
+//! `tests/data/golden`, and on a real control plane in `tests/it`.
 
 use super::Limit;
 use crate::data::bounds::{LEVEL_PARTS_MAX, LEVEL_SHOWN_STEPS};

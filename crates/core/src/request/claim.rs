@@ -5,7 +5,7 @@
 //! process observed its start. A new leader restarts the measurement, so it may act late, but never
 //! early.
 //!
-//! Tested in `ledger/tests/claims.rs`, `tests/scenarios` and the simulation.
+//! Tested in `ledger/tests/claims.rs`, `tests/data/golden` and the simulation.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

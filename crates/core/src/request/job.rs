@@ -5,7 +5,7 @@
 //! slots until a list finds no running pod. A Job's gate is `spec.suspend`, which users can also
 //! set.
 //!
-//! Tested in `tests/scenarios`, and on a real control plane in `tests/it/scenarios/jobs.rs`.
+//! Tested in `tests/data/golden`, and on a real control plane in `tests/it/scenarios/jobs.rs`.
 
 use super::live_read::LiveRead;
 use super::termination::DeletionEvidence;

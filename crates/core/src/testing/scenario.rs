@@ -1,4 +1,4 @@
-//! Golden-file tests for the scenarios in `tests/scenarios`: readable scripts, each with its
+//! Golden-file tests for the scenarios in `tests/data/golden`: readable scripts, each with its
 //! expected transcript.
 //!
 //! A block consists of commands, a `----` line, and the resulting writes and events. After an
@@ -294,7 +294,7 @@ fn run_script(script: &str) -> String {
 
 #[test]
 fn scenarios_match_their_golden_transcripts() {
-    let folder = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../tests/scenarios");
+    let folder = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../tests/data/golden");
     let bless = std::env::var_os("SLUICE_BLESS").is_some();
     let mut failures = Vec::new();
     let mut count = 0;

@@ -2,7 +2,7 @@
 //!
 //! A bare word that is neither a level nor a known target is rejected. `EnvFilter` would treat it
 //! as a target name and log nothing at all. The chart rejects the same values
-//! (`tests/cases/log_levels.yaml`).
+//! (`tests/data/cases/log_levels.yaml`).
 
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::filter::LevelFilter;
@@ -93,7 +93,7 @@ mod tests {
 
     #[test]
     fn log_filter_must_cover_sluice() {
-        let cases = include_str!("../../../../tests/cases/log_levels.yaml");
+        let cases = include_str!("../../../../tests/data/cases/log_levels.yaml");
         let cases: BTreeMap<String, Vec<String>> = serde_yaml::from_str(cases).unwrap();
         for text in &cases["accepted"] {
             assert!(parse_filter(text).is_ok(), "{text:?}");

@@ -1,4 +1,4 @@
-//! Runs `tests/cases/pod_rules.yaml`, and the edits that pod rules allow and deny.
+//! Runs `tests/data/cases/pod_rules.yaml`, and the edits that pod rules allow and deny.
 
 use kube::ResourceExt as _;
 use serde_json::{Map, Value, json};
@@ -19,7 +19,9 @@ pub(super) struct Table(Value);
 
 impl Table {
     pub(super) fn read() -> Self {
-        Self(serde_yaml::from_str(&read_repository_file("tests/cases/pod_rules.yaml")).unwrap())
+        Self(
+            serde_yaml::from_str(&read_repository_file("tests/data/cases/pod_rules.yaml")).unwrap(),
+        )
     }
 
     /// Returns the chart value with the rules.

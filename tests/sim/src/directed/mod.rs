@@ -3,7 +3,7 @@
 //!
 //! They cover situations that random runs rarely reach, and properties that per-version checks
 //! cannot detect, such as grant order. Runs that can be expressed as scenarios are in
-//! `tests/scenarios`, and [`crate::scenarios`] executes them.
+//! `tests/data/golden`, and [`crate::scenarios`] executes them.
 
 mod cache;
 mod claim;

@@ -1,4 +1,4 @@
-//! Pod statuses recorded from real kubelets, stored in `tests/kubelet`. Run
+//! Pod statuses recorded from real kubelets, stored in `tests/data/kubelet`. Run
 //! `SLUICE_BLESS=1 .ci/e2e` to record them.
 
 use std::fs;
@@ -9,7 +9,7 @@ use serde_json::Value;
 
 use crate::error::{Error, Result};
 
-const DIRECTORY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../kubelet");
+const DIRECTORY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../data/kubelet");
 
 /// Every version of one pod, from its binding until its termination or removal.
 #[derive(Clone, Debug)]

@@ -141,7 +141,7 @@ pub(super) const METHODS: &Table = &[
     ("Scope::", "request concurrency rate_limit client", SHUTDOWN),
     ("OnDemandLock::", "new shared key create", ON_DEMAND),
     ("OnDemandLock::", "hashed_key", READ_ONLY),
-    ("Locks::", "keys_as_names", Excluded("only affects names that are not keys; see tests/cases/spellings.json")),
+    ("Locks::", "keys_as_names", Excluded("only affects names that are not keys; see tests/data/cases/spellings.json")),
     ("OnDemandLock::", "template", Excluded("sets fields of a lock's spec, which have their own entries")),
     ("LockManager::", "acquire release", MANAGED),
     ("LockManager::", "is_locked is_lock_holder wait_for", READ_ONLY),

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::named_slots_page::apply_gated;
+use super::named_slots::apply_gated;
 use crate::support::{Fixture, Shell, read_repository_file};
 
 /// Returns the page's code blocks in a language, split at `separator`. There must be exactly `N`
@@ -112,7 +112,7 @@ async fn servicing_an_idle_worker_leaves_its_size_as_it_was() {
         shell.run(&first_command(&drained)).await;
         assert_eq!(fixture.limit_now("gpu").await.spec(), before.spec());
 
-        let details = super::output_json(&fixture, &format!("get gpu:{worker}"));
+        let details = crate::cli::output_json(&fixture, &format!("get gpu:{worker}"));
         assert_eq!(
             [&details["slots"], &details["reason"]],
             [&json!(slots), &json!("Idle")]

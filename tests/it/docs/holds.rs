@@ -1,6 +1,6 @@
 //! Runs the commands in docs/holds.md, and checks that they behave as documented.
 
-use super::hold::ends_in_hours;
+use crate::cli::hold::ends_in_hours;
 use crate::support::{Fixture, Shell, commands, read_repository_file};
 
 const PAGE: &str = "docs/holds.md";

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
-use sluice_manual::{Action, Generator, Model, Request, Scope, State};
+use sluice_reference_model::{Action, Generator, Model, Request, Scope, State};
 
 const CRDS: [&str; 3] = [
     include_str!("../../../crds/concurrencylimits.yaml"),

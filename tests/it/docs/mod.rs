@@ -1,0 +1,10 @@
+//! Tests of the manual: runs the commands of its pages, and checks its links and citations.
+
+mod consistency;
+mod holds;
+mod named_slots;
+mod recipes;
+mod sdk_examples;
+mod workers;
+
+pub(crate) use consistency::files;
