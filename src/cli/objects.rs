@@ -10,7 +10,7 @@ use serde_json::value::RawValue;
 
 use crate::apiserver;
 use crate::cli::error::{CliError, failed};
-use crate::controller::page;
+use crate::controller::lists::page;
 use crate::controller::translate::{MetaOnly, MetaWire};
 
 /// Number of objects per list page.

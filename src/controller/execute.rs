@@ -5,19 +5,21 @@
 //! the ledger. Dropping the executor cancels all in-flight requests, so a dropped controller sends
 //! nothing further.
 
+mod in_flight;
+
 use futures::{StreamExt, TryStreamExt};
 use tokio::sync::mpsc::Sender;
 use tokio::task::JoinSet;
 use tracing::{debug, trace, warn};
 
+use self::in_flight::InFlightLimiter;
 use super::config::{LISTS_IN_FLIGHT, PATCHES_IN_FLIGHT, READS_IN_FLIGHT, STATUS_WRITES_IN_FLIGHT};
 use super::events::EventSender;
-use super::in_flight::InFlightLimiter;
 use super::kube_transport::SharedTransport;
 use super::metrics::Metrics;
 use super::translate;
 use super::transport::{Address, Failure, Kind, Object, Subresource};
-use super::watch_context::{ReconcilerMessage, Scope};
+use super::watches::context::{ReconcilerMessage, Scope};
 use crate::ledger::{
     ChildOutcome, ChildWrite, ClaimDeletion, Command, Effect, End, Found, HolderKind, Ledger,
     LimitConditions, LimitKey, Name, PatchOutcome, RequestPatch, RequestView, Stall, StatusWrite,

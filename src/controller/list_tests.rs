@@ -14,13 +14,14 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{Instant, timeout};
 
 use super::KubeTransport;
-use super::list_budget::{BudgetedList, ListBudget};
+use super::checks::policy_check::Admission;
 use super::metrics::Metrics;
-use super::policy_check::Admission;
 use super::sweep::Sweeper;
+use super::sweep::initial_search;
 use super::transport::{ByteCount, Kind};
-use super::watch_context::{ReconcilerMessage, Scope, WatchContext};
-use super::{initial_search, watches};
+use super::watches;
+use super::watches::context::{ReconcilerMessage, Scope, WatchContext};
+use super::watches::list_budget::{BudgetedList, ListBudget};
 use crate::ledger::{Command, Uid};
 
 const MINUTE: Duration = Duration::from_secs(60);

@@ -13,46 +13,28 @@
 //! `leader_election` provides the mandate that every write requires. All API access goes through
 //! the `transport::Transport` trait. Tested by `tests/it` on a real control plane.
 
-mod admission_denials;
+mod checks;
 mod config;
-mod crd_check;
 mod events;
 mod execute;
-mod faults;
 mod history;
 mod http_server;
-mod in_flight;
-mod initial_search;
-mod intercepted;
 mod kube_transport;
 mod leader_election;
-mod leader_only;
-mod list_budget;
 #[cfg(test)]
 mod list_tests;
 pub(crate) mod lists;
-mod metadata;
 mod metrics;
-pub(crate) mod page;
-mod periodic_list;
-mod policy_check;
+mod middleware;
 mod reconciler;
-mod relist;
 mod run;
 mod scope;
-mod short_watch;
 mod sweep;
 #[doc(hidden)]
 pub mod translate;
 #[doc(hidden)]
 pub mod transport;
-mod unlabelled;
-mod watch_audit;
-mod watch_backoff;
-mod watch_context;
-mod watch_pacing;
 mod watches;
-mod wire;
 
 pub use config::{Config, Election};
 #[doc(hidden)]

@@ -28,11 +28,11 @@ use tracing::{info, trace};
 
 use super::config::BATCH_MAX;
 use super::execute::Executor;
-use super::faults;
 use super::history::HistorySender;
 use super::kube_transport::SharedTransport;
 use super::metrics::Metrics;
-use super::watch_context::ReconcilerMessage;
+use super::middleware::faults;
+use super::watches::context::ReconcilerMessage;
 use crate::election::{Heartbeat, MandateSeen};
 use crate::ledger::{Command, Epoch, Ledger, Micros, Now, Span, Tick};
 

@@ -13,9 +13,10 @@ use tokio::task::JoinSet;
 use tokio::time::sleep;
 use tracing::{info, warn};
 
+use super::sweep::initial_search;
 use super::transport::{Address, Kind};
-use super::watch_context::{ReconcilerMessage, Scope, WatchContext};
-use super::{initial_search, watches};
+use super::watches;
+use super::watches::context::{ReconcilerMessage, Scope, WatchContext};
 use crate::backoff::Backoff;
 use crate::ledger::{Command, Name, NamespaceAccess};
 

@@ -12,8 +12,8 @@ use serde_json::{Value, json};
 use tokio::time::Instant;
 
 use super::*;
+use crate::controller::kube_transport::wire::resource;
 use crate::controller::transport::Kind;
-use crate::controller::wire::resource;
 
 /// The request that the server expects, and its response.
 #[derive(Clone)]

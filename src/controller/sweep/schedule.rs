@@ -9,10 +9,10 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
+use crate::controller::checks::policy_check::Admission;
 use crate::controller::config::{
     POLICY_CHANGE_SWEEP_DELAY, SWEEP_DELAY_FACTOR, SWEEP_INTERVAL, UNGUARDED_SWEEP_INTERVAL,
 };
-use crate::controller::policy_check::Admission;
 
 /// How long the initial search replaces a new leader's sweep. A rollout takes less.
 const SEARCH_REUSED_FOR: Duration = Duration::from_secs(60);

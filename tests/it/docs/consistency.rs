@@ -176,12 +176,17 @@ fn every_reason_and_metric_is_documented() {
             ("docs/troubleshooting.md", "`"),
         ),
         (
-            "src/controller/metrics.rs",
+            "src/controller/metrics/mod.rs",
             "registry.register(",
             10,
             metrics,
         ),
-        ("src/controller/metrics.rs", " stat_counter(", 15, metrics),
+        (
+            "src/controller/metrics/mod.rs",
+            " stat_counter(",
+            15,
+            metrics,
+        ),
         ("src/controller/metrics/limits.rs", ".gauge(", 4, metrics),
     ] {
         let (text, explained) = (read_repository_file(source), read_repository_file(document));

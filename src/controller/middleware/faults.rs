@@ -9,8 +9,8 @@ use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use super::intercepted::{Intercepted, Interceptor, WriteKind};
-use super::kube_transport::SharedTransport;
-use super::transport::Failure;
+use crate::controller::kube_transport::SharedTransport;
+use crate::controller::transport::Failure;
 use crate::ledger::Command;
 
 /// Aborts the process immediately after this many writes have been applied.
@@ -25,7 +25,7 @@ const HANG_AT: &str = "SLUICE_FAULT_HANG_AT";
 const CLOCK_AHEAD_SECONDS: &str = "SLUICE_FAULT_CLOCK_AHEAD_SECONDS";
 
 /// Blocks forever if `command` is a watch event for the pod named by [`HANG_AT`].
-pub(super) fn hang_at(command: &Command) {
+pub(in crate::controller) fn hang_at(command: &Command) {
     static NAME: LazyLock<Option<String>> = LazyLock::new(|| std::env::var(HANG_AT).ok());
     if !cfg!(debug_assertions) {
         return;
@@ -38,7 +38,7 @@ pub(super) fn hang_at(command: &Command) {
 }
 
 /// Wraps a transport with the faults configured in the environment.
-pub(super) fn with_faults(transport: SharedTransport) -> SharedTransport {
+pub(in crate::controller) fn with_faults(transport: SharedTransport) -> SharedTransport {
     if !cfg!(debug_assertions) {
         return transport;
     }

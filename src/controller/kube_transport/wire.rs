@@ -1,4 +1,4 @@
-//! Helpers for [`super::kube_transport`]: URL paths, event manifests, error classification and
+//! Helpers for [`crate::controller::kube_transport`]: URL paths, event manifests, error classification and
 //! watch event conversion.
 
 use std::time::Duration;
@@ -9,11 +9,12 @@ use kube::core::Status;
 use kube::runtime::watcher;
 use serde_json::{Value, json};
 
-use super::transport::{Address, Failure, Kind, NewEvent, Object, Regarding, Watched};
-use super::{translate, watch_backoff};
+use super::watch_backoff;
 use crate::api::names;
 use crate::apiserver::{Outcome, outcome, retry_after};
 use crate::client::random;
+use crate::controller::translate;
+use crate::controller::transport::{Address, Failure, Kind, NewEvent, Object, Regarding, Watched};
 use crate::election::{self, LeaseNews, LeaseObject};
 use crate::ledger::LimitKind;
 
@@ -30,7 +31,7 @@ fn event_name(object: &str) -> String {
     format!("{cut}.{:016x}", random::bits() >> 64)
 }
 
-pub(super) fn event_manifest(event: &NewEvent, micros: u64) -> Value {
+pub(in crate::controller) fn event_manifest(event: &NewEvent, micros: u64) -> Value {
     let (kind, name, uid) = match &event.regarding {
         Regarding::Request(kind, name, uid) => (Kind::from(*kind), name, uid),
         Regarding::Limit(key, uid) => (Kind::from(key.kind), &key.name, uid),
@@ -62,7 +63,7 @@ pub(super) fn event_manifest(event: &NewEvent, micros: u64) -> Value {
 
 /// Converts kube watcher events to [`Watched`], retaining only what `read` extracts from each
 /// object.
-pub(super) fn watched<K: Send + 'static>(
+pub(in crate::controller) fn watched<K: Send + 'static>(
     events: impl futures::Stream<Item = watcher::Result<watcher::Event<K>>> + Send + 'static,
     read: impl Fn(K) -> Result<Object, String> + Send + 'static,
 ) -> BoxStream<'static, Watched> {
@@ -107,7 +108,7 @@ impl<K> Listable for K where
 }
 
 /// Fails a request that has not completed within `timeout`.
-pub(super) async fn responds_within<T>(
+pub(in crate::controller) async fn responds_within<T>(
     timeout: Duration,
     request: impl Future<Output = kube::Result<T>>,
 ) -> kube::Result<T> {
@@ -118,7 +119,7 @@ pub(super) async fn responds_within<T>(
 }
 
 /// Parses a Lease from a response.
-pub(super) fn lease(value: Value) -> Result<LeaseObject, Failure> {
+pub(in crate::controller) fn lease(value: Value) -> Result<LeaseObject, Failure> {
     election::read(value).map_err(|unreadable| Failure::Unknown(unreadable.to_string()))
 }
 
@@ -126,7 +127,7 @@ pub(super) fn lease(value: Value) -> Result<LeaseObject, Failure> {
 ///
 /// An event that does not carry the Lease's new state becomes [`LeaseNews::Doubt`], which makes the
 /// election read the Lease.
-pub(super) fn lease_events(
+pub(in crate::controller) fn lease_events(
     events: impl futures::Stream<Item = watcher::Result<watcher::Event<DynamicObject>>> + Send + 'static,
 ) -> BoxStream<'static, LeaseNews> {
     let convert = |object: DynamicObject| {
@@ -146,7 +147,7 @@ pub(super) fn lease_events(
     update.boxed()
 }
 
-pub(super) fn namespace(object: DynamicObject) -> Object {
+pub(in crate::controller) fn namespace(object: DynamicObject) -> Object {
     let name = object.metadata.name.unwrap_or_default().into();
     Object::Namespace(name, translate::label_map(object.metadata.labels))
 }
@@ -156,7 +157,7 @@ pub(super) fn namespace(object: DynamicObject) -> Object {
 ///
 /// Like Kubernetes, this ignores the taint while the node is ready: it may be left over from a
 /// repair, and is then no evidence about the pods running there now.
-pub(super) fn is_out_of_service(node: &Value) -> bool {
+pub(in crate::controller) fn is_out_of_service(node: &Value) -> bool {
     let list = |path| node.pointer(path).and_then(Value::as_array);
     let mut taints = list("/spec/taints").into_iter().flatten();
     let mut conditions = list("/status/conditions").into_iter().flatten();
@@ -164,7 +165,7 @@ pub(super) fn is_out_of_service(node: &Value) -> bool {
         && !conditions.any(|it| it["type"] == "Ready" && it["status"] == "True")
 }
 
-pub(super) fn limit_kind(kind: Kind) -> LimitKind {
+pub(in crate::controller) fn limit_kind(kind: Kind) -> LimitKind {
     if kind == Kind::Lock {
         LimitKind::Lock
     } else {
@@ -172,7 +173,7 @@ pub(super) fn limit_kind(kind: Kind) -> LimitKind {
     }
 }
 
-pub(super) fn resource(kind: Kind) -> ApiResource {
+pub(in crate::controller) fn resource(kind: Kind) -> ApiResource {
     let (group, kind, plural) = match kind {
         Kind::Limit => (names::GROUP, "ConcurrencyLimit", "concurrencylimits"),
         Kind::Lock => (names::GROUP, "Lock", "locks"),
@@ -195,12 +196,12 @@ pub(super) fn resource(kind: Kind) -> ApiResource {
     ApiResource::from_gvk_with_plural(&kind, plural)
 }
 
-pub(super) fn path(at: &Address) -> String {
+pub(in crate::controller) fn path(at: &Address) -> String {
     format!("{}/{}", collection(at), at.name)
 }
 
 /// Returns the path of the object's collection, used to create it.
-pub(super) fn collection(at: &Address) -> String {
+pub(in crate::controller) fn collection(at: &Address) -> String {
     let resource = resource(at.kind);
     let root = if resource.group.is_empty() {
         "/api"
@@ -216,7 +217,7 @@ pub(super) fn collection(at: &Address) -> String {
 }
 
 /// Awaits a response, failing with [`Failure::Unknown`] after `timeout`.
-pub(super) async fn within<T>(
+pub(in crate::controller) async fn within<T>(
     timeout: Duration,
     response: impl Future<Output = T>,
 ) -> Result<T, Failure> {
@@ -225,7 +226,7 @@ pub(super) async fn within<T>(
 }
 
 /// Classifies an error by whether the request was applied.
-pub(super) fn failure(error: kube::Error) -> Failure {
+pub(in crate::controller) fn failure(error: kube::Error) -> Failure {
     // Webhooks run before anything is persisted, so this 500 is a definite rejection.
     if let kube::Error::Api(status) = &error
         && status.code == 500
@@ -248,7 +249,7 @@ pub(super) fn failure(error: kube::Error) -> Failure {
 /// Waits for the `Retry-After` delay of an error, if it has one.
 ///
 /// The request holds its in-flight permit while waiting, which reduces the load on the server.
-pub(super) async fn wait_for_retry(error: &kube::Error) {
+pub(in crate::controller) async fn wait_for_retry(error: &kube::Error) {
     if let kube::Error::Api(status) = error
         && let Some(delay) = retry_after(status)
     {
@@ -261,7 +262,7 @@ pub(super) async fn wait_for_retry(error: &kube::Error) {
 ///
 /// A caller may skip a kind that the controller does not have permission to list. So a list is
 /// [`Failure::Refused`] only by the API server's authorizer.
-pub(super) async fn after_retry_delay(error: kube::Error) -> Failure {
+pub(in crate::controller) async fn after_retry_delay(error: kube::Error) -> Failure {
     wait_for_retry(&error).await;
     let is_denied = matches!(&error, kube::Error::Api(status) if is_denial(status));
     match failure(error) {
@@ -281,7 +282,7 @@ fn is_denial(status: &Status) -> bool {
 
 /// Rejects an object without a UID. Any JSON document parses as one, such as a proxy's login
 /// prompt, and the ledger would take it for a replacement of the object that it requested.
-pub(super) fn identified(object: Object) -> Result<Object, Failure> {
+pub(in crate::controller) fn identified(object: Object) -> Result<Object, Failure> {
     let uid = match &object {
         Object::Limit(limit) => &limit.uid,
         Object::Request(view) => &view.uid,

@@ -9,11 +9,11 @@ use futures::StreamExt as _;
 use futures::stream::{self, BoxStream};
 use tokio::time::{Instant, sleep, sleep_until};
 
-use super::config::RELIST_INTERVAL;
+use super::context::WatchContext;
 use super::list_budget::{BudgetedList, time_to_afford};
-use super::transport::{ByteCount, Kind, ObjectStream, Watched};
-use super::watch_context::WatchContext;
 use crate::backoff::Backoff;
+use crate::controller::config::RELIST_INTERVAL;
+use crate::controller::transport::{ByteCount, Kind, ObjectStream, Watched};
 use crate::ledger::Name;
 
 /// How long the watch may lag behind a list before its events count as lost.

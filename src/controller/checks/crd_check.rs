@@ -8,13 +8,13 @@
 use tokio::sync::mpsc;
 use tracing::{debug, info, warn};
 
-use super::config::{CRD_CHECK_INTERVAL, OUTDATED_CRD_CHECK_INTERVAL};
-use super::kube_transport::SharedTransport;
-use super::watch_context::ReconcilerMessage;
+use crate::controller::config::{CRD_CHECK_INTERVAL, OUTDATED_CRD_CHECK_INTERVAL};
+use crate::controller::kube_transport::SharedTransport;
+use crate::controller::watches::context::ReconcilerMessage;
 use crate::ledger::Command;
 
 /// Checks the CRDs periodically and reports missing fields to the ledger.
-pub(super) async fn check_periodically(
+pub(in crate::controller) async fn check_periodically(
     transport: SharedTransport,
     reconciler: mpsc::Sender<ReconcilerMessage>,
 ) {

@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::transport::{Object, Watched};
+use crate::controller::transport::{Object, Watched};
 use crate::ledger::{End, Name, RequestView, Uid, Version};
 
 /// The state of one list. A watch's own list uses it too, and has no concurrent events.

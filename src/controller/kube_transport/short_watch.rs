@@ -14,8 +14,8 @@ use kube::{Api, ResourceExt as _};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
-use super::config::WATCH_SECONDS_MIN;
 use super::wire::{Listable, responds_within};
+use crate::controller::config::WATCH_SECONDS_MIN;
 use crate::election::changed;
 
 /// How long a request may be silent after its timeout.
@@ -30,14 +30,14 @@ const OUTAGE_MIN: Duration = Duration::from_secs(3);
 
 /// The average duration of a watch request. A change also ends the current request.
 #[derive(Clone)]
-pub(super) struct WatchSeconds(pub(super) watch::Receiver<u32>);
+pub(in crate::controller) struct WatchSeconds(pub(in crate::controller) watch::Receiver<u32>);
 
 impl WatchSeconds {
-    pub(super) fn fixed(seconds: u32) -> Self {
+    pub(in crate::controller) fn fixed(seconds: u32) -> Self {
         Self(watch::channel(seconds).1)
     }
 
-    pub(super) fn shortest() -> Self {
+    pub(in crate::controller) fn shortest() -> Self {
         Self::fixed(WATCH_SECONDS_MIN)
     }
 
@@ -64,7 +64,7 @@ struct ShortWatch<K> {
 
 /// Streams the changes after `version`. Ends when the caller must list again. The caller backs off
 /// after an error.
-pub(super) fn changes<K: Listable>(
+pub(in crate::controller) fn changes<K: Listable>(
     api: Api<K>,
     params: WatchParams,
     version: String,
@@ -162,9 +162,9 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+    use crate::controller::kube_transport::watch_backoff::with_backoff;
+    use crate::controller::kube_transport::wire::resource;
     use crate::controller::transport::Kind;
-    use crate::controller::watch_backoff::with_backoff;
-    use crate::controller::wire::resource;
 
     /// Watches a server that sends one event per request and then goes silent, and finally refuses
     /// connections. Returns the second and version of each request until the watch ends.

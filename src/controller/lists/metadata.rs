@@ -4,12 +4,12 @@ use kube::Client;
 use kube::api::ListParams;
 use kube::core::Request;
 
-use super::lists::LIST_TIMEOUT;
 use super::page;
-use super::translate::{self, MetaOnly};
-use super::transport::{ByteCount, Failure, PodMetadata};
-use super::wire::{after_retry_delay, failure, within};
 use crate::api::names;
+use crate::controller::kube_transport::wire::{after_retry_delay, failure, within};
+use crate::controller::lists::LIST_TIMEOUT;
+use crate::controller::translate::{self, MetaOnly};
+use crate::controller::transport::{ByteCount, Failure, PodMetadata};
 
 /// Objects per page.
 const PAGE_SIZE: u32 = 500;
@@ -19,7 +19,7 @@ const PAGE_SIZE: u32 = 500;
 ///
 /// An expired token is exchanged for a new one. The list may then miss objects created in the
 /// meantime, or include deleted ones.
-pub(super) async fn page(
+pub(in crate::controller) async fn page(
     client: &Client,
     path: &str,
     after: Option<String>,

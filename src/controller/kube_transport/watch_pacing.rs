@@ -3,12 +3,16 @@
 //! Each watch request costs a connection, a SNAT port and audit events, and a short one escapes a
 //! silent server sooner. Only the leader needs that, and it opens about one connection per second.
 
-use super::config::{IDLE_WATCH_SECONDS, WATCH_SECONDS_MAX, WATCH_SECONDS_MIN};
-use super::kube_transport::SharedTransport;
+use crate::controller::config::{IDLE_WATCH_SECONDS, WATCH_SECONDS_MAX, WATCH_SECONDS_MIN};
+use crate::controller::kube_transport::SharedTransport;
 use crate::election::MandateSeen;
 
 /// Sets the duration of `watches` watches, and shortens it when this replica becomes the leader.
-pub(super) async fn pace(transport: SharedTransport, watches: usize, mandate: Option<MandateSeen>) {
+pub(in crate::controller) async fn pace(
+    transport: SharedTransport,
+    watches: usize,
+    mandate: Option<MandateSeen>,
+) {
     let as_leader = leader_seconds(watches);
     if let Some(mandate) = mandate {
         transport.set_watch_seconds(as_leader.max(IDLE_WATCH_SECONDS));

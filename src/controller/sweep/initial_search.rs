@@ -7,15 +7,15 @@
 use futures::{StreamExt as _, stream};
 use tracing::{debug, warn};
 
-use super::transport::{Failure, PodMetadata};
 use super::unlabelled::{Search, Target};
-use super::watch_context::{ReconcilerMessage, Scope, WatchContext};
+use crate::controller::transport::{Failure, PodMetadata};
+use crate::controller::watches::context::{ReconcilerMessage, Scope, WatchContext};
 use crate::ledger::Command;
 
 const READS_IN_FLIGHT: usize = 16;
 
 /// Passes every unlabelled request of a namespace, or of the cluster, to the ledger.
-pub(super) async fn run(context: &WatchContext, scope: &Scope) {
+pub(in crate::controller) async fn run(context: &WatchContext, scope: &Scope) {
     for target in Target::all(std::slice::from_ref(&scope.namespace)) {
         while let Err(failure) = search(context, &target).await {
             if target.is_forbidden_by(&failure) {

@@ -4,7 +4,9 @@
 //! admission missed or that were edited manually. Only the leader sweeps, when `schedule` decides.
 //! Tested by `tests/it/scenarios/{past_admission,unguarded}.rs`.
 
+pub(super) mod initial_search;
 mod schedule;
+mod unlabelled;
 
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
@@ -13,13 +15,13 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
 use tracing::{debug, info, warn};
 
+use self::unlabelled::{Search, Target};
+use super::checks::policy_check::Admission;
 use super::kube_transport::SharedTransport;
-use super::list_budget::BudgetedList;
-use super::policy_check::Admission;
 use super::translate;
 use super::transport::{Address, ByteCount, Failure, PodMetadata};
-use super::unlabelled::{Search, Target};
-use super::watch_context::{ReconcilerMessage, Scope, WatchContext};
+use super::watches::context::{ReconcilerMessage, Scope, WatchContext};
+use super::watches::list_budget::BudgetedList;
 use crate::election::changed;
 use crate::ledger::{Command, HolderKind, Name, RequestAction, RequestPatch, Uid};
 use schedule::{Extent, Schedule};

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use super::config::NAMESPACE_SHARE;
+use crate::controller::config::NAMESPACE_SHARE;
 use crate::ledger::Name;
 
 /// The concurrency limit for one class of requests.

@@ -7,9 +7,9 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 use tracing::debug;
 
-use super::kube_transport::SharedTransport;
-use super::transport::{Address, ByteCount, Failure, Object, PodMetadata};
 use crate::backoff::Backoff;
+use crate::controller::kube_transport::SharedTransport;
+use crate::controller::transport::{Address, ByteCount, Failure, Object, PodMetadata};
 use crate::ledger::{Ask, End, HolderKind, Name, RequestView};
 
 /// How long a failing request is retried.

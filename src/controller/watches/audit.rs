@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::transport::{Object, Watched};
+use crate::controller::transport::{Object, Watched};
 use crate::ledger::{LimitKey, LimitObject, Uid, Version};
 
 /// The version of each object.

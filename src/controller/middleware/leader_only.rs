@@ -8,15 +8,15 @@
 use std::future::Future;
 
 use super::intercepted::{Intercepted, Interceptor, WriteKind};
-use super::kube_transport::SharedTransport;
-use super::transport::Failure;
+use crate::controller::kube_transport::SharedTransport;
+use crate::controller::transport::Failure;
 use crate::election::MandateSeen;
 
 /// An interceptor that allows writes only while this process is the leader.
-pub(super) struct LeaderOnly(MandateSeen);
+pub(in crate::controller) struct LeaderOnly(MandateSeen);
 
 /// Wraps a transport so that writes require a mandate.
-pub(super) fn leader_only(
+pub(in crate::controller) fn leader_only(
     transport: SharedTransport,
     mandate: MandateSeen,
 ) -> Intercepted<LeaderOnly> {

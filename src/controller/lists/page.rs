@@ -8,7 +8,7 @@ use kube::core::ListMeta;
 use kube::{Client, Error};
 use serde::de::{DeserializeOwned, Error as _, IgnoredAny};
 
-use super::transport::ByteCount;
+use crate::controller::transport::ByteCount;
 
 /// The minimum size of a read. An object that spans two reads is scanned twice.
 const READ_BYTES_MIN: usize = 256 << 10;
@@ -16,7 +16,7 @@ const READ_BYTES_MIN: usize = 256 << 10;
 const OBJECT_BYTES_MAX: usize = 32 << 20;
 
 /// The body of a response.
-pub(super) type Body = Pin<Box<dyn AsyncRead + Send>>;
+pub(in crate::controller) type Body = Pin<Box<dyn AsyncRead + Send>>;
 
 /// Lists one page, and passes each object to `visit` as a `T`.
 #[cfg(feature = "cli")]
@@ -32,7 +32,7 @@ pub(crate) async fn list<K: kube::Resource + Clone, T: DeserializeOwned>(
 }
 
 /// Sends a list request, and passes each object to `visit`. After an error, the page is incomplete.
-pub(super) async fn read<T: DeserializeOwned>(
+pub(in crate::controller) async fn read<T: DeserializeOwned>(
     client: &Client,
     request: http::Request<Vec<u8>>,
     bytes: &ByteCount,
@@ -43,7 +43,7 @@ pub(super) async fn read<T: DeserializeOwned>(
 }
 
 /// Splits a list into values, each of which `serde_json` parses.
-pub(super) struct PageReader<R> {
+pub(in crate::controller) struct PageReader<R> {
     body: R,
     bytes: ByteCount,
     buffer: Vec<u8>,
@@ -63,7 +63,7 @@ enum Section {
 }
 
 /// The result of [`PageReader::next`].
-pub(super) enum PageItem<T> {
+pub(in crate::controller) enum PageItem<T> {
     Object(T),
     /// The page is complete.
     End(ListMeta),
@@ -71,7 +71,7 @@ pub(super) enum PageItem<T> {
 
 impl<R: AsyncRead + Unpin> PageReader<R> {
     /// Creates a reader that adds the size of `body` to `bytes`.
-    pub(super) fn new(body: R, bytes: ByteCount) -> Self {
+    pub(in crate::controller) fn new(body: R, bytes: ByteCount) -> Self {
         Self {
             body,
             bytes,
@@ -96,7 +96,9 @@ impl<R: AsyncRead + Unpin> PageReader<R> {
     }
 
     /// Reads the next object, or the rest of the page.
-    pub(super) async fn next<T: DeserializeOwned>(&mut self) -> kube::Result<PageItem<T>> {
+    pub(in crate::controller) async fn next<T: DeserializeOwned>(
+        &mut self,
+    ) -> kube::Result<PageItem<T>> {
         loop {
             match self.section {
                 Section::Start => {

@@ -5,6 +5,7 @@
 //! lazily: [`Metrics::scrape`] requests them from the reconciler, which avoids needless work when
 //! there are many limits.
 
+mod admission_denials;
 mod limits;
 #[cfg(feature = "cli")]
 mod table;
@@ -25,9 +26,9 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 use tracing::error;
 
+use self::admission_denials::AdmissionDenials;
 use self::limits::{GaugeSnapshot, LimitCollector};
 use self::timings::TimingCollector;
-use super::admission_denials::AdmissionDenials;
 use super::transport::Failure;
 use crate::ledger::{Ledger, Span, Stats};
 

@@ -8,8 +8,8 @@ use std::future::Future;
 use async_trait::async_trait;
 use futures::stream::BoxStream;
 
-use super::kube_transport::SharedTransport;
-use super::transport::{
+use crate::controller::kube_transport::SharedTransport;
+use crate::controller::transport::{
     Address, ByteCount, Failure, Kind, NewEvent, Object, ObjectStream, PatchOperation, PodMetadata,
     Subresource, Transport, Watched,
 };
@@ -18,7 +18,7 @@ use crate::ledger::{ChildWrite, ClaimDeletion, Name, RequestView, StatusWrite, U
 
 /// The kind of an intercepted write.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum WriteKind {
+pub(in crate::controller) enum WriteKind {
     /// A derived limit.
     Child,
     /// A status.
@@ -30,7 +30,7 @@ pub(super) enum WriteKind {
 }
 
 /// A hook that can delay or suppress a write, or replace its response.
-pub(super) trait Interceptor: Send + Sync + 'static {
+pub(in crate::controller) trait Interceptor: Send + Sync + 'static {
     /// Runs `request` or skips it, and returns the server's response or a substitute.
     fn intercept<T: Send>(
         &self,
@@ -45,9 +45,9 @@ pub(super) trait Interceptor: Send + Sync + 'static {
 }
 
 /// A transport whose writes are intercepted.
-pub(super) struct Intercepted<I> {
-    pub(super) transport: SharedTransport,
-    pub(super) interceptor: I,
+pub(in crate::controller) struct Intercepted<I> {
+    pub(in crate::controller) transport: SharedTransport,
+    pub(in crate::controller) interceptor: I,
 }
 
 #[async_trait]

@@ -13,10 +13,10 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, sleep_until};
 use tracing::{info, warn};
 
-use super::config::{POLICY_CHECK_INTERVAL, POLICY_RESYNC_INTERVAL};
-use super::kube_transport::SharedTransport;
-use super::transport::{Failure, Kind, Object, Policy};
-use super::watch_context::ReconcilerMessage;
+use crate::controller::config::{POLICY_CHECK_INTERVAL, POLICY_RESYNC_INTERVAL};
+use crate::controller::kube_transport::SharedTransport;
+use crate::controller::transport::{Failure, Kind, Object, Policy};
+use crate::controller::watches::context::ReconcilerMessage;
 use crate::ledger::{Command, Micros, Name, Span};
 
 /// Grace period after startup during which missing policies cause no warning: an install creates
@@ -29,18 +29,18 @@ const UNREADABLE_AFTER: Duration = Duration::from_secs(60);
 
 /// The state of admission, which determines how often to sweep.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub(super) struct Admission {
+pub(in crate::controller) struct Admission {
     /// Whether a policy is missing.
-    pub(super) is_unguarded: bool,
+    pub(in crate::controller) is_unguarded: bool,
     /// The only namespaces in which a new request can lack the managed label. `None` if that is
     /// possible everywhere, or unknown.
-    pub(super) excluded_namespaces: Option<Vec<Name>>,
+    pub(in crate::controller) excluded_namespaces: Option<Vec<Name>>,
     /// When a change of the policies was last observed.
-    pub(super) changed_at: Option<Instant>,
+    pub(in crate::controller) changed_at: Option<Instant>,
 }
 
 /// Checks the `expected` policies after each change, and reports missing ones to the ledger.
-pub(super) async fn check_periodically(
+pub(in crate::controller) async fn check_periodically(
     transport: SharedTransport,
     expected: Vec<Name>,
     reconciler: mpsc::Sender<ReconcilerMessage>,

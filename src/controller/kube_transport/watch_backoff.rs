@@ -56,7 +56,7 @@ impl WatchBackoff {
 }
 
 /// Returns the API server's response, if the error has one.
-pub(super) fn status(error: &Error) -> Option<&Status> {
+pub(in crate::controller) fn status(error: &Error) -> Option<&Status> {
     match error {
         Error::InitialListFailed(kube::Error::Api(status))
         | Error::WatchStartFailed(kube::Error::Api(status))
@@ -67,7 +67,7 @@ pub(super) fn status(error: &Error) -> Option<&Status> {
 }
 
 /// Adds a delay after each error, which grows until an attempt succeeds.
-pub(super) fn with_backoff<K: Send>(
+pub(in crate::controller) fn with_backoff<K: Send>(
     events: impl Stream<Item = watcher::Result<Event<K>>> + Send,
 ) -> impl Stream<Item = watcher::Result<Event<K>>> + Send {
     let initial = (Box::pin(events), WatchBackoff::new(), Duration::ZERO);

@@ -9,15 +9,15 @@ use std::time::Duration;
 
 use tracing::info;
 
-use super::config::{LIST_BYTES_PER_HOUR, RELIST_INTERVAL};
-use super::transport::Kind;
+use crate::controller::config::{LIST_BYTES_PER_HOUR, RELIST_INTERVAL};
+use crate::controller::transport::Kind;
 use crate::ledger::Name;
 
 const MILLISECONDS_PER_HOUR: u64 = 3_600_000;
 
 /// A list that runs once per round.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(super) enum BudgetedList {
+pub(in crate::controller) enum BudgetedList {
     /// The relist of one kind, in one namespace or cluster-wide.
     Relist(Kind, Option<Name>),
     Sweep,
@@ -25,10 +25,10 @@ pub(super) enum BudgetedList {
 
 /// The latest size of each list, in bytes. Clones share one budget.
 #[derive(Clone, Default)]
-pub(super) struct ListBudget(Arc<Mutex<BTreeMap<BudgetedList, u64>>>);
+pub(in crate::controller) struct ListBudget(Arc<Mutex<BTreeMap<BudgetedList, u64>>>);
 
 impl ListBudget {
-    pub(super) fn record(&self, list: BudgetedList, bytes: u64) {
+    pub(in crate::controller) fn record(&self, list: BudgetedList, bytes: u64) {
         let previous_minutes = self.interval_minutes();
         self.sizes().insert(list, bytes);
 
@@ -46,7 +46,7 @@ impl ListBudget {
     }
 
     /// Returns the shortest interval between rounds that fits the budget.
-    pub(super) fn interval(&self) -> Duration {
+    pub(in crate::controller) fn interval(&self) -> Duration {
         time_to_afford(self.sizes().values().sum())
     }
 
@@ -56,6 +56,6 @@ impl ListBudget {
 }
 
 /// Returns the time in which the budget pays for `bytes`.
-pub(super) fn time_to_afford(bytes: u64) -> Duration {
+pub(in crate::controller) fn time_to_afford(bytes: u64) -> Duration {
     Duration::from_millis(bytes.saturating_mul(MILLISECONDS_PER_HOUR) / LIST_BYTES_PER_HOUR)
 }

@@ -5,6 +5,8 @@
 //! `lister` chooses the requests. Tested by `tests/it/listing.rs`.
 
 mod lister;
+pub(super) mod metadata;
+pub(crate) mod page;
 #[cfg(test)]
 mod tests;
 
@@ -14,11 +16,11 @@ use kube::Api;
 use kube::api::WatchParams;
 use kube::runtime::watcher::{self, Config, Error, Event};
 
-use super::short_watch::{self, WatchSeconds};
+use super::kube_transport::short_watch::{self, WatchSeconds};
+use super::kube_transport::watch_backoff::with_backoff;
+pub(crate) use super::kube_transport::wire::Listable;
+use super::kube_transport::wire::after_retry_delay;
 use super::transport::{ByteCount, Failure};
-use super::watch_backoff::with_backoff;
-pub(crate) use super::wire::Listable;
-use super::wire::after_retry_delay;
 pub(super) use lister::{LIST_TIMEOUT, Method};
 use lister::{Listed, Lister};
 

@@ -6,16 +6,21 @@
 //!
 //! Periodic lists run beside the watch, which is restarted only if it differs from such a list.
 
+mod audit;
+pub(super) mod context;
+pub(super) mod list_budget;
+mod periodic_list;
+mod relist;
+
 use futures::{StreamExt as _, stream};
 use tokio::sync::{Notify, oneshot};
 use tracing::warn;
 
-use super::periodic_list;
-use super::relist::Relist;
+use self::audit::{Finding, WatchAudit};
+use self::context::{ReconcilerMessage, Scope, WatchContext};
+use self::relist::Relist;
+use super::kube_transport::wire::limit_kind;
 use super::transport::{Kind, Object, Watched};
-use super::watch_audit::{Finding, WatchAudit};
-use super::watch_context::{ReconcilerMessage, Scope, WatchContext};
-use super::wire::limit_kind;
 use crate::ledger::{Command, HolderKind, LimitObject, Name};
 
 /// Watches one kind in one namespace, or cluster-wide, until the receiver is dropped. Notifies
