@@ -11,10 +11,10 @@ use sluice::client::{AcquireError, Client};
 use tokio::task::JoinSet;
 
 use super::Result;
+use super::cluster::{BenchCluster, LIMIT};
 use super::controller::Controller;
 use super::report::{Goal, Report, milliseconds};
 use super::sdk::builder;
-use super::stage::{LIMIT, Stage};
 
 /// Tasks of a client, with a slot for each of them.
 const TASKS: usize = 64;
@@ -72,13 +72,13 @@ impl Busy {
     }
 }
 
-pub(super) async fn run(stage: &Stage, report: &mut Report) -> Result<()> {
-    let (gap, pause_delay) = leader_dies_and_limit_is_paused(stage).await?;
+pub(super) async fn run(cluster: &BenchCluster, report: &mut Report) -> Result<()> {
+    let (gap, pause_delay) = leader_dies_and_limit_is_paused(cluster).await?;
     let what = "(b) 64 busy tasks, leader killed: longest gap between acquisitions";
     report.add(what, gap, "ms", Goal::AtMost(50.0));
     let what = "(b) from pausing a limit to the last acquisition";
     report.add(what, pause_delay, "ms", Goal::AtMost(50.0));
-    let share = least_share(stage).await?;
+    let share = least_share(cluster).await?;
     let what = "(b) 4 clients on 16 slots: smallest share / mean";
     report.add(what, share, "", Goal::AtLeast(0.8));
     Ok(())
@@ -86,19 +86,19 @@ pub(super) async fn run(stage: &Stage, report: &mut Report) -> Result<()> {
 
 /// The longest time without an acquisition after the leader was killed, and the time from the pause of the limit to the
 /// last acquisition. Both are in milliseconds.
-async fn leader_dies_and_limit_is_paused(stage: &Stage) -> Result<(f64, f64)> {
-    let (controller, namespace) = Controller::with_limit(stage, "busy", TASKS).await?;
-    let client = builder(stage, &namespace).connect().await?;
+async fn leader_dies_and_limit_is_paused(cluster: &BenchCluster) -> Result<(f64, f64)> {
+    let (controller, namespace) = Controller::with_limit(cluster, "busy", TASKS).await?;
+    let client = builder(cluster, &namespace).connect().await?;
     let busy = Busy::start(&client, TASKS);
     tokio::time::sleep(WARM_UP).await;
     let begun = Instant::now();
     controller.kill().await?;
     tokio::time::sleep(RUN).await;
     let ended = Instant::now();
-    let controller = Controller::start(stage, &namespace, false).await?;
+    let controller = Controller::start(cluster, &namespace, false).await?;
     tokio::time::sleep(WARM_UP).await;
     let paused = json!({"spec": {"mode": "Paused"}});
-    stage
+    cluster
         .limits(&namespace)
         .patch(LIMIT, &PatchParams::default(), &Patch::Merge(paused))
         .await?;
@@ -121,11 +121,11 @@ async fn leader_dies_and_limit_is_paused(stage: &Stage) -> Result<(f64, f64)> {
 }
 
 /// The acquisitions of the client that has the fewest, divided by the mean of all clients.
-async fn least_share(stage: &Stage) -> Result<f64> {
-    let (controller, namespace) = Controller::with_limit(stage, "shares", SLOTS).await?;
+async fn least_share(cluster: &BenchCluster) -> Result<f64> {
+    let (controller, namespace) = Controller::with_limit(cluster, "shares", SLOTS).await?;
     let (mut clients, mut workloads) = (Vec::new(), Vec::new());
     for _ in 0..CLIENTS {
-        let client = builder(stage, &namespace).connect().await?;
+        let client = builder(cluster, &namespace).connect().await?;
         workloads.push(Busy::start(&client, SLOTS));
         clients.push(client);
     }

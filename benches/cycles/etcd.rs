@@ -8,13 +8,17 @@ use serde_json::{Value, json};
 use tokio::task::JoinSet;
 
 use super::Result;
-use super::stage::Stage;
+use super::cluster::BenchCluster;
 
 /// Runs clients for some time, each with a separate lock. Returns how many cycles they completed.
-pub(super) async fn cycles(stage: &Stage, clients: usize, time: Duration) -> Result<usize> {
+pub(super) async fn cycles(
+    cluster: &BenchCluster,
+    clients: usize,
+    time: Duration,
+) -> Result<usize> {
     let mut running = JoinSet::new();
     for number in 0..clients {
-        let client = stage.plane.etcd_client()?;
+        let client = cluster.plane.etcd_client()?;
         running.spawn(async move {
             let lease = call(&client, "/v3/lease/grant", &json!({"TTL": "60"})).await?;
             // The API takes the name in base64. Four digits are valid base64.

@@ -11,19 +11,19 @@ use sluice::client::Slots;
 use tokio::sync::mpsc;
 
 use super::Result;
+use super::cluster::{BenchCluster, LIMIT};
 use super::controller::Controller;
 use super::report::{Goal, Report, median, milliseconds};
 use super::sdk::connect;
-use super::stage::{LIMIT, Stage};
 
 /// Handoffs measured at each size.
 const HANDOFFS: usize = 100;
 /// Requests that wait at any time.
 const WAITERS: usize = 5;
 
-pub(super) async fn run(stage: &Stage, report: &mut Report) -> Result<()> {
+pub(super) async fn run(cluster: &BenchCluster, report: &mut Report) -> Result<()> {
     for (slots, goal) in [(10, 5.0), (100, 7.0)] {
-        let (gap, bare) = handoffs(stage, slots).await?;
+        let (gap, bare) = handoffs(cluster, slots).await?;
         let mut report = report.about(format!("(h) handoff at {slots} slots"));
         report.note(", p50", gap, "ms");
         report.note(": a bare patch, p50", bare, "ms");
@@ -33,10 +33,10 @@ pub(super) async fn run(stage: &Stage, report: &mut Report) -> Result<()> {
 }
 
 /// Medians, in milliseconds, of a handoff and of a bare patch, measured alternately.
-async fn handoffs(stage: &Stage, slots: usize) -> Result<(f64, f64)> {
-    let (controller, namespace) = Controller::with_limit(stage, "claim-handoff", slots).await?;
-    let bare = Bare::set(stage, &namespace).await?;
-    let sdk = connect(stage, &namespace).await?;
+async fn handoffs(cluster: &BenchCluster, slots: usize) -> Result<(f64, f64)> {
+    let (controller, namespace) = Controller::with_limit(cluster, "claim-handoff", slots).await?;
+    let bare = Bare::set(cluster, &namespace).await?;
+    let sdk = connect(cluster, &namespace).await?;
     let mut holders = Vec::new();
     for _ in 0..slots {
         holders.push(sdk.concurrency([LIMIT]).acquire().await?);
@@ -50,8 +50,8 @@ async fn handoffs(stage: &Stage, slots: usize) -> Result<(f64, f64)> {
         });
     };
     (0..WAITERS).for_each(|_| wait());
-    stage
-        .limit_has(&namespace, "to have its waiters", |status| {
+    cluster
+        .wait_for_limit(&namespace, "to have its waiters", |status| {
             status["waiting"].as_u64() >= Some(WAITERS as u64 - 1)
         })
         .await?;
@@ -81,9 +81,10 @@ struct Bare {
 }
 
 impl Bare {
-    async fn set(stage: &Stage, namespace: &str) -> Result<Self> {
-        let claims = Api::namespaced(stage.client.clone(), &format!("{namespace}-bare"));
-        let namespaces: Api<k8s_openapi::api::core::v1::Namespace> = Api::all(stage.client.clone());
+    async fn set(cluster: &BenchCluster, namespace: &str) -> Result<Self> {
+        let claims = Api::namespaced(cluster.client.clone(), &format!("{namespace}-bare"));
+        let namespaces: Api<k8s_openapi::api::core::v1::Namespace> =
+            Api::all(cluster.client.clone());
         let manifest = json!({"metadata": {"name": format!("{namespace}-bare")}});
         namespaces
             .create(&PostParams::default(), &serde_json::from_value(manifest)?)

@@ -14,9 +14,9 @@
 //! The baseline of a cycle is what any design with an object for each acquisition has to send: create, a status PUT of the
 //! limit at its actual size, a patch, a release patch, a delete. Everything is a ratio of medians of interleaved runs.
 
+mod baseline;
 mod busy;
 mod etcd;
-mod floor;
 mod handoff;
 mod pooled;
 #[path = "../report/mod.rs"]
@@ -25,6 +25,9 @@ mod sdk;
 mod taking;
 mod writes;
 
+#[path = "../gates/cluster.rs"]
+#[allow(dead_code)]
+mod cluster;
 #[path = "../gates/controller.rs"]
 #[allow(dead_code)]
 mod controller;
@@ -33,9 +36,6 @@ mod controller;
 mod observer;
 #[path = "../gates/parts.rs"]
 mod parts;
-#[path = "../gates/stage.rs"]
-#[allow(dead_code)]
-mod stage;
 
 use std::process::ExitCode;
 
@@ -57,14 +57,14 @@ const PARTS: [(&str, &str); 7] = [
 
 #[tokio::main]
 async fn main() -> ExitCode {
-    parts::run("cycles", &PARTS, async |part, stage, report| match part {
-        "pooled" => pooled::run(stage, report).await,
-        "contended" => pooled::run_contended(stage, report).await,
-        "disturbed" => busy::run(stage, report).await,
-        "rate" => taking::run(stage, report).await,
-        "dedicated" => sdk::run(stage, report).await,
-        "writes" => writes::run(stage, report).await,
-        _ => handoff::run(stage, report).await,
+    parts::run("cycles", &PARTS, async |part, cluster, report| match part {
+        "pooled" => pooled::run(cluster, report).await,
+        "contended" => pooled::run_contended(cluster, report).await,
+        "disturbed" => busy::run(cluster, report).await,
+        "rate" => taking::run(cluster, report).await,
+        "dedicated" => sdk::run(cluster, report).await,
+        "writes" => writes::run(cluster, report).await,
+        _ => handoff::run(cluster, report).await,
     })
     .await
 }

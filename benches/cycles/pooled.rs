@@ -8,12 +8,12 @@ use sluice::client::Client;
 use tokio::task::JoinSet;
 
 use super::Result;
+use super::cluster::{BenchCluster, LIMIT, gated_pod};
 use super::controller::Controller;
 use super::etcd;
 use super::observer::Observer;
 use super::report::{Goal, Report, median, milliseconds, percentile, rate};
 use super::sdk::{builder, cycles};
-use super::stage::{LIMIT, Stage, gated_pod};
 use super::writes::RESOURCES;
 
 /// Number of clients, tasks per client, and the goal for total cycles per second.
@@ -37,15 +37,15 @@ const BUSY_RUN: Duration = Duration::from_secs(40);
 /// Duration of a run.
 const RUN: Duration = Duration::from_secs(10);
 
-pub(super) async fn run(stage: &Stage, report: &mut Report) -> Result<()> {
+pub(super) async fn run(cluster: &BenchCluster, report: &mut Report) -> Result<()> {
     for (clients, tasks, goal) in SIZES {
-        let (cycles, writes) = continuously(stage, clients, tasks, clients * tasks).await?;
+        let (cycles, writes) = continuously(cluster, clients, tasks, clients * tasks).await?;
         let what = format!("(r) {clients} clients with {tasks} tasks");
         report.add(format!("{what}: cycles"), cycles, "/s", Goal::AtLeast(goal));
         let what = format!("{what}: API writes per 1,000 cycles");
         report.add(what, writes * 1_000.0, "", Goal::AtMost(10.0));
     }
-    let (cycles, writes) = oversubscribed(stage).await?;
+    let (cycles, writes) = oversubscribed(cluster).await?;
     let what = "(r) 2,000 tasks on 1,000 busy slots";
     report.add(format!("{what}: cycles"), cycles, "/s", Goal::None);
     let percent = 100.0 * cycles / rate(BUSY_SLOTS, USE);
@@ -54,7 +54,7 @@ pub(super) async fn run(stage: &Stage, report: &mut Report) -> Result<()> {
     let what = format!("{what}: API writes per 1,000 cycles");
     report.add(what, writes * 1_000.0, "", Goal::AtMost(500.0));
     for clients in [1, 64] {
-        let completed = etcd::cycles(stage, clients, RUN).await?;
+        let completed = etcd::cycles(cluster, clients, RUN).await?;
         let what = format!("(r) etcd's own lock, {clients} clients: cycles");
         report.add(what, rate(completed, RUN), "/s", Goal::None);
     }
@@ -62,7 +62,7 @@ pub(super) async fn run(stage: &Stage, report: &mut Report) -> Result<()> {
         ("(r) 64 tasks that start together", false),
         ("(r) the same with a claim per task", true),
     ] {
-        let (waits, writes) = burst(stage, own_claims).await?;
+        let (waits, writes) = burst(cluster, own_claims).await?;
         report.add(
             format!("{what}: until all hold a slot"),
             waits,
@@ -71,7 +71,7 @@ pub(super) async fn run(stage: &Stage, report: &mut Report) -> Result<()> {
         );
         report.add(format!("{what}: API writes"), writes, "", Goal::None);
     }
-    let (waits, after_use) = pods_beside(stage).await?;
+    let (waits, after_use) = pods_beside(cluster).await?;
     let what = "(r) pod competing with 64 busy tasks: slot release to open gate";
     for (what, waits, goal) in [
         (what, after_use, Goal::AtMost(50.0)),
@@ -86,9 +86,9 @@ pub(super) async fn run(stage: &Stage, report: &mut Report) -> Result<()> {
 }
 
 /// Part (c): one client with more tasks than slots.
-pub(super) async fn run_contended(stage: &Stage, report: &mut Report) -> Result<()> {
+pub(super) async fn run_contended(cluster: &BenchCluster, report: &mut Report) -> Result<()> {
     let (tasks, slots) = CONTENDED;
-    let (cycles, writes) = continuously(stage, 1, tasks, slots).await?;
+    let (cycles, writes) = continuously(cluster, 1, tasks, slots).await?;
     let mut report = report.about(format!("(c) {tasks} tasks on {slots} slots: "));
     report.note("cycles", cycles, "/s");
     report.note("API writes per 1,000 cycles", writes * 1_000.0, "");
@@ -97,20 +97,20 @@ pub(super) async fn run_contended(stage: &Stage, report: &mut Report) -> Result<
 
 /// Returns total cycles per second, and API writes per cycle.
 async fn continuously(
-    stage: &Stage,
+    cluster: &BenchCluster,
     count: usize,
     tasks: usize,
     slots: usize,
 ) -> Result<(f64, f64)> {
-    let (controller, namespace) = Controller::with_limit(stage, "often", slots).await?;
+    let (controller, namespace) = Controller::with_limit(cluster, "often", slots).await?;
     let mut clients = Vec::new();
     for _ in 0..count {
-        clients.push(builder(stage, &namespace).connect().await?);
+        clients.push(builder(cluster, &namespace).connect().await?);
     }
     together(&clients, tasks, Duration::from_secs(3)).await?;
-    let before = stage.writes(RESOURCES).await?;
+    let before = cluster.writes(RESOURCES).await?;
     let completed = together(&clients, tasks, RUN).await?;
-    let writes = stage.writes(RESOURCES).await? - before;
+    let writes = cluster.writes(RESOURCES).await? - before;
     for client in clients {
         client.close(Duration::from_secs(10)).await;
     }
@@ -119,9 +119,9 @@ async fn continuously(
 }
 
 /// Returns cycles per second, and API writes per cycle, of a client whose tasks always wait for each other.
-async fn oversubscribed(stage: &Stage) -> Result<(f64, f64)> {
-    let (controller, namespace) = Controller::with_limit(stage, "busy", BUSY_SLOTS).await?;
-    let client = builder(stage, &namespace).connect().await?;
+async fn oversubscribed(cluster: &BenchCluster) -> Result<(f64, f64)> {
+    let (controller, namespace) = Controller::with_limit(cluster, "busy", BUSY_SLOTS).await?;
+    let client = builder(cluster, &namespace).connect().await?;
     let (stop, inside): (Arc<AtomicBool>, Arc<Mutex<Inside>>) = Default::default();
     let mut busy = JoinSet::new();
     for _ in 0..2 * BUSY_SLOTS {
@@ -130,10 +130,10 @@ async fn oversubscribed(stage: &Stage) -> Result<(f64, f64)> {
     }
     let ended = || inside.lock().unwrap_or_else(PoisonError::into_inner).ended;
     tokio::time::sleep(Duration::from_secs(5)).await;
-    let before = (stage.writes(RESOURCES).await?, ended());
+    let before = (cluster.writes(RESOURCES).await?, ended());
     tokio::time::sleep(BUSY_RUN).await;
     let completed = ended() - before.1;
-    let writes = stage.writes(RESOURCES).await? - before.0;
+    let writes = cluster.writes(RESOURCES).await? - before.0;
     stop.store(true, Ordering::Relaxed);
     while let Some(ended) = busy.join_next().await {
         ended??;
@@ -154,11 +154,11 @@ async fn together(clients: &[Client], tasks: usize, time: Duration) -> Result<us
 
 /// Starts 64 tasks together. Returns the time until all of them hold a slot, in milliseconds, and the API writes until all
 /// of them have released it.
-async fn burst(stage: &Stage, own_claims: bool) -> Result<(f64, f64)> {
-    let (controller, namespace) = Controller::with_limit(stage, "burst", SLOTS).await?;
+async fn burst(cluster: &BenchCluster, own_claims: bool) -> Result<(f64, f64)> {
+    let (controller, namespace) = Controller::with_limit(cluster, "burst", SLOTS).await?;
     let (mut waits, mut writes) = (Vec::new(), Vec::new());
     for _ in 0..BURSTS {
-        let options = builder(stage, &namespace);
+        let options = builder(cluster, &namespace);
         let options = if own_claims {
             options.own_claims()
         } else {
@@ -168,16 +168,20 @@ async fn burst(stage: &Stage, own_claims: bool) -> Result<(f64, f64)> {
         // The first acquisition opens the client's connections and its watch.
         let first = client.concurrency([LIMIT]).own_claim();
         first.acquire().await?.release().await?;
-        stage.limit_has(&namespace, "to be free", is_free).await?;
-        let before = stage.writes(RESOURCES).await?;
+        cluster
+            .wait_for_limit(&namespace, "to be free", is_free)
+            .await?;
+        let before = cluster.writes(RESOURCES).await?;
         let begun = Instant::now();
         let all = (0..SLOTS).map(|_| client.concurrency([LIMIT]).acquire());
         let all = futures::future::try_join_all(all).await?;
         waits.push(milliseconds(begun.elapsed()));
         drop(all);
         client.close(Duration::from_secs(10)).await;
-        stage.limit_has(&namespace, "to be free", is_free).await?;
-        writes.push((stage.writes(RESOURCES).await? - before) as f64);
+        cluster
+            .wait_for_limit(&namespace, "to be free", is_free)
+            .await?;
+        writes.push((cluster.writes(RESOURCES).await? - before) as f64);
     }
     controller.kill().await?;
     Ok((median(waits), median(writes)))
@@ -224,10 +228,10 @@ async fn use_slots(
 
 /// How long pods wait for a slot, in milliseconds, while one client uses all of them continuously: from their creation,
 /// and from the release that freed the slot.
-async fn pods_beside(stage: &Stage) -> Result<(Vec<f64>, Vec<f64>)> {
-    let (controller, namespace) = Controller::with_limit(stage, "beside", SLOTS).await?;
-    let mut observer = Observer::start(stage, &namespace).await?;
-    let client = builder(stage, &namespace).connect().await?;
+async fn pods_beside(cluster: &BenchCluster) -> Result<(Vec<f64>, Vec<f64>)> {
+    let (controller, namespace) = Controller::with_limit(cluster, "beside", SLOTS).await?;
+    let mut observer = Observer::start(cluster, &namespace).await?;
+    let client = builder(cluster, &namespace).connect().await?;
     let (stop, inside): (_, Arc<Mutex<Inside>>) =
         (Arc::new(AtomicBool::new(false)), Arc::default());
     let mut busy = JoinSet::new();
@@ -238,14 +242,14 @@ async fn pods_beside(stage: &Stage) -> Result<(Vec<f64>, Vec<f64>)> {
             Arc::clone(&inside),
         ));
     }
-    stage
-        .limit_has(&namespace, "to be full", |status| status["inUse"] == SLOTS)
+    cluster
+        .wait_for_limit(&namespace, "to be full", |status| status["inUse"] == SLOTS)
         .await?;
     let (mut waits, mut after_use) = (Vec::new(), Vec::new());
     for _ in 0..PODS {
         // Meanwhile, the client reacquires the slot that it gave to the last pod.
         tokio::time::sleep(POD_INTERVAL).await;
-        let pods = stage.create_all(&namespace, &gated_pod(), 1, 1).await?;
+        let pods = cluster.create_all(&namespace, &gated_pod(), 1, 1).await?;
         let begun = Instant::now();
         let opened = observer.next().await?;
         waits.push(milliseconds(opened.at.saturating_duration_since(begun)));
@@ -256,9 +260,9 @@ async fn pods_beside(stage: &Stage) -> Result<(Vec<f64>, Vec<f64>)> {
             .full_until;
         let ended = full_until.ok_or("the client's slots were never all in use")?;
         after_use.push(milliseconds(opened.at.saturating_duration_since(ended)));
-        stage.delete_pods(&namespace, pods).await?;
-        stage
-            .limit_has(&namespace, "to be full again", |status| {
+        cluster.delete_pods(&namespace, pods).await?;
+        cluster
+            .wait_for_limit(&namespace, "to be full again", |status| {
                 let holders = status["leases"].as_array();
                 let is_pod = |lease: &serde_json::Value| lease["kind"] == "Pod";
                 status["inUse"] == SLOTS && !holders.is_some_and(|all| all.iter().any(is_pod))

@@ -6,10 +6,10 @@ use sluice::client::{Client, ClientBuilder};
 use tokio::task::JoinSet;
 
 use super::Result;
+use super::baseline::Baseline;
+use super::cluster::{BenchCluster, LIMIT};
 use super::controller::Controller;
-use super::floor::Baseline;
 use super::report::{Goal, Report, median, rate};
-use super::stage::{LIMIT, Stage};
 
 /// Number of clients, and the goal for their ratio to the baseline.
 const CLIENTS: [(usize, f64); 4] = [(1, 0.65), (4, 0.6), (16, 0.6), (64, 0.6)];
@@ -18,13 +18,13 @@ const RUNS: usize = 5;
 /// How long a run takes.
 const RUN: Duration = Duration::from_secs(4);
 
-pub(super) async fn run(stage: &Stage, report: &mut Report) -> Result<()> {
+pub(super) async fn run(cluster: &BenchCluster, report: &mut Report) -> Result<()> {
     for (clients, goal) in CLIENTS {
-        let (controller, namespace) = Controller::with_limit(stage, "cycles", clients).await?;
-        let baseline = Baseline::set(stage, clients).await?;
+        let (controller, namespace) = Controller::with_limit(cluster, "cycles", clients).await?;
+        let baseline = Baseline::set(cluster, clients).await?;
         let (mut rates, mut bare) = (Vec::new(), Vec::new());
         // The first run of each warms caches and connections, and is not counted.
-        let sdk = connect(stage, &namespace).await?;
+        let sdk = connect(cluster, &namespace).await?;
         cycles(&sdk, clients, Duration::from_secs(1)).await?;
         baseline.run(clients, Duration::from_secs(1)).await?;
         for _ in 0..RUNS {
@@ -43,13 +43,13 @@ pub(super) async fn run(stage: &Stage, report: &mut Report) -> Result<()> {
 }
 
 /// Connects one client for all tasks, as an application would. Every acquisition has a dedicated claim.
-pub(super) async fn connect(stage: &Stage, namespace: &str) -> Result<Client> {
-    Ok(builder(stage, namespace).own_claims().connect().await?)
+pub(super) async fn connect(cluster: &BenchCluster, namespace: &str) -> Result<Client> {
+    Ok(builder(cluster, namespace).own_claims().connect().await?)
 }
 
-pub(super) fn builder(stage: &Stage, namespace: &str) -> ClientBuilder {
+pub(super) fn builder(cluster: &BenchCluster, namespace: &str) -> ClientBuilder {
     Client::builder()
-        .kube(stage.client.clone())
+        .kube(cluster.client.clone())
         .namespace(namespace)
 }
 

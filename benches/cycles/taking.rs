@@ -7,10 +7,10 @@ use serde_json::json;
 use tokio::task::JoinSet;
 
 use super::Result;
+use super::cluster::{BenchCluster, LIMIT};
 use super::controller::Controller;
 use super::report::{Goal, Report, rate};
 use super::sdk::builder;
-use super::stage::{LIMIT, Stage};
 use super::writes::RESOURCES;
 
 /// Slots of the limit, and how many are refilled per second.
@@ -25,10 +25,10 @@ const RUN: Duration = Duration::from_secs(20);
 /// Longest time between an acquisition and the moment at which the task records it.
 const RECORDED_WITHIN: Duration = Duration::from_millis(100);
 
-pub(super) async fn run(stage: &Stage, report: &mut Report) -> Result<()> {
-    let (controller, namespace) = Controller::with_limit(stage, "taking", RATE as usize).await?;
+pub(super) async fn run(cluster: &BenchCluster, report: &mut Report) -> Result<()> {
+    let (controller, namespace) = Controller::with_limit(cluster, "taking", RATE as usize).await?;
     let decay = json!({"spec": {"decay": {"slots": RATE, "perSeconds": 1}}});
-    stage
+    cluster
         .limits(&namespace)
         .patch(LIMIT, &PatchParams::default(), &Patch::Merge(decay))
         .await?;
@@ -37,7 +37,7 @@ pub(super) async fn run(stage: &Stage, report: &mut Report) -> Result<()> {
     let mut clients = Vec::new();
     let mut running = JoinSet::new();
     for number in 0..CLIENTS {
-        let client = builder(stage, &namespace).connect().await?;
+        let client = builder(cluster, &namespace).connect().await?;
         for _ in 0..TASKS {
             let client = client.clone();
             running.spawn(async move {
@@ -52,9 +52,9 @@ pub(super) async fn run(stage: &Stage, report: &mut Report) -> Result<()> {
         clients.push(client);
     }
     tokio::time::sleep_until((begun + WARM_UP).into()).await;
-    let before = stage.writes(RESOURCES).await?;
+    let before = cluster.writes(RESOURCES).await?;
     tokio::time::sleep_until(end.into()).await;
-    let writes = stage.writes(RESOURCES).await? - before;
+    let writes = cluster.writes(RESOURCES).await? - before;
     let mut acquisitions = Vec::new();
     while let Some(ended) = running.join_next().await {
         acquisitions.extend(ended??);

@@ -7,11 +7,11 @@
 use std::time::Instant;
 
 use super::Result;
+use super::cluster::BenchCluster;
 use super::limiter::{Limiter, Tool};
 use super::profile::{self, PROCESSES};
 use super::progress::Bindings;
 use super::report::{About, Goal, Report, median, rate};
-use super::stage::Stage;
 
 const TOOLS: [Tool; 3] = [Tool::Sluice, Tool::Dra, Tool::BareLoop];
 /// Pods and slots.
@@ -31,7 +31,7 @@ struct Round {
 
 /// Runs alternating rounds of all tools. `goal` applies to the ratio of Sluice's throughput to DRA's.
 pub(super) async fn compare(
-    stage: &Stage,
+    cluster: &BenchCluster,
     rates: &str,
     rounds: usize,
     goal: Goal,
@@ -41,7 +41,7 @@ pub(super) async fn compare(
         let mut results = [const { Vec::new() }; TOOLS.len()];
         for _ in 0..rounds {
             for (tool, results) in TOOLS.into_iter().zip(&mut results) {
-                results.push(round(stage, tool, pods, slots).await?);
+                results.push(round(cluster, tool, pods, slots).await?);
             }
         }
         let mut report = report.about(format!("{rates}, {pods} pods, {slots} slots: "));
@@ -80,17 +80,17 @@ fn report_tool(report: &mut About<'_>, tool: Tool, rounds: &[Round]) {
     }
 }
 
-async fn round(stage: &Stage, tool: Tool, pods: usize, slots: usize) -> Result<Round> {
-    let mut limiter = Limiter::create(stage, tool, slots).await?;
-    let mut bindings = Bindings::watch(stage, &limiter.namespace);
-    let before = stage.writes(RESOURCES).await?;
+async fn round(cluster: &BenchCluster, tool: Tool, pods: usize, slots: usize) -> Result<Round> {
+    let mut limiter = Limiter::create(cluster, tool, slots).await?;
+    let mut bindings = Bindings::watch(cluster, &limiter.namespace);
+    let before = cluster.writes(RESOURCES).await?;
     let names: Vec<String> = (0..pods).map(|number| format!("pod-{number:04}")).collect();
     for name in &names {
         limiter.create_pod(name, 1, "0s").await?;
     }
-    stage.quiet(RESOURCES).await?;
+    cluster.wait_for_no_writes(RESOURCES).await?;
 
-    let cpu_before = profile::sample(stage, &limiter)?;
+    let cpu_before = profile::sample(cluster, &limiter)?;
     let start = Instant::now();
     limiter.open().await?;
     let mut out_of_turn = 0;
@@ -100,10 +100,10 @@ async fn round(stage: &Stage, tool: Tool, pods: usize, slots: usize) -> Result<R
         out_of_turn += usize::from(position > turn + 2 * slots);
     }
     let pods_per_second = rate(pods, start.elapsed());
-    let cpu = profile::sample(stage, &limiter)?;
+    let cpu = profile::sample(cluster, &limiter)?;
     let cpu_per_pod = std::array::from_fn(|it| (cpu[it] - cpu_before[it]) * 1_000.0 / pods as f64);
 
-    let writes = stage.quiet(RESOURCES).await? - before;
+    let writes = cluster.wait_for_no_writes(RESOURCES).await? - before;
     limiter.remove().await?;
     Ok(Round {
         pods_per_second,

@@ -11,8 +11,8 @@ use sluice::api::names;
 use sluice_testenv::kubelet::RUN_FOR;
 use tokio::task::JoinSet;
 
+use super::cluster::{BenchCluster, LIMIT, plain_pod};
 use super::controller::{Controller, binary};
-use super::stage::{LIMIT, Stage, plain_pod};
 use super::{Result, bare_loop};
 
 /// The only user that the admission policies allow to write a limit's status.
@@ -41,7 +41,7 @@ impl fmt::Display for Tool {
 
 /// A pool of slots. It grants nothing until [`Limiter::open`].
 pub(super) struct Limiter<'a> {
-    stage: &'a Stage,
+    cluster: &'a BenchCluster,
     slots: usize,
     /// Also the name of the device class and of the resource slice.
     pub(super) namespace: String,
@@ -60,12 +60,16 @@ enum State {
 
 impl<'a> Limiter<'a> {
     /// Creates a pool whose pods can request one slot or all of them.
-    pub(super) async fn create(stage: &'a Stage, tool: Tool, slots: usize) -> Result<Self> {
-        let namespace = stage.plane.namespace("pool").await?;
+    pub(super) async fn create(
+        cluster: &'a BenchCluster,
+        tool: Tool,
+        slots: usize,
+    ) -> Result<Self> {
+        let namespace = cluster.plane.namespace("pool").await?;
         let state = match tool {
-            Tool::Sluice => State::Sluice(Box::new(create_limit(stage, &namespace).await?)),
+            Tool::Sluice => State::Sluice(Box::new(create_limit(cluster, &namespace).await?)),
             Tool::Dra => {
-                create_templates(stage, &namespace, slots).await?;
+                create_templates(cluster, &namespace, slots).await?;
                 State::Dra
             }
             Tool::BareLoop => State::BareLoop {
@@ -74,7 +78,7 @@ impl<'a> Limiter<'a> {
             },
         };
         Ok(Self {
-            stage,
+            cluster,
             slots,
             namespace,
             state,
@@ -84,10 +88,10 @@ impl<'a> Limiter<'a> {
     /// Makes the slots available. The bare loop serves only the pods that already exist.
     pub(super) async fn open(&mut self) -> Result<()> {
         match &mut self.state {
-            State::Sluice(_) => self.stage.resize(&self.namespace, self.slots).await,
+            State::Sluice(_) => self.cluster.resize(&self.namespace, self.slots).await,
             State::Dra => self.create_slice().await,
             State::BareLoop { queue, task } => {
-                let pods = self.stage.pods(&self.namespace);
+                let pods = self.cluster.pods(&self.namespace);
                 *task = Some(bare_loop::start(pods, std::mem::take(queue), self.slots));
                 Ok(())
             }
@@ -111,7 +115,7 @@ impl<'a> Limiter<'a> {
                 "pool": {"name": "slots", "generation": 1, "resourceSliceCount": 1},
             },
         }))?;
-        let slices = Api::all(self.stage.client.clone());
+        let slices = Api::all(self.cluster.client.clone());
         slices.create(&PostParams::default(), &slice).await?;
         Ok(())
     }
@@ -140,7 +144,7 @@ impl<'a> Limiter<'a> {
             }
         }
         let pod: Pod = from_value(pod)?;
-        let pods = self.stage.pods(&self.namespace);
+        let pods = self.cluster.pods(&self.namespace);
         pods.create(&PostParams::default(), &pod).await?;
         Ok(())
     }
@@ -148,7 +152,7 @@ impl<'a> Limiter<'a> {
     /// Deletes the pods and the devices, so that they cost later rounds nothing.
     pub(super) async fn remove(self) -> Result<()> {
         let (pods, now) = (
-            self.stage.pods(&self.namespace),
+            self.cluster.pods(&self.namespace),
             DeleteParams::default().grace_period(0),
         );
         pods.delete_collection(&now, &ListParams::default()).await?;
@@ -156,7 +160,7 @@ impl<'a> Limiter<'a> {
             State::Sluice(controller) => controller.kill().await,
             State::BareLoop { .. } => Ok(()),
             State::Dra => {
-                let slices = Api::<ResourceSlice>::all(self.stage.client.clone());
+                let slices = Api::<ResourceSlice>::all(self.cluster.client.clone());
                 slices.delete(&self.namespace, &now).await?;
                 Ok(())
             }
@@ -165,31 +169,32 @@ impl<'a> Limiter<'a> {
 }
 
 /// Starts a controller with events enabled, as the chart does, and creates a limit without slots.
-async fn create_limit(stage: &Stage, namespace: &str) -> Result<Controller> {
-    let kubeconfig = stage
+async fn create_limit(cluster: &BenchCluster, namespace: &str) -> Result<Controller> {
+    let kubeconfig = cluster
         .plane
         .kubeconfig_as(CONTROLLER_USER, &["system:masters"])?;
     let environment = [("KUBECONFIG", &*kubeconfig.to_string_lossy())];
     let flags = ["--events=true", "--leader-elect=false"];
-    let controller = Controller::launch_binary(&binary(), stage, namespace, &flags, &environment)?;
+    let controller =
+        Controller::launch_binary(&binary(), cluster, namespace, &flags, &environment)?;
     controller.ready().await?;
-    stage.create_limit(namespace, 0).await?;
+    cluster.create_limit(namespace, 0).await?;
     let patch = Patch::Merge(json!({"spec": {"reserveAfterSeconds": RESERVE_AFTER_SECONDS}}));
-    let limits = stage.limits(namespace);
+    let limits = cluster.limits(namespace);
     limits.patch(LIMIT, &PatchParams::default(), &patch).await?;
     Ok(controller)
 }
 
 /// Creates a device class, and claim templates for one device and for all of them.
-async fn create_templates(stage: &Stage, namespace: &str, slots: usize) -> Result<()> {
+async fn create_templates(cluster: &BenchCluster, namespace: &str, slots: usize) -> Result<()> {
     let expression = format!("device.driver == '{}'", driver(namespace));
     let class: DeviceClass = from_value(json!({
         "metadata": {"name": namespace},
         "spec": {"selectors": [{"cel": {"expression": expression}}]},
     }))?;
-    let classes = Api::all(stage.client.clone());
+    let classes = Api::all(cluster.client.clone());
     classes.create(&PostParams::default(), &class).await?;
-    let templates = Api::namespaced(stage.client.clone(), namespace);
+    let templates = Api::namespaced(cluster.client.clone(), namespace);
     for count in std::collections::BTreeSet::from([1, slots]) {
         let request =
             json!({"name": "slots", "exactly": {"deviceClassName": namespace, "count": count}});

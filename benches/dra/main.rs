@@ -6,28 +6,28 @@
 
 mod backlog;
 mod bare_loop;
+#[path = "../gates/chart_policies.rs"]
+mod chart_policies;
+#[path = "../gates/cluster.rs"]
+#[allow(dead_code)]
+mod cluster;
 #[path = "../gates/controller.rs"]
 #[allow(dead_code)]
 mod controller;
 mod limiter;
-#[path = "../gates/policies.rs"]
-mod policies;
 mod profile;
 mod progress;
 #[path = "../report/mod.rs"]
 #[allow(dead_code)]
 mod report;
-#[path = "../gates/stage.rs"]
-#[allow(dead_code)]
-mod stage;
 mod starvation;
 
 use std::process::ExitCode;
 
 use sluice_testenv::{FakeNodes, NodeOptions, Options};
 
+use self::cluster::BenchCluster;
 use self::report::{Goal, Report};
-use self::stage::Stage;
 
 /// Any error stops the run with a message.
 type Error = Box<dyn std::error::Error + Send + Sync>;
@@ -45,25 +45,25 @@ async fn main() -> ExitCode {
 }
 
 async fn run() -> Result<()> {
-    let policies = policies::render(&serde_json::json!([])).await?;
+    let policies = chart_policies::render(&serde_json::json!([])).await?;
     let mut report = Report::default();
-    let (stage, nodes) = start(Options::default(), &policies).await?;
-    backlog::compare(&stage, "raised rates", 5, Goal::AtLeast(2.0), &mut report).await?;
-    starvation::compare(&stage, "raised rates", &mut report).await?;
-    drop((nodes, stage));
+    let (cluster, nodes) = start(Options::default(), &policies).await?;
+    backlog::compare(&cluster, "raised rates", 5, Goal::AtLeast(2.0), &mut report).await?;
+    starvation::compare(&cluster, "raised rates", &mut report).await?;
+    drop((nodes, cluster));
     // Fewer rounds are enough here, because the rate limits determine DRA's throughput.
-    let (stage, _nodes) = start(Options::default().default_client_rates(), &policies).await?;
-    backlog::compare(&stage, "default rates", 3, Goal::None, &mut report).await?;
+    let (cluster, _nodes) = start(Options::default().default_client_rates(), &policies).await?;
+    backlog::compare(&cluster, "default rates", 3, Goal::None, &mut report).await?;
     report.print();
     Ok(())
 }
 
 /// Starts a control plane with three nodes and the admission policies.
-async fn start(options: Options, policies: &str) -> Result<(Stage, FakeNodes)> {
-    let stage = Stage::start(options.many_pods(), sluice::api::all_crds()).await?;
-    println!("logs: {}", stage.directory().display());
+async fn start(options: Options, policies: &str) -> Result<(BenchCluster, FakeNodes)> {
+    let cluster = BenchCluster::with_options(options.many_pods(), sluice::api::all_crds()).await?;
+    println!("logs: {}", cluster.directory().display());
     let names = ["node-1", "node-2", "node-3"];
-    let nodes = FakeNodes::start(&stage.plane, &names, NodeOptions::default()).await?;
-    policies::set(&stage, "default", policies, true).await?;
-    Ok((stage, nodes))
+    let nodes = FakeNodes::start(&cluster.plane, &names, NodeOptions::default()).await?;
+    chart_policies::set(&cluster, "default", policies, true).await?;
+    Ok((cluster, nodes))
 }

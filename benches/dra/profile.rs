@@ -3,8 +3,8 @@
 use sluice_testenv::Component;
 
 use super::Result;
+use super::cluster::{BenchCluster, cpu_seconds};
 use super::limiter::Limiter;
-use super::stage::{Stage, cpu_seconds};
 
 /// The processes that are measured, in the order of [`sample`].
 pub(super) const PROCESSES: [&str; 6] = [
@@ -17,9 +17,12 @@ pub(super) const PROCESSES: [&str; 6] = [
 ];
 
 /// Returns the CPU time that each process has used so far, in seconds.
-pub(super) fn sample(stage: &Stage, limiter: &Limiter<'_>) -> Result<[f64; PROCESSES.len()]> {
+pub(super) fn sample(
+    cluster: &BenchCluster,
+    limiter: &Limiter<'_>,
+) -> Result<[f64; PROCESSES.len()]> {
     let of = |component: Component| {
-        let process = stage.plane.process_id(component);
+        let process = cluster.plane.process_id(component);
         cpu_seconds(process.ok_or_else(|| format!("{component} has exited"))?)
     };
     Ok([

@@ -10,7 +10,7 @@ use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 use tokio::task::JoinHandle;
 
 use super::Result;
-use super::stage::Stage;
+use super::cluster::BenchCluster;
 
 /// The longest wait for the next binding.
 const TIMEOUT: Duration = Duration::from_secs(120);
@@ -22,11 +22,11 @@ pub(super) struct Bindings {
 }
 
 impl Bindings {
-    pub(super) fn watch(stage: &Stage, namespace: &str) -> Self {
+    pub(super) fn watch(cluster: &BenchCluster, namespace: &str) -> Self {
         let (sender, bound) = unbounded_channel();
         // Waiting pods are filtered out, so that their updates cost the benchmark nothing.
         let config = watcher::Config::default().fields("spec.nodeName!=");
-        let pods = watcher(stage.pods(namespace), config).applied_objects();
+        let pods = watcher(cluster.pods(namespace), config).applied_objects();
         let task = tokio::spawn(async move {
             let mut known = BTreeSet::new();
             let mut pods = std::pin::pin!(pods);

@@ -3,10 +3,10 @@
 use std::time::{Duration, Instant};
 
 use super::Result;
+use super::cluster::BenchCluster;
 use super::limiter::{Limiter, Tool};
 use super::progress::Bindings;
 use super::report::Report;
-use super::stage::Stage;
 
 const SLOTS: usize = 4;
 /// Small pods that are waiting at any time.
@@ -18,10 +18,14 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 const LARGE: &str = "large";
 
 /// Reports how long the large pod waits with each tool, and how many pods overtake it.
-pub(super) async fn compare(stage: &Stage, rates: &str, report: &mut Report) -> Result<()> {
+pub(super) async fn compare(
+    cluster: &BenchCluster,
+    rates: &str,
+    report: &mut Report,
+) -> Result<()> {
     for tool in [Tool::Sluice, Tool::Dra] {
-        let mut limiter = Limiter::create(stage, tool, SLOTS).await?;
-        let mut bindings = Bindings::watch(stage, &limiter.namespace);
+        let mut limiter = Limiter::create(cluster, tool, SLOTS).await?;
+        let mut bindings = Bindings::watch(cluster, &limiter.namespace);
         limiter.open().await?;
         for number in 0..SLOTS {
             create_small(&mut limiter, number).await?;

@@ -7,7 +7,7 @@ use std::process::Command;
 use sluice_testenv::{Addresses, ControllerProcess};
 
 use super::Result;
-use super::stage::{Stage, TIMEOUT, cpu_seconds, eventually, memory};
+use super::cluster::{BenchCluster, TIMEOUT, cpu_seconds, eventually, memory};
 
 /// Environment variable that names another binary to measure. Cargo builds the binary of a benchmark with features that
 /// tests need, such as pausing tokio's clock, and they make it slower.
@@ -23,21 +23,24 @@ pub(super) fn binary() -> OsString {
 }
 
 /// Returns the file to which the controllers of a namespace log.
-pub(super) fn log_path(stage: &Stage, namespace: &str) -> PathBuf {
-    stage.directory().join(format!("sluice-{namespace}.log"))
+pub(super) fn log_path(cluster: &BenchCluster, namespace: &str) -> PathBuf {
+    cluster.directory().join(format!("sluice-{namespace}.log"))
 }
 
 pub(super) struct Controller(ControllerProcess);
 
 impl Controller {
     /// Launches a single controller as the user that the admission policies expect.
-    pub(super) fn launch_as_service_account(stage: &Stage, namespaces: &str) -> Result<Self> {
-        let kubeconfig = stage
+    pub(super) fn launch_as_service_account(
+        cluster: &BenchCluster,
+        namespaces: &str,
+    ) -> Result<Self> {
+        let kubeconfig = cluster
             .plane
             .kubeconfig_as(CONTROLLER_USER, &["system:masters"])?;
         Self::launch_binary(
             &binary(),
-            stage,
+            cluster,
             namespaces,
             &["--leader-elect=false"],
             &[("KUBECONFIG", &kubeconfig.to_string_lossy())],
@@ -45,48 +48,52 @@ impl Controller {
     }
 
     /// Starts a controller and waits until it is ready.
-    pub(super) async fn start(stage: &Stage, namespace: &str, events: bool) -> Result<Self> {
-        let controller = Self::spawn(stage, namespace, events)?;
+    pub(super) async fn start(
+        cluster: &BenchCluster,
+        namespace: &str,
+        events: bool,
+    ) -> Result<Self> {
+        let controller = Self::spawn(cluster, namespace, events)?;
         controller.ready().await?;
         Ok(controller)
     }
 
     /// Starts a controller for a new namespace, and creates the limit there. Returns the namespace too.
     pub(super) async fn with_limit(
-        stage: &Stage,
+        cluster: &BenchCluster,
         name: &str,
         slots: usize,
     ) -> Result<(Self, String)> {
-        let namespace = stage.plane.namespace(name).await?;
-        let controller = Self::start(stage, &namespace, false).await?;
-        stage.create_limit(&namespace, slots).await?;
+        let namespace = cluster.plane.namespace(name).await?;
+        let controller = Self::start(cluster, &namespace, false).await?;
+        cluster.create_limit(&namespace, slots).await?;
         Ok((controller, namespace))
     }
 
     /// Starts a controller without election.
-    pub(super) fn spawn(stage: &Stage, namespace: &str, events: bool) -> Result<Self> {
+    pub(super) fn spawn(cluster: &BenchCluster, namespace: &str, events: bool) -> Result<Self> {
         Self::launch(
-            stage,
+            cluster,
             namespace,
             &[&format!("--events={events}"), "--leader-elect=false"],
         )
     }
 
     /// Starts a controller that joins the leader election in its namespace, with the default timings.
-    pub(super) fn stand(stage: &Stage, namespace: &str) -> Result<Self> {
+    pub(super) fn start_candidate(cluster: &BenchCluster, namespace: &str) -> Result<Self> {
         let lease = format!("--lease-namespace={namespace}");
-        Self::launch(stage, namespace, &[&lease])
+        Self::launch(cluster, namespace, &[&lease])
     }
 
     /// Starts a controller with these flags.
-    pub(super) fn launch(stage: &Stage, namespace: &str, flags: &[&str]) -> Result<Self> {
-        Self::launch_binary(&binary(), stage, namespace, flags, &[])
+    pub(super) fn launch(cluster: &BenchCluster, namespace: &str, flags: &[&str]) -> Result<Self> {
+        Self::launch_binary(&binary(), cluster, namespace, flags, &[])
     }
 
     /// Starts the controller in `binary` with these flags and environment variables.
     pub(super) fn launch_binary(
         binary: &OsStr,
-        stage: &Stage,
+        cluster: &BenchCluster,
         namespace: &str,
         flags: &[&str],
         environment: &[(&str, &str)],
@@ -98,12 +105,12 @@ impl Controller {
                 .arg(format!("--namespaces={namespace}"))
                 .args(addresses.flags())
                 .args(flags)
-                .env("KUBECONFIG", stage.plane.kubeconfig())
+                .env("KUBECONFIG", cluster.plane.kubeconfig())
                 .env("SLUICE_ADMISSION_POLICIES", "")
                 .envs(environment.iter().copied());
             command
         };
-        let log = log_path(stage, namespace.split(',').next().unwrap_or_default());
+        let log = log_path(cluster, namespace.split(',').next().unwrap_or_default());
         Ok(Self(ControllerProcess::spawn(&log, command)?))
     }
 
@@ -125,7 +132,7 @@ impl Controller {
 
     /// Waits until the controller knows of this many waiting pods.
     pub(super) async fn waits_for(&self, pods: usize) -> Result<()> {
-        let wanted = format!("name=\"{}\"}} {pods}", super::stage::LIMIT);
+        let wanted = format!("name=\"{}\"}} {pods}", super::cluster::LIMIT);
         eventually(&format!("{pods} pods to be queued"), async || {
             let text = self.0.metrics().await?;
             let mut waiting = text.lines().filter(|it| it.starts_with("sluice_waiting{"));

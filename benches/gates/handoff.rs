@@ -1,4 +1,4 @@
-//! Part (c): the time from a holder's termination until the next gate is open.
+//! Part `handoff`: the time from a holder's termination until the next gate is open.
 //!
 //! The minimum is one write of the limit's status, one patch of the next pod, and one watch delivery (of the termination, to
 //! the controller). Each of these is also measured separately, interleaved with the handoffs. The benchmark's own watch
@@ -12,19 +12,19 @@ use kube::api::{Patch, PatchParams};
 use serde_json::{Value, json};
 
 use super::Result;
+use super::baseline::BareLoop;
+use super::cluster::{BenchCluster, BenchPod, LIMIT};
 use super::controller::Controller;
-use super::floor::BareLoop;
 use super::observer::{Observer, Opened};
 use super::report::{Goal, Report, median, milliseconds, percentile, rate};
-use super::stage::{BenchPod, LIMIT, Stage};
 
 const PODS: usize = 300;
 const SLOTS: usize = 10;
 
-pub(super) async fn run(stage: &Stage, report: &mut Report) -> Result<()> {
-    one_at_a_time(stage, report).await?;
+pub(super) async fn run(cluster: &BenchCluster, report: &mut Report) -> Result<()> {
+    one_at_a_time(cluster, report).await?;
     for slots in [SLOTS, 1] {
-        let (rate, gap) = continuously(stage, slots).await?;
+        let (rate, gap) = continuously(cluster, slots).await?;
         let mut report = report.about(format!("(c) {slots} slots, holders terminate immediately"));
         report.note("", rate, "/s");
         report.note(": gap p50", gap, "ms");
@@ -33,16 +33,16 @@ pub(super) async fn run(stage: &Stage, report: &mut Report) -> Result<()> {
 }
 
 /// Terminates one holder at a time, each only after a new gate was observed open.
-async fn one_at_a_time(stage: &Stage, report: &mut Report) -> Result<()> {
-    let mut queue = Queue::fill(stage, SLOTS).await?;
-    let mut bare = Bare::set(stage, &queue).await?;
+async fn one_at_a_time(cluster: &BenchCluster, report: &mut Report) -> Result<()> {
+    let mut queue = Queue::fill(cluster, SLOTS).await?;
+    let mut bare = Bare::set(cluster, &queue).await?;
     let (mut gaps, mut puts, mut patches, mut deliveries) = (vec![], vec![], vec![], vec![]);
     while queue.seen < PODS {
         puts.push(bare.put_status().await?);
         let (patch, delivery) = bare.open_a_gate().await?;
         patches.push(patch);
         deliveries.push(delivery);
-        gaps.push(milliseconds(queue.hand_off(stage).await?));
+        gaps.push(milliseconds(queue.hand_off(cluster).await?));
     }
     let sum = [puts, patches, deliveries].map(median);
     let mut report = report.about("(c) ");
@@ -58,13 +58,13 @@ async fn one_at_a_time(stage: &Stage, report: &mut Report) -> Result<()> {
     let ratio = gap / sum.iter().sum::<f64>();
     let part = "handoff p50 / sum of the bare requests";
     report.add(part, ratio, "", Goal::AtMost(1.5));
-    queue.clear(stage).await
+    queue.clear(cluster).await
 }
 
 /// Terminates every holder as soon as its gate is observed open. Returns pods per second, and the median gap between an
 /// acknowledged termination and the next open gate, in milliseconds.
-async fn continuously(stage: &Stage, slots: usize) -> Result<(f64, f64)> {
-    let mut queue = Queue::fill(stage, slots).await?;
+async fn continuously(cluster: &BenchCluster, slots: usize) -> Result<(f64, f64)> {
+    let mut queue = Queue::fill(cluster, slots).await?;
     let start = Instant::now();
     let mut gaps = Vec::new();
     let mut ends: std::collections::VecDeque<Instant> = Default::default();
@@ -73,7 +73,7 @@ async fn continuously(stage: &Stage, slots: usize) -> Result<(f64, f64)> {
     let mut holders = std::mem::take(&mut queue.holders);
     while queue.seen < PODS {
         for pod in holders.drain(..) {
-            let (pods, ended) = (stage.pods(&queue.namespace), ended.clone());
+            let (pods, ended) = (cluster.pods(&queue.namespace), ended.clone());
             ending.spawn(async move {
                 let _ = ended.send(end(&pods, &pod).await.map(|()| Instant::now()));
             });
@@ -94,7 +94,7 @@ async fn continuously(stage: &Stage, slots: usize) -> Result<(f64, f64)> {
     }
     let rate = rate(PODS - slots, start.elapsed());
     while ending.join_next().await.is_some() {}
-    queue.clear(stage).await?;
+    queue.clear(cluster).await?;
     Ok((rate, median(gaps)))
 }
 
@@ -110,10 +110,10 @@ struct Queue {
 }
 
 impl Queue {
-    async fn fill(stage: &Stage, slots: usize) -> Result<Self> {
-        let (controller, namespace) = Controller::with_limit(stage, "handoff", slots).await?;
-        let mut observer = Observer::start(stage, &namespace).await?;
-        let pods = stage.create_pods(&namespace, PODS).await?;
+    async fn fill(cluster: &BenchCluster, slots: usize) -> Result<Self> {
+        let (controller, namespace) = Controller::with_limit(cluster, "handoff", slots).await?;
+        let mut observer = Observer::start(cluster, &namespace).await?;
+        let pods = cluster.create_pods(&namespace, PODS).await?;
         let opened = observer.next_many(slots).await?;
         controller.waits_for(PODS - slots).await?;
         Ok(Self {
@@ -127,9 +127,9 @@ impl Queue {
     }
 
     /// Terminates one holder. Returns the time from the acknowledgement until the next gate is observed open.
-    async fn hand_off(&mut self, stage: &Stage) -> Result<Duration> {
+    async fn hand_off(&mut self, cluster: &BenchCluster) -> Result<Duration> {
         let oldest = self.holders.remove(0);
-        end(&stage.pods(&self.namespace), &oldest).await?;
+        end(&cluster.pods(&self.namespace), &oldest).await?;
         let end = Instant::now();
         let next = self.observer.next().await?;
         self.seen += 1;
@@ -137,9 +137,9 @@ impl Queue {
         Ok(next.at.saturating_duration_since(end))
     }
 
-    async fn clear(self, stage: &Stage) -> Result<()> {
+    async fn clear(self, cluster: &BenchCluster) -> Result<()> {
         self.controller.kill().await?;
-        stage.delete_pods(&self.namespace, self.pods).await
+        cluster.delete_pods(&self.namespace, self.pods).await
     }
 }
 
@@ -156,12 +156,12 @@ struct Bare {
 
 impl Bare {
     /// A limit with a status as large as the real one, and pods to open.
-    async fn set(stage: &Stage, queue: &Queue) -> Result<Self> {
-        let namespace = stage.plane.namespace("bare").await?;
-        let real = stage.limits(&queue.namespace).get(LIMIT).await?;
+    async fn set(cluster: &BenchCluster, queue: &Queue) -> Result<Self> {
+        let namespace = cluster.plane.namespace("bare").await?;
+        let real = cluster.limits(&queue.namespace).get(LIMIT).await?;
         let spec = real.spec.clone();
         let limit = sluice::api::ConcurrencyLimit::new(LIMIT, spec);
-        let created = stage
+        let created = cluster
             .limits(&namespace)
             .create(&Default::default(), &limit)
             .await?;
@@ -169,10 +169,10 @@ impl Bare {
         limit["status"] = serde_json::to_value(real.status)?;
         limit["status"]["previousBatch"] = json!("");
         let mut bare = Self {
-            gates: BareLoop::warm(stage, &namespace, 1).await?,
-            observer: Observer::start(stage, &namespace).await?,
-            pods: stage.create_pods(&namespace, PODS).await?,
-            client: stage.plane.client(),
+            gates: BareLoop::warm(cluster, &namespace, 1).await?,
+            observer: Observer::start(cluster, &namespace).await?,
+            pods: cluster.create_pods(&namespace, PODS).await?,
+            client: cluster.plane.client(),
             path: format!(
                 "/apis/sluice.dev/v1alpha1/namespaces/{namespace}/concurrencylimits/{LIMIT}/status"
             ),

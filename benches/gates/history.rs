@@ -1,20 +1,20 @@
-//! Part (o): the cost of history logging, as JSON to a file.
+//! Part `history`: the cost of history logging, as JSON to a file.
 
 use super::Result;
+use super::cluster::BenchCluster;
 use super::controller::{binary, log_path};
 use super::load::{Load, compare};
 use super::report::{Goal, Report};
-use super::stage::Stage;
 
-pub(super) async fn run(stage: &Stage, report: &mut Report) -> Result<()> {
+pub(super) async fn run(cluster: &BenchCluster, report: &mut Report) -> Result<()> {
     let loads = [
-        Load::with_log_filter(stage, &binary(), "info,sluice::history=off").await?,
-        Load::with_log_filter(stage, &binary(), "info").await?,
+        Load::with_log_filter(cluster, &binary(), "info,sluice::history=off").await?,
+        Load::with_log_filter(cluster, &binary(), "info").await?,
     ];
     let labels = ["without history", "with history"];
     let goals = [Goal::AtLeast(0.95), Goal::None, Goal::None];
     compare(report, "(o) ", labels, &loads, goals).await?;
-    let (off, on) = (lines(stage, &loads[0])?, lines(stage, &loads[1])?);
+    let (off, on) = (lines(cluster, &loads[0])?, lines(cluster, &loads[1])?);
     if off > 0 || on == 0 {
         let counts = format!("{off} history lines with logging off, and {on} with logging on");
         return Err(format!("part o compared nothing: found {counts}").into());
@@ -24,7 +24,7 @@ pub(super) async fn run(stage: &Stage, report: &mut Report) -> Result<()> {
 }
 
 /// Counts the history lines that a controller has logged.
-fn lines(stage: &Stage, load: &Load<'_>) -> Result<usize> {
-    let log = std::fs::read_to_string(log_path(stage, &load.namespace))?;
+fn lines(cluster: &BenchCluster, load: &Load<'_>) -> Result<usize> {
+    let log = std::fs::read_to_string(log_path(cluster, &load.namespace))?;
     Ok(log.matches(r#""target":"sluice::history""#).count())
 }

@@ -1,4 +1,4 @@
-//! Part (j): one tenant creates 100,000 pods and claims that can never be served, each of which names many limits. The
+//! Part `hostile`: one tenant creates 100,000 pods and claims that can never be served, each of which names many limits. The
 //! controller stays within the chart's memory limit, and another tenant is served as before.
 
 use std::time::{Duration, Instant};
@@ -10,10 +10,10 @@ use serde_json::json;
 use sluice::api::{SlotClaim, names};
 
 use super::Result;
+use super::cluster::{BenchCluster, gated_pod};
 use super::controller::Controller;
 use super::observer::Observer;
 use super::report::{Goal, Report, median};
-use super::stage::{Stage, gated_pod};
 
 /// Pods of the hostile tenant.
 const PODS: usize = 90_000;
@@ -28,24 +28,24 @@ const SERVED: usize = 20;
 /// The container's memory limit in the chart, in MiB.
 const MEMORY: f64 = 256.0;
 
-pub(super) async fn run(stage: &Stage, report: &mut Report) -> Result<()> {
-    let team = stage.plane.namespace("team").await?;
-    let flood = stage.plane.namespace("flood").await?;
+pub(super) async fn run(cluster: &BenchCluster, report: &mut Report) -> Result<()> {
+    let team = cluster.plane.namespace("team").await?;
+    let flood = cluster.plane.namespace("flood").await?;
     let both = format!("{team},{flood}");
-    let controller = Controller::start(stage, &both, false).await?;
-    stage.create_limit(&team, 1_000).await?;
-    let before = milliseconds_to_grant(stage, &team).await?;
+    let controller = Controller::start(cluster, &both, false).await?;
+    cluster.create_limit(&team, 1_000).await?;
+    let before = milliseconds_to_grant(cluster, &team).await?;
     let begun = Instant::now();
-    let flooded = flood_with(stage, &flood);
+    let flooded = flood_with(cluster, &flood);
     let meanwhile = async {
         // By then, there are more hostile objects than a controller keeps in memory.
         tokio::time::sleep(Duration::from_secs(20)).await;
-        milliseconds_to_grant(stage, &team).await
+        milliseconds_to_grant(cluster, &team).await
     };
     let (flooded, meanwhile) = tokio::join!(flooded, meanwhile);
     flooded?;
     println!("the flood took {:?}", begun.elapsed());
-    let after = milliseconds_to_grant(stage, &team).await?;
+    let after = milliseconds_to_grant(cluster, &team).await?;
     report.add(
         "(j) pod to open gate, no hostile objects",
         before,
@@ -60,10 +60,10 @@ pub(super) async fn run(stage: &Stage, report: &mut Report) -> Result<()> {
     report.add("peak memory", controller.memory()?.1, "MiB", memory);
     controller.kill().await?;
 
-    let mut observer = Observer::start(stage, &team).await?;
+    let mut observer = Observer::start(cluster, &team).await?;
     let start = Instant::now();
-    let controller = Controller::spawn(stage, &both, false)?;
-    stage.create_all(&team, &gated_pod(), 1, 1).await?;
+    let controller = Controller::spawn(cluster, &both, false)?;
+    cluster.create_all(&team, &gated_pod(), 1, 1).await?;
     let first = (observer.next().await?.at - start).as_secs_f64();
     let part = "start to first grant of the other tenant";
     report.add(part, first, "s", Goal::AtMost(10.0));
@@ -74,31 +74,31 @@ pub(super) async fn run(stage: &Stage, report: &mut Report) -> Result<()> {
 }
 
 /// Returns the median time from pod creation to open gate, for pods created one at a time.
-async fn milliseconds_to_grant(stage: &Stage, namespace: &str) -> Result<f64> {
-    let mut observer = Observer::start(stage, namespace).await?;
+async fn milliseconds_to_grant(cluster: &BenchCluster, namespace: &str) -> Result<f64> {
+    let mut observer = Observer::start(cluster, namespace).await?;
     let mut times = Vec::new();
     for _ in 0..SERVED {
         let start = Instant::now();
-        stage.create_all(namespace, &gated_pod(), 1, 1).await?;
+        cluster.create_all(namespace, &gated_pod(), 1, 1).await?;
         let opened = observer.next().await?.at;
         times.push((opened - start).as_secs_f64() * 1_000.0);
     }
     Ok(median(times))
 }
 
-async fn flood_with(stage: &Stage, namespace: &str) -> Result<()> {
+async fn flood_with(cluster: &BenchCluster, namespace: &str) -> Result<()> {
     let limits: Vec<String> = (0..NAMED)
         .map(|number| format!("{}-{number}", "x".repeat(40)))
         .collect();
     let mut pod = gated_pod();
     pod["metadata"]["annotations"][names::SLOTS] = limits.join(",").into();
-    stage.create_all(namespace, &pod, PODS, IN_FLIGHT).await?;
+    cluster.create_all(namespace, &pod, PODS, IN_FLIGHT).await?;
     let slots: Vec<_> = limits.iter().map(|it| json!({"limit": it})).collect();
     let claim: SlotClaim = serde_json::from_value(json!({
         "apiVersion": names::API_VERSION, "kind": "SlotClaim", "metadata": {"generateName": "claim-"},
         "spec": {"session": "flood", "slots": slots, "ifMissing": "Wait"},
     }))?;
-    let claims: Api<SlotClaim> = Api::namespaced(stage.client.clone(), namespace);
+    let claims: Api<SlotClaim> = Api::namespaced(cluster.client.clone(), namespace);
     stream::iter(0..CLAIMS)
         .map(async |_| {
             claims

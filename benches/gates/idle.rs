@@ -1,11 +1,11 @@
-//! Part (r): the cost of an idle controller, whose watches reconnect periodically.
+//! Part `idle`: the cost of an idle controller, whose watches reconnect periodically.
 
 use std::time::Duration;
 
 use super::Result;
+use super::cluster::BenchCluster;
 use super::controller::Controller;
 use super::report::Report;
-use super::stage::Stage;
 
 /// The measured interval. The API server counts a watch when it ends, so the interval must span the
 /// end of every watch.
@@ -26,21 +26,21 @@ const LONG: Window = Window {
     duration: Duration::from_secs(250),
 };
 
-pub(super) async fn run(stage: &Stage, report: &mut Report) -> Result<()> {
+pub(super) async fn run(cluster: &BenchCluster, report: &mut Report) -> Result<()> {
     let mut namespaces = Vec::new();
     for _ in 0..50 {
-        namespaces.push(stage.plane.namespace("idle").await?);
+        namespaces.push(cluster.plane.namespace("idle").await?);
     }
-    let [baseline, ..] = measure(stage, None, SHORT).await?;
+    let [baseline, ..] = measure(cluster, None, SHORT).await?;
     report
         .about("(r) no controller: ")
         .note("API server CPU", baseline * 100.0, "%");
     // A cluster-wide controller has as many watches as one that serves a single namespace.
     for (count, window) in [(1, SHORT), (namespaces.len(), LONG)] {
         let flags = ["--leader-elect=false"];
-        let controller = Controller::launch(stage, &namespaces[..count].join(","), &flags)?;
+        let controller = Controller::launch(cluster, &namespaces[..count].join(","), &flags)?;
         controller.ready().await?;
-        let [server, own, watches] = measure(stage, Some(&controller), window).await?;
+        let [server, own, watches] = measure(cluster, Some(&controller), window).await?;
         let mut report = report.about(format!("(r) {count} namespaces: "));
         report.note("API server CPU", server * 100.0, "%");
         report.note(
@@ -57,12 +57,12 @@ pub(super) async fn run(stage: &Stage, report: &mut Report) -> Result<()> {
 
 /// Returns the CPU seconds of the API server and the controller, and the watches, per second.
 async fn measure(
-    stage: &Stage,
+    cluster: &BenchCluster,
     controller: Option<&Controller>,
     window: Window,
 ) -> Result<[f64; 3]> {
     let watches = async || -> Result<f64> {
-        let requests = stage.plane.api_requests().await?.into_iter();
+        let requests = cluster.plane.api_requests().await?.into_iter();
         Ok(requests
             .filter(|it| it.0.verb == "WATCH")
             .map(|it| it.1 as f64)
@@ -70,7 +70,7 @@ async fn measure(
     };
     let cpu = || -> Result<[f64; 2]> {
         Ok([
-            stage.server_cpu_seconds()?,
+            cluster.server_cpu_seconds()?,
             controller.map_or(Ok(0.0), Controller::cpu_seconds)?,
         ])
     };

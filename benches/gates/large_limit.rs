@@ -1,16 +1,16 @@
-//! Part (t): the cost of a full limit on which five pods finish per second, with admission policies.
+//! Part `large-limit`: the cost of a full limit on which five pods finish per second, with admission policies.
 
 use std::time::{Duration, Instant};
 
 use serde_json::json;
 use tokio::sync::mpsc;
 
+use super::cluster::BenchCluster;
 use super::controller::Controller;
 use super::handoff::end;
 use super::observer::Observer;
 use super::report::{Goal, Report, median, milliseconds};
-use super::stage::Stage;
-use super::{Result, policies};
+use super::{Result, chart_policies};
 
 const FINISH_INTERVAL: Duration = Duration::from_millis(200);
 /// The handovers that use up the burst allowance, and are not measured.
@@ -26,19 +26,19 @@ struct Handovers {
 
 pub(super) async fn run(report: &mut Report) -> Result<()> {
     // The policies would slow the other parts, so this one has its own control plane.
-    let stage = Stage::set().await?;
-    let namespace = stage.plane.namespace("policies").await?;
-    policies::set(
-        &stage,
+    let cluster = BenchCluster::start().await?;
+    let namespace = cluster.plane.namespace("policies").await?;
+    chart_policies::set(
+        &cluster,
         &namespace,
-        &policies::render(&json!([])).await?,
+        &chart_policies::render(&json!([])).await?,
         true,
     )
     .await?;
 
     let mut baseline = None;
     for holders in [10, 100, 1_000] {
-        let Handovers { cpu, latencies } = measure(&stage, holders).await?;
+        let Handovers { cpu, latencies } = measure(&cluster, holders).await?;
         let ratio = cpu / *baseline.get_or_insert(cpu);
         let slowest = latencies.iter().copied().fold(0.0, f64::max);
 
@@ -51,12 +51,12 @@ pub(super) async fn run(report: &mut Report) -> Result<()> {
     Ok(())
 }
 
-async fn measure(stage: &Stage, holders: usize) -> Result<Handovers> {
-    let namespace = stage.plane.namespace("large").await?;
-    let controller = Controller::launch_as_service_account(stage, &namespace)?;
-    stage.create_limit(&namespace, holders).await?;
-    let mut observer = Observer::start(stage, &namespace).await?;
-    stage
+async fn measure(cluster: &BenchCluster, holders: usize) -> Result<Handovers> {
+    let namespace = cluster.plane.namespace("large").await?;
+    let controller = Controller::launch_as_service_account(cluster, &namespace)?;
+    cluster.create_limit(&namespace, holders).await?;
+    let mut observer = Observer::start(cluster, &namespace).await?;
+    cluster
         .create_pods(&namespace, holders + WARM_UP + MEASURED)
         .await?;
     let (running, mut oldest) = mpsc::unbounded_channel();
@@ -71,13 +71,13 @@ async fn measure(stage: &Stage, holders: usize) -> Result<Handovers> {
         for number in 0..WARM_UP + MEASURED {
             let pod = oldest.recv().await.ok_or("no pod is running")?;
             interval.tick().await;
-            end(&stage.pods(&namespace), &pod).await?;
+            end(&cluster.pods(&namespace), &pod).await?;
             times.push(Instant::now());
             if number + 1 == WARM_UP {
-                cpu_before = stage.server_cpu_seconds()?;
+                cpu_before = cluster.server_cpu_seconds()?;
             }
         }
-        Result::<_>::Ok((times, stage.server_cpu_seconds()? - cpu_before))
+        Result::<_>::Ok((times, cluster.server_cpu_seconds()? - cpu_before))
     };
     let observe = async {
         let mut times = Vec::new();

@@ -10,7 +10,7 @@ use kube::api::{WatchEvent, WatchParams};
 use tokio::task::JoinHandle;
 
 use super::Result;
-use super::stage::Stage;
+use super::cluster::BenchCluster;
 
 /// A version of the Lease.
 #[derive(Clone)]
@@ -26,8 +26,8 @@ pub(super) struct LeaseWatch {
 
 impl LeaseWatch {
     /// Watches the one Lease of a namespace from now on.
-    pub(super) async fn start(stage: &Stage, namespace: &str) -> Result<Self> {
-        let leases: Api<Lease> = Api::namespaced(stage.client.clone(), namespace);
+    pub(super) async fn start(cluster: &BenchCluster, namespace: &str) -> Result<Self> {
+        let leases: Api<Lease> = Api::namespaced(cluster.client.clone(), namespace);
         let renewals = Arc::<Mutex<Vec<Renewal>>>::default();
         let now = leases.list(&Default::default()).await?;
         let version = now.metadata.resource_version.unwrap_or_default();

@@ -11,11 +11,11 @@ use kube::api::{Patch, PatchParams};
 use serde_json::json;
 
 use super::Result;
+use super::cluster::{BenchCluster, LIMIT};
 use super::controller::Controller;
 use super::handoff::end;
 use super::observer::Observer;
 use super::report::{Goal, Report, median, rate};
-use super::stage::{LIMIT, Stage};
 
 const SLOTS: usize = 200;
 /// Pods per round.
@@ -70,23 +70,23 @@ pub(super) async fn compare(
 
 /// A controller and its limit, which has no slots between rounds.
 pub(super) struct Load<'a> {
-    stage: &'a Stage,
+    cluster: &'a BenchCluster,
     pub(super) namespace: String,
     controller: Controller,
 }
 
 impl<'a> Load<'a> {
-    pub(super) async fn start(stage: &'a Stage, binary: &OsStr) -> Result<Self> {
-        Self::with_log_filter(stage, binary, "info").await
+    pub(super) async fn start(cluster: &'a BenchCluster, binary: &OsStr) -> Result<Self> {
+        Self::with_log_filter(cluster, binary, "info").await
     }
 
     /// Starts a controller that logs JSON, as in the chart, with this `SLUICE_LOG`.
     pub(super) async fn with_log_filter(
-        stage: &'a Stage,
+        cluster: &'a BenchCluster,
         binary: &OsStr,
         filter: &str,
     ) -> Result<Self> {
-        let namespace = stage.plane.namespace("load").await?;
+        let namespace = cluster.plane.namespace("load").await?;
         let flags = [
             "--events=false",
             "--leader-elect=false",
@@ -94,11 +94,11 @@ impl<'a> Load<'a> {
         ];
         let environment = [("SLUICE_LOG", filter)];
         let controller =
-            Controller::launch_binary(binary, stage, &namespace, &flags, &environment)?;
+            Controller::launch_binary(binary, cluster, &namespace, &flags, &environment)?;
         controller.ready().await?;
-        stage.create_limit(&namespace, 0).await?;
+        cluster.create_limit(&namespace, 0).await?;
         Ok(Self {
-            stage,
+            cluster,
             namespace,
             controller,
         })
@@ -108,34 +108,34 @@ impl<'a> Load<'a> {
     pub(super) async fn add_names(&self) -> Result<()> {
         let names: Vec<String> = (0..SLOTS).map(|it| format!("account-{it}")).collect();
         let patch = Patch::Merge(json!({"spec": {"slotNames": names}}));
-        let limits = self.stage.limits(&self.namespace);
+        let limits = self.cluster.limits(&self.namespace);
         limits.patch(LIMIT, &PatchParams::default(), &patch).await?;
-        self.stage
-            .limit_has(&self.namespace, "to have names", |it| it["schema"] == 3)
+        self.cluster
+            .wait_for_limit(&self.namespace, "to have names", |it| it["schema"] == 3)
             .await
     }
 
     /// Runs one queue of pods to completion. Returns the gates per second, the status writes per 1,000 gates, and the
     /// controller's CPU time per gate in milliseconds.
     async fn round(&self) -> Result<[f64; 3]> {
-        let (stage, namespace) = (self.stage, &self.namespace);
-        let pods = stage.create_pods(namespace, PODS).await?;
+        let (cluster, namespace) = (self.cluster, &self.namespace);
+        let pods = cluster.create_pods(namespace, PODS).await?;
         self.controller.waits_for(PODS).await?;
-        let observer = Observer::start(stage, namespace).await?;
-        let before = stage.writes(&["concurrencylimits"]).await?;
+        let observer = Observer::start(cluster, namespace).await?;
+        let before = cluster.writes(&["concurrencylimits"]).await?;
         let (start, cpu) = (Instant::now(), self.controller.cpu_seconds()?);
         let (resized, last) =
-            tokio::join!(stage.resize(namespace, SLOTS), self.end_holders(observer));
+            tokio::join!(cluster.resize(namespace, SLOTS), self.end_holders(observer));
         resized?;
         let elapsed = last? - start;
-        stage
-            .limit_has(namespace, "to be free", |status| status["inUse"] == 0)
+        cluster
+            .wait_for_limit(namespace, "to be free", |status| status["inUse"] == 0)
             .await?;
         let cpu = self.controller.cpu_seconds()? - cpu;
         // One of the writes is the resize.
-        let writes = stage.writes(&["concurrencylimits"]).await? - before - 1;
-        stage.resize(namespace, 0).await?;
-        stage.delete_pods(namespace, pods).await?;
+        let writes = cluster.writes(&["concurrencylimits"]).await? - before - 1;
+        cluster.resize(namespace, 0).await?;
+        cluster.delete_pods(namespace, pods).await?;
         let per_thousand = |total: f64| total * 1_000.0 / PODS as f64;
         Ok([
             rate(PODS, elapsed),
@@ -146,7 +146,7 @@ impl<'a> Load<'a> {
 
     /// Terminates each pod when its gate opens, and returns the time at which the last gate opened.
     async fn end_holders(&self, observer: Observer) -> Result<Instant> {
-        let pods = self.stage.pods(&self.namespace);
+        let pods = self.cluster.pods(&self.namespace);
         let opened = stream::unfold(observer, async |mut it| Some((it.next().await, it)));
         let ended = opened.take(PODS).map(async |opened| {
             let opened = opened?;

@@ -27,9 +27,11 @@
 //! controller manager are not started. So no other component writes, and every write to a pod, limit, lock or event that is
 //! not the benchmark's own is the controller's.
 
+mod baseline;
+mod chart_policies;
+mod cluster;
 mod controller;
-mod creation;
-mod floor;
+mod failover;
 mod handoff;
 mod history;
 mod hostile;
@@ -40,17 +42,15 @@ mod load;
 mod names;
 mod observer;
 mod old_cluster;
-mod opening;
-mod page;
 mod parts;
 mod policies;
 #[path = "../report/mod.rs"]
 mod report;
 mod restart;
 mod scale;
-mod stage;
-mod statuses;
-mod takeover;
+mod status_writes;
+mod throughput;
+mod ui;
 mod writes;
 
 use std::process::ExitCode;
@@ -84,31 +84,31 @@ const PARTS: [(&str, &str); 19] = [
 
 #[tokio::main]
 async fn main() -> ExitCode {
-    parts::run("gates", &PARTS, async |part, stage, report| match part {
+    parts::run("gates", &PARTS, async |part, cluster, report| match part {
         // `throughput` measures the same baselines beside its own runs.
         "baseline" if parts::is_chosen(("throughput", "b")) => Ok(()),
-        "baseline" => opening::baselines_only(stage, report).await,
+        "baseline" => throughput::baselines_only(cluster, report).await,
         "throughput" => {
-            opening::run(stage, report).await?;
-            writes::run(stage, report).await
+            throughput::run(cluster, report).await?;
+            writes::run(cluster, report).await
         }
-        "handoff" => handoff::run(stage, report).await,
-        "restart" => restart::run(stage, report).await,
-        "policies" => creation::run(stage, report).await,
-        "failover" => takeover::run(stage, report).await,
-        "many-limits" => scale::run(stage, report).await,
-        "scale" => scale::start(stage, report).await,
-        "hostile" => hostile::run(stage, report).await,
-        "ui" => page::run(stage, report).await,
-        "versions" => names::against_earlier_version(stage, report).await,
-        "names" => names::against_unnamed(stage, report).await,
-        "history" => history::run(stage, report).await,
-        "pod-rules" => creation::run_with_rules(stage, report).await,
-        "policy-floor" => creation::run_floor(stage, report).await,
-        "idle" => idle::run(stage, report).await,
+        "handoff" => handoff::run(cluster, report).await,
+        "restart" => restart::run(cluster, report).await,
+        "policies" => policies::run(cluster, report).await,
+        "failover" => failover::run(cluster, report).await,
+        "many-limits" => scale::run(cluster, report).await,
+        "scale" => scale::start(cluster, report).await,
+        "hostile" => hostile::run(cluster, report).await,
+        "ui" => ui::run(cluster, report).await,
+        "versions" => names::against_earlier_version(cluster, report).await,
+        "names" => names::against_unnamed(cluster, report).await,
+        "history" => history::run(cluster, report).await,
+        "pod-rules" => policies::run_with_rules(cluster, report).await,
+        "policy-floor" => policies::run_floor(cluster, report).await,
+        "idle" => idle::run(cluster, report).await,
         "old-cluster" => old_cluster::run(report).await,
         "large-limit" => large_limit::run(report).await,
-        _ => statuses::run(stage, report).await,
+        _ => status_writes::run(cluster, report).await,
     })
     .await
 }

@@ -1,4 +1,4 @@
-//! Parts (m) and (n): the cost of named slots, for limits that do not use them and for limits that do.
+//! Parts `versions` and `names`: the cost of named slots, for limits that do not use them and for limits that do.
 
 use std::ffi::{OsStr, OsString};
 
@@ -6,10 +6,10 @@ use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomRe
 use tokio::process::Command;
 
 use super::Result;
+use super::cluster::BenchCluster;
 use super::controller::binary;
 use super::load::{Load, compare};
 use super::report::{Goal, Report};
-use super::stage::Stage;
 
 /// Environment variable with the path of the binary that part (m) compares against.
 const EARLIER_BINARY: &str = "SLUICE_EARLIER_BINARY";
@@ -17,7 +17,10 @@ const EARLIER_BINARY: &str = "SLUICE_EARLIER_BINARY";
 /// Part (m): an unnamed limit, against the same limit under an earlier version.
 ///
 /// Each version has a new control plane with its own CRDs, so the ratios include the cost of new validation rules.
-pub(super) async fn against_earlier_version(stage: &Stage, report: &mut Report) -> Result<()> {
+pub(super) async fn against_earlier_version(
+    cluster: &BenchCluster,
+    report: &mut Report,
+) -> Result<()> {
     let Some(earlier) = std::env::var_os(EARLIER_BINARY) else {
         let advice = format!("set {EARLIER_BINARY} to the path of an earlier `sluice` binary");
         if std::env::args().any(|argument| argument == "m" || argument == "versions") {
@@ -27,8 +30,10 @@ pub(super) async fn against_earlier_version(stage: &Stage, report: &mut Report) 
         return Ok(());
     };
     let binaries: [OsString; 2] = [earlier, binary()];
-    let earlier = Stage::with_crds(crds_of(stage, &binaries[0], "earlier-crds").await?).await?;
-    let current = Stage::with_crds(crds_of(stage, &binaries[1], "current-crds").await?).await?;
+    let earlier =
+        BenchCluster::with_crds(crds_of(cluster, &binaries[0], "earlier-crds").await?).await?;
+    let current =
+        BenchCluster::with_crds(crds_of(cluster, &binaries[1], "current-crds").await?).await?;
     let loads = [
         Load::start(&earlier, &binaries[0]).await?,
         Load::start(&current, &binaries[1]).await?,
@@ -38,9 +43,9 @@ pub(super) async fn against_earlier_version(stage: &Stage, report: &mut Report) 
 }
 
 /// Part (n): a limit with 200 names, against an unnamed one with 200 slots.
-pub(super) async fn against_unnamed(stage: &Stage, report: &mut Report) -> Result<()> {
-    let unnamed = Load::start(stage, &binary()).await?;
-    let named = Load::start(stage, &binary()).await?;
+pub(super) async fn against_unnamed(cluster: &BenchCluster, report: &mut Report) -> Result<()> {
+    let unnamed = Load::start(cluster, &binary()).await?;
+    let named = Load::start(cluster, &binary()).await?;
     named.add_names().await?;
     let (loads, goals) = (
         [unnamed, named],
@@ -51,11 +56,11 @@ pub(super) async fn against_unnamed(stage: &Stage, report: &mut Report) -> Resul
 
 /// Returns the CRDs that a binary generates.
 async fn crds_of(
-    stage: &Stage,
+    cluster: &BenchCluster,
     binary: &OsStr,
     folder: &str,
 ) -> Result<Vec<CustomResourceDefinition>> {
-    let folder = stage.directory().join(folder);
+    let folder = cluster.directory().join(folder);
     let mut command = Command::new(binary);
     let output = command.args(["crds", "--output"]).arg(&folder).output();
     let failed = |cause: String| format!("failed to run `{} crds`: {cause}", binary.display());

@@ -12,7 +12,7 @@ use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 use tokio::task::JoinHandle;
 
 use super::Result;
-use super::stage::Stage;
+use super::cluster::BenchCluster;
 
 /// Longest time to wait for the next gate to open.
 const TIMEOUT: Duration = Duration::from_secs(180);
@@ -52,10 +52,10 @@ struct SeenSpec {
 
 impl Observer {
     /// Watches from now on.
-    pub(super) async fn start(stage: &Stage, namespace: &str) -> Result<Self> {
-        let mut version = current_version(stage, namespace).await?;
+    pub(super) async fn start(cluster: &BenchCluster, namespace: &str) -> Result<Self> {
+        let mut version = current_version(cluster, namespace).await?;
         let (sender, opened) = unbounded_channel();
-        let (client, namespace) = (stage.client.clone(), namespace.to_owned());
+        let (client, namespace) = (cluster.client.clone(), namespace.to_owned());
         let task = tokio::spawn(async move {
             let mut known = BTreeSet::new();
             // The server closes the watch of a client that reads too slowly. A new watch then continues from the last
@@ -112,11 +112,11 @@ impl Drop for Observer {
 pub(super) struct SilentWatch(JoinHandle<()>);
 
 impl SilentWatch {
-    pub(super) async fn start(stage: &Stage, namespace: &str) -> Result<Self> {
-        let version = current_version(stage, namespace).await?;
+    pub(super) async fn start(cluster: &BenchCluster, namespace: &str) -> Result<Self> {
+        let version = current_version(cluster, namespace).await?;
         let request = watch_request(namespace, &version)?;
         // A dedicated client, as the controller has.
-        let client: Client = stage.plane.client();
+        let client: Client = cluster.plane.client();
         Ok(Self(tokio::spawn(async move {
             if let Ok(body) = client.request_stream(request).await {
                 let _ = futures::io::copy(body, &mut futures::io::sink()).await;
@@ -132,8 +132,8 @@ impl Drop for SilentWatch {
 }
 
 /// The current resource version, from which a watch delivers only new events.
-async fn current_version(stage: &Stage, namespace: &str) -> Result<String> {
-    let pods = stage.pods(namespace);
+async fn current_version(cluster: &BenchCluster, namespace: &str) -> Result<String> {
+    let pods = cluster.pods(namespace);
     let now = pods.list(&ListParams::default().limit(1)).await?;
     Ok(now.metadata.resource_version.unwrap_or_default())
 }

@@ -3,8 +3,8 @@
 use std::process::ExitCode;
 
 use super::Result;
+use super::cluster::BenchCluster;
 use super::report::Report;
-use super::stage::Stage;
 
 /// Whether a part was chosen; without arguments all are.
 pub(super) fn is_chosen((name, letter): (&str, &str)) -> bool {
@@ -21,7 +21,7 @@ fn arguments() -> impl Iterator<Item = String> {
 pub(super) async fn run(
     benchmark: &str,
     parts: &[(&str, &str)],
-    run: impl AsyncFn(&str, &Stage, &mut Report) -> Result<()>,
+    run: impl AsyncFn(&str, &BenchCluster, &mut Report) -> Result<()>,
 ) -> ExitCode {
     if let Some(unknown) = arguments().find(|it| {
         !parts
@@ -33,11 +33,11 @@ pub(super) async fn run(
         return ExitCode::FAILURE;
     }
     let all = async {
-        let stage = Stage::set().await?;
-        println!("logs: {}", stage.directory().display());
+        let cluster = BenchCluster::start().await?;
+        println!("logs: {}", cluster.directory().display());
         let mut report = Report::default();
         for (part, _) in parts.iter().filter(|it| is_chosen(**it)) {
-            run(part, &stage, &mut report).await?;
+            run(part, &cluster, &mut report).await?;
         }
         report.print();
         Ok(())

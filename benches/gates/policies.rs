@@ -1,112 +1,222 @@
-//! Installs and removes the chart's admission policies.
+//! Part `policies`: the cost of the admission policies for pods unrelated to Sluice: creation, status updates and label changes.
+//!
+//! Two control planes serve the same requests alternately, one of them with the policies of the chart. Half-way the policies
+//! move to the other one, so a difference between the two cancels out. The report has the time of a request and the
+//! server's CPU time for it. The latter does not depend on what else runs on the machine.
 
-use std::process::Stdio;
-use std::time::Duration;
+use std::time::Instant;
 
-use kube::api::PostParams;
-use serde::Deserialize as _;
+use kube::api::{Patch, PatchParams, PostParams};
 use serde_json::{Value, json};
-use sluice::api::names;
-use sluice_testenv::assets;
-use tokio::io::AsyncWriteExt as _;
-use tokio::process::Command;
 
 use super::Result;
-use super::stage::{Stage, eventually, gated_pod};
+use super::chart_policies::{render, set};
+use super::cluster::{BenchCluster, plain_pod};
+use super::report::{Goal, Report, median, milliseconds};
 
-/// The CPU time per second below which the API server counts as idle.
-const IDLE_SECONDS: f64 = 0.05;
+/// Turns of each control plane, before and after the policies move.
+const TURNS: usize = 20;
+/// Pods per turn. Each gets one request of each kind.
+const PODS: usize = 100;
 
-/// Returns all admission policies of the chart with these pod rules, and their bindings, as a JSON list.
-pub(super) async fn render(rules: &Value) -> Result<String> {
-    let chart = concat!(env!("CARGO_MANIFEST_DIR"), "/charts/sluice");
-    let output = Command::new(assets::helm().await?)
-        .args(["template", "sluice", chart, "--namespace=sluice-system"])
-        .args(["--kube-version=1.37.1", "--set=admission.policy=enabled"])
-        .arg("--set=image.registry=registry.invalid")
-        .arg(format!("--set-json=admission.podRules={rules}"))
-        .output()
-        .await?;
-    if !output.status.success() {
-        return Err(String::from_utf8_lossy(&output.stderr).into());
-    }
-    let text = String::from_utf8(output.stdout)?;
-    let mut policies = Vec::new();
-    for document in serde_yaml::Deserializer::from_str(&text) {
-        let object = Value::deserialize(document)?;
-        let kind = object["kind"].as_str().unwrap_or_default();
-        if kind.contains("AdmissionPolicy") {
-            policies.push(object);
+/// The requests, and the goal for each: the fraction of its speed that remains with the policies.
+const REQUESTS: [(&str, f64); 3] = [
+    ("create a pod", 0.95),
+    ("update its status", 0.95),
+    ("change its labels", 0.95),
+];
+
+/// Latencies and server CPU time for one kind of request, in milliseconds.
+#[derive(Clone, Default)]
+struct Cost {
+    times: Vec<f64>,
+    cpu: f64,
+}
+
+/// One of the two control planes.
+struct Side<'a> {
+    cluster: &'a BenchCluster,
+    namespace: String,
+}
+
+/// The costs of each kind of request without policies, and with them.
+type Costs = [[Cost; REQUESTS.len()]; 2];
+
+pub(super) async fn run(cluster: &BenchCluster, report: &mut Report) -> Result<()> {
+    let policies = render(&json!([])).await?;
+    report_costs(&compare(cluster, &policies).await?, report);
+    Ok(())
+}
+
+/// Part (q): the fixed cost of the policies, which remains if their conditions are trivial.
+pub(super) async fn run_floor(cluster: &BenchCluster, report: &mut Report) -> Result<()> {
+    let mut policies: Value = serde_json::from_str(&render(&json!([])).await?)?;
+    // The pods with which `set` probes the policies have annotations.
+    let conditions = json!([{"name": "trivial", "expression": "has(object.metadata.annotations)"}]);
+    for policy in policies["items"].as_array_mut().into_iter().flatten() {
+        if let Some(written) = policy["spec"].get_mut("matchConditions") {
+            written.clone_from(&conditions);
         }
     }
-    Ok(json!({"apiVersion": "v1", "kind": "List", "items": policies}).to_string())
-}
-
-/// Installs or removes the policies, and waits until the server has noticed.
-pub(super) async fn set(stage: &Stage, namespace: &str, policies: &str, up: bool) -> Result<()> {
-    let verb: &[&str] = if up {
-        &["apply", "-f", "-"]
-    } else {
-        &["delete", "--ignore-not-found", "-f", "-"]
-    };
-    let mut kubectl: Command = stage.plane.kubectl(verb)?.into();
-    let mut child = kubectl
-        .stdin(Stdio::piped())
-        .stdout(Stdio::null())
-        .stderr(Stdio::piped())
-        .spawn()?;
-    if let Some(mut stdin) = child.stdin.take() {
-        stdin.write_all(policies.as_bytes()).await?;
+    let [without, with] = compare(cluster, &policies.to_string()).await?;
+    for (((what, _), without), with) in REQUESTS.into_iter().zip(without).zip(with) {
+        let line = format!("(q) {what}: time without / with trivial conditions");
+        report.add(
+            line,
+            median(without.times) / median(with.times),
+            "",
+            Goal::None,
+        );
     }
-    let output = child.wait_with_output().await?;
-    if !output.status.success() {
-        return Err(String::from_utf8_lossy(&output.stderr).into());
+    Ok(())
+}
+
+/// Part (p): the creation of pods that no pod rule matches.
+pub(super) async fn run_with_rules(cluster: &BenchCluster, report: &mut Report) -> Result<()> {
+    let rules = |selector: &str| -> Value {
+        let rule = |number| {
+            let mut rule = json!({"name": format!("rule-{number}"), "namespaceSelector": {}, "podSelector": {}, "slots": ["db"]});
+            rule[selector] = json!({"matchLabels": {"selected": number}});
+            rule
+        };
+        (0..4).map(rule).collect()
+    };
+    for (what, rules) in [
+        ("no rules", json!([])),
+        ("4 rules by pod label", rules("podSelector")),
+        ("4 rules by namespace label", rules("namespaceSelector")),
+    ] {
+        let [without, with] = compare(cluster, &render(&rules).await?)
+            .await?
+            .map(|[create, ..]| median(create.times));
+        let line = format!("(p) create a pod, {what}: time without / with policies");
+        report.add(line, without / with, "", Goal::None);
     }
-    let what = if up {
-        "policies to take effect"
-    } else {
-        "policies to be removed"
-    };
-    eventually(what, async || {
-        Ok(gates(stage, namespace).await == up && denies(stage, namespace).await == up)
-    })
-    .await?;
-    // The server keeps compiling and checking policies for seconds.
-    eventually("the server to be idle", async || {
-        let before = stage.server_cpu_seconds()?;
-        tokio::time::sleep(Duration::from_secs(1)).await;
-        Ok(stage.server_cpu_seconds()? - before < IDLE_SECONDS)
-    })
-    .await
+    Ok(())
 }
 
-/// Whether an annotated pod is gated.
-async fn gates(stage: &Stage, namespace: &str) -> bool {
-    let mut pod = gated_pod();
-    pod["spec"]["schedulingGates"] = Value::Null;
-    pod["metadata"]["labels"] = Value::Null;
-    // The policy that denies pods without a gate may take effect before the one that adds it.
-    let pod = create_dry(stage, namespace, &pod).await.ok();
-    let spec = pod.and_then(|pod| pod.spec);
-    spec.is_some_and(|spec| spec.scheduling_gates.is_some())
+async fn compare(cluster: &BenchCluster, policies: &str) -> Result<Costs> {
+    let another = BenchCluster::start().await?;
+    let mut sides = Vec::new();
+    for cluster in [cluster, &another] {
+        let namespace = cluster.plane.namespace("creation").await?;
+        sides.push(Side { cluster, namespace });
+    }
+    let mut costs = [const { [const { Cost::new() }; REQUESTS.len()] }; 2];
+    for half in 0..2 {
+        for (index, side) in sides.iter().enumerate() {
+            set(side.cluster, &side.namespace, policies, index == half).await?;
+        }
+        for turn in 0..TURNS {
+            // The control planes alternate in going first.
+            for index in [turn % 2, (turn + 1) % 2] {
+                sides[index]
+                    .take_turn(turn, &mut costs[usize::from(index == half)])
+                    .await?;
+            }
+        }
+    }
+    set(cluster, &sides[0].namespace, policies, false).await?;
+    Ok(costs)
 }
 
-/// Whether a pod with an invalid annotation is denied.
-async fn denies(stage: &Stage, namespace: &str) -> bool {
-    let mut pod = gated_pod();
-    pod["metadata"]["annotations"][names::SLOTS] = "NONSENSE".into();
-    create_dry(stage, namespace, &pod).await.is_err()
+fn report_costs([without, with]: &Costs, report: &mut Report) {
+    for (index, (what, goal)) in REQUESTS.into_iter().enumerate() {
+        let (without, with) = (&without[index], &with[index]);
+        let time = |cost: &Cost| median(cost.times.iter().copied());
+        let cpu = |cost: &Cost| cost.cpu / cost.times.len() as f64;
+        for (side, cost) in [("without", without), ("with", with)] {
+            let line = format!("(f) {what}, {side} policies");
+            report.add(&line, time(cost), "ms", Goal::None);
+            let line = format!("{line}: server CPU time");
+            report.add(line, cpu(cost), "ms", Goal::None);
+        }
+        let goal = Goal::AtLeast(goal);
+        let line = format!("(f) {what}: time without / with policies");
+        report.add(line, time(without) / time(with), "", goal);
+        let ratio = cpu(without) / cpu(with);
+        let line = format!("(f) {what}: CPU time without / with policies");
+        report.add(line, ratio, "", goal);
+    }
 }
 
-async fn create_dry(
-    stage: &Stage,
-    namespace: &str,
-    pod: &Value,
-) -> Result<k8s_openapi::api::core::v1::Pod> {
-    let dry_run = PostParams {
-        dry_run: true,
-        ..PostParams::default()
-    };
-    let pod = serde_json::from_value(pod.clone())?;
-    Ok(stage.pods(namespace).create(&dry_run, &pod).await?)
+impl Cost {
+    const fn new() -> Self {
+        Self {
+            times: Vec::new(),
+            cpu: 0.0,
+        }
+    }
+}
+
+impl Side<'_> {
+    /// Sends the requests of one turn sequentially.
+    async fn take_turn(
+        &self,
+        turn: usize,
+        [create, status, labels]: &mut [Cost; REQUESTS.len()],
+    ) -> Result<()> {
+        let pods = self.cluster.pods(&self.namespace);
+        let pod = serde_json::from_value(plain_pod())?;
+        let mut names = Vec::new();
+        self.measure(create, async || {
+            let created = pods.create(&PostParams::default(), &pod).await?;
+            names.extend(created.metadata.name);
+            Ok(())
+        })
+        .await?;
+        let params = PatchParams::default();
+        let mut next = names.iter();
+        self.measure(status, async || {
+            let name = next.next().ok_or("a pod has no name")?;
+            pods.patch_status(name, &params, &Patch::Strategic(running(turn)))
+                .await?;
+            Ok(())
+        })
+        .await?;
+        let mut next = names.iter();
+        let other = json!({"metadata": {"labels": {"app": "other"}}});
+        self.measure(labels, async || {
+            let name = next.next().ok_or("a pod has no name")?;
+            pods.patch(name, &params, &Patch::Merge(&other)).await?;
+            Ok(())
+        })
+        .await?;
+        self.cluster.delete_pods(&self.namespace, names).await
+    }
+
+    /// Sends one request for each pod.
+    async fn measure(
+        &self,
+        cost: &mut Cost,
+        mut request: impl AsyncFnMut() -> Result<()>,
+    ) -> Result<()> {
+        let before = self.cluster.server_cpu_seconds()?;
+        for _ in 0..PODS {
+            let start = Instant::now();
+            request().await?;
+            cost.times.push(milliseconds(start.elapsed()));
+        }
+        cost.cpu += (self.cluster.server_cpu_seconds()? - before) * 1_000.0;
+        Ok(())
+    }
+}
+
+/// What a kubelet reports when a pod has started.
+fn running(turn: usize) -> Value {
+    let condition = |kind: &str| json!({"type": kind, "status": "True"});
+    let kinds = [
+        "PodReadyToStartContainers",
+        "Initialized",
+        "Ready",
+        "ContainersReady",
+    ];
+    json!({"status": {
+        "phase": "Running", "hostIP": "10.0.0.1", "podIP": "10.1.0.1", "podIPs": [{"ip": "10.1.0.1"}],
+        "conditions": kinds.map(condition),
+        "containerStatuses": [{
+            "name": "main", "image": "none", "imageID": "none", "ready": true, "restartCount": turn,
+            "state": {"running": {"startedAt": "2026-01-01T00:00:00Z"}},
+        }],
+    }})
 }

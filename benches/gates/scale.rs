@@ -1,4 +1,4 @@
-//! Parts (h) and (i): cost does not grow with the number of limits.
+//! Parts `many-limits` and `scale`: cost does not grow with the number of limits.
 //!
 //! In (h) the same 1,000 pods wait for one limit, for 100 and for 1,000, and all limits open at the same time. The baseline
 //! makes the same writes with no logic: for each limit a new spec and one status, for each pod the patch that opens its
@@ -13,11 +13,11 @@ use serde_json::{Value, json};
 use sluice::api::{ConcurrencyLimit, ConcurrencyLimitSpec, names};
 
 use super::Result;
+use super::baseline::BareLoop;
+use super::cluster::{BenchCluster, BenchPod, gated_pod};
 use super::controller::Controller;
-use super::floor::BareLoop;
 use super::observer::{Observer, SilentWatch};
 use super::report::{Goal, Report, median, rate};
-use super::stage::{BenchPod, Stage, gated_pod};
 
 /// Pods that wait in (h).
 const PODS: usize = 1_000;
@@ -38,13 +38,13 @@ const QUIET_ATTEMPTS: usize = 5;
 const IDLE: Duration = Duration::from_secs(750);
 
 /// Part (h).
-pub(super) async fn run(stage: &Stage, report: &mut Report) -> Result<()> {
+pub(super) async fn run(cluster: &BenchCluster, report: &mut Report) -> Result<()> {
     let mut one = f64::NAN;
     for limits in LIMITS {
         let (mut rates, mut baselines, mut costs) = (Vec::new(), Vec::new(), Vec::new());
         for _ in 0..PAIRS {
-            baselines.push(baseline(stage, limits).await?);
-            let (rate, cost) = open(stage, limits).await?;
+            baselines.push(baseline(cluster, limits).await?);
+            let (rate, cost) = open(cluster, limits).await?;
             rates.push(rate);
             costs.push(cost);
         }
@@ -70,28 +70,28 @@ pub(super) async fn run(stage: &Stage, report: &mut Report) -> Result<()> {
 }
 
 /// Part (i): startup time and idle cost with a large number of limits and waiting pods.
-pub(super) async fn start(stage: &Stage, report: &mut Report) -> Result<()> {
-    let namespace = stage.plane.namespace("scale").await?;
+pub(super) async fn start(cluster: &BenchCluster, report: &mut Report) -> Result<()> {
+    let namespace = cluster.plane.namespace("scale").await?;
     // An earlier controller handles all limits and pods first. Otherwise the measured one would have to count the holders
     // of new limits.
     let flags = ["--events=false", "--leader-elect=false", MANY_REQUESTS];
-    let before = Controller::launch(stage, &namespace, &flags)?;
+    let before = Controller::launch(cluster, &namespace, &flags)?;
     before.ready().await?;
-    create_limits(stage, &namespace, MANY_LIMITS, 0).await?;
-    create_pods(stage, &namespace, MANY_PODS, MANY_LIMITS).await?;
+    create_limits(cluster, &namespace, MANY_LIMITS, 0).await?;
+    create_pods(cluster, &namespace, MANY_PODS, MANY_LIMITS).await?;
     before.waits_for_all(MANY_PODS).await?;
     before.kill().await?;
-    resize(stage, &namespace, 0, 1).await?;
-    let mut observer = Observer::start(stage, &namespace).await?;
+    resize(cluster, &namespace, 0, 1).await?;
+    let mut observer = Observer::start(cluster, &namespace).await?;
     let start = Instant::now();
-    let controller = Controller::launch(stage, &namespace, &flags)?;
+    let controller = Controller::launch(cluster, &namespace, &flags)?;
     let first = observer.next().await?.at - start;
     let what = format!("(i) {MANY_LIMITS} limits, {MANY_PODS} waiting: ");
     let (mut report, first) = (report.about(what), first.as_secs_f64());
     report.add("start to first grant", first, "s", Goal::AtMost(10.0));
     // The controller writes the number of waiting pods of each limit, for twenty limits per second.
     let mut attempts = 1;
-    while let Err(error) = stage.quiet(&["concurrencylimits"]).await {
+    while let Err(error) = cluster.wait_for_no_writes(&["concurrencylimits"]).await {
         if attempts == QUIET_ATTEMPTS {
             return Err(error);
         }
@@ -108,19 +108,21 @@ pub(super) async fn start(stage: &Stage, report: &mut Report) -> Result<()> {
 
 /// Opens all limits at the same time. Returns the gates opened per second, and the controller's CPU time per gate
 /// in milliseconds.
-async fn open(stage: &Stage, limits: usize) -> Result<(f64, f64)> {
-    let namespace = stage.plane.namespace("scale").await?;
-    let controller = Controller::start(stage, &namespace, false).await?;
-    create_limits(stage, &namespace, limits, 0).await?;
-    create_pods(stage, &namespace, PODS, limits).await?;
+async fn open(cluster: &BenchCluster, limits: usize) -> Result<(f64, f64)> {
+    let namespace = cluster.plane.namespace("scale").await?;
+    let controller = Controller::start(cluster, &namespace, false).await?;
+    create_limits(cluster, &namespace, limits, 0).await?;
+    create_pods(cluster, &namespace, PODS, limits).await?;
     controller.waits_for_all(PODS).await?;
-    stage.quiet(&["pods", "concurrencylimits"]).await?;
-    let mut observer = Observer::start(stage, &namespace).await?;
+    cluster
+        .wait_for_no_writes(&["pods", "concurrencylimits"])
+        .await?;
+    let mut observer = Observer::start(cluster, &namespace).await?;
     let cpu = controller.cpu_seconds()?;
     let start = Instant::now();
     let slots = i32::try_from(PODS / limits)?;
     let resized = stream::iter(0..limits)
-        .map(|number| resize(stage, &namespace, number, slots))
+        .map(|number| resize(cluster, &namespace, number, slots))
         .buffer_unordered(IN_FLIGHT)
         .try_collect::<Vec<_>>();
     let (resized, opened) = tokio::join!(resized, observer.next_many(PODS));
@@ -132,26 +134,26 @@ async fn open(stage: &Stage, limits: usize) -> Result<(f64, f64)> {
 }
 
 /// The same writes with no logic.
-async fn baseline(stage: &Stage, limits: usize) -> Result<f64> {
-    let namespace = stage.plane.namespace("floor").await?;
+async fn baseline(cluster: &BenchCluster, limits: usize) -> Result<f64> {
+    let namespace = cluster.plane.namespace("floor").await?;
     // A status that a controller has written costs the API server more than a first one: all rules compare it.
-    let before = Controller::start(stage, &namespace, false).await?;
-    create_limits(stage, &namespace, limits, 0).await?;
-    stage.quiet(&["concurrencylimits"]).await?;
+    let before = Controller::start(cluster, &namespace, false).await?;
+    create_limits(cluster, &namespace, limits, 0).await?;
+    cluster.wait_for_no_writes(&["concurrencylimits"]).await?;
     before.kill().await?;
-    let pods = create_pods(stage, &namespace, PODS, limits).await?;
-    let mut observer = Observer::start(stage, &namespace).await?;
-    let _simulated_controller_watch = SilentWatch::start(stage, &namespace).await?;
-    let bare = BareLoop::warm(stage, &namespace, IN_FLIGHT).await?;
+    let pods = create_pods(cluster, &namespace, PODS, limits).await?;
+    let mut observer = Observer::start(cluster, &namespace).await?;
+    let _simulated_controller_watch = SilentWatch::start(cluster, &namespace).await?;
+    let bare = BareLoop::warm(cluster, &namespace, IN_FLIGHT).await?;
     let slots = i32::try_from(PODS / limits)?;
     let (bare, namespace) = (&bare, &namespace);
     let start = Instant::now();
     let done = async {
         // The gates of a limit's pods open once its status is written, as they do with the controller.
         let ready = stream::iter(0..limits).map(async |number| {
-            let limit = resize(stage, namespace, number, slots).await?;
+            let limit = resize(cluster, namespace, number, slots).await?;
             let of_limit: Vec<&BenchPod> = pods.iter().skip(number).step_by(limits).collect();
-            write_status(stage, namespace, limit, &of_limit).await?;
+            write_status(cluster, namespace, limit, &of_limit).await?;
             let of_limit = of_limit.into_iter().map(move |pod| Ok((number, pod)));
             Ok::<_, super::Error>(stream::iter(of_limit))
         });
@@ -174,12 +176,12 @@ fn limit_name(number: usize) -> String {
 }
 
 pub(super) async fn create_limits(
-    stage: &Stage,
+    cluster: &BenchCluster,
     namespace: &str,
     limits: usize,
     slots: i32,
 ) -> Result<()> {
-    let api = stage.limits(namespace);
+    let api = cluster.limits(namespace);
     stream::iter(0..limits)
         .map(async |number| {
             let spec = ConcurrencyLimitSpec::with_slots(slots);
@@ -194,12 +196,12 @@ pub(super) async fn create_limits(
 
 /// Creates waiting pods, spread evenly over the limits.
 pub(super) async fn create_pods(
-    stage: &Stage,
+    cluster: &BenchCluster,
     namespace: &str,
     pods: usize,
     limits: usize,
 ) -> Result<Vec<BenchPod>> {
-    let api = stage.pods(namespace);
+    let api = cluster.pods(namespace);
     let created = stream::iter(0..pods).map(async |number| {
         let pod = serde_json::from_value(waiting_pod(number % limits))?;
         let created = api.create(&PostParams::default(), &pod).await?;
@@ -219,19 +221,19 @@ pub(super) fn waiting_pod(limit: usize) -> Value {
 }
 
 async fn resize(
-    stage: &Stage,
+    cluster: &BenchCluster,
     namespace: &str,
     number: usize,
     slots: i32,
 ) -> Result<ConcurrencyLimit> {
     let spec = Patch::Merge(json!({"spec": {"slots": slots}}));
-    let (limits, name) = (stage.limits(namespace), limit_name(number));
+    let (limits, name) = (cluster.limits(namespace), limit_name(number));
     Ok(limits.patch(&name, &PatchParams::default(), &spec).await?)
 }
 
 /// Writes the next status, with a lease for each of these pods, as the controller would.
 async fn write_status(
-    stage: &Stage,
+    cluster: &BenchCluster,
     namespace: &str,
     limit: ConcurrencyLimit,
     pods: &[&BenchPod],
@@ -262,7 +264,7 @@ async fn write_status(
         condition["observedGeneration"] = generation.clone();
     }
     let limit = serde_json::from_value(limit)?;
-    let limits = stage.limits(namespace);
+    let limits = cluster.limits(namespace);
     limits
         .replace_status(&name, &PostParams::default(), &limit)
         .await?;

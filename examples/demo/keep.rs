@@ -5,14 +5,14 @@ use std::path::Path;
 use sluice_testenv::Component;
 
 use super::Result;
-use super::stage::Stage;
+use super::cluster::DemoCluster;
 
 /// Prints how to reach the cluster, and how it differs from a real one.
-pub(super) fn print_instructions(stage: &Stage, link: &str) -> Result<()> {
-    let kubectl = stage.plane.kubectl(&[])?;
+pub(super) fn print_instructions(cluster: &DemoCluster, link: &str) -> Result<()> {
+    let kubectl = cluster.plane.kubectl(&[])?;
     let kubectl = quote_parent(Path::new(kubectl.get_program()));
-    let sluice = quote_parent(&stage.sluice);
-    let kubeconfig = quote(&stage.plane.kubeconfig());
+    let sluice = quote_parent(&cluster.sluice);
+    let kubeconfig = quote(&cluster.plane.kubeconfig());
     println!(
         "
 The cluster runs until you press Ctrl-C. In another shell:
@@ -26,7 +26,7 @@ The cluster runs until you press Ctrl-C. In another shell:
 Web UI: {link}
 The nodes are fake: a pod starts no process, and runs until you delete it."
     );
-    if !stage.plane.is_available(Component::ControllerManager) {
+    if !cluster.plane.is_available(Component::ControllerManager) {
         println!(
             "This control plane has no controller manager, so Jobs and Deployments create no pods."
         );

@@ -11,11 +11,11 @@
 //! Only the nodes are fake. They start no processes, so an annotation sets how long each pod runs.
 
 mod cli;
+mod cluster;
 mod keep;
-mod picture;
+mod progress;
 mod snapshot;
-mod stage;
-mod verdict;
+mod verify;
 
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
@@ -24,9 +24,9 @@ use clap::Parser;
 use sluice_testenv::{Component, ControllerProcess, Options, Page};
 use tokio::signal::unix::{SignalKind, signal};
 
-use picture::Picture;
+use cluster::DemoCluster;
+use progress::ProgressDisplay;
 use snapshot::Snapshot;
-use stage::Stage;
 
 /// Any error aborts the demo with a message.
 type Result<T, E = Box<dyn std::error::Error + Send + Sync>> = std::result::Result<T, E>;
@@ -84,7 +84,7 @@ async fn run_until_interrupted(arguments: &Arguments) -> Result<()> {
         () = signalled() => return Err("interrupted".into()),
     };
     if arguments.keep {
-        keep::print_instructions(&running.stage, &running.page.link)?;
+        keep::print_instructions(&running.cluster, &running.page.link)?;
         signalled().await;
     } else {
         println!("\nTo try your own manifests, run: cargo run --example demo -- --keep");
@@ -96,7 +96,7 @@ async fn run_until_interrupted(arguments: &Arguments) -> Result<()> {
 struct Running {
     page: Page,
     _controller: ControllerProcess,
-    stage: Stage,
+    cluster: DemoCluster,
 }
 
 async fn run(arguments: &Arguments) -> Result<Running> {
@@ -105,48 +105,48 @@ async fn run(arguments: &Arguments) -> Result<Running> {
     if !arguments.keep {
         options = options.without_controller_manager();
     }
-    let stage = Stage::set(options).await?;
-    if !stage.plane.is_available(Component::Scheduler) {
+    let cluster = DemoCluster::start(options).await?;
+    if !cluster.plane.is_available(Component::Scheduler) {
         println!(
             "This control plane has no scheduler, so the fake nodes bind pods once their gates are open."
         );
     }
 
     println!("Installing Sluice: install.yaml.");
-    let controller = stage.install().await?;
+    let controller = cluster.install().await?;
     println!("Creating limits and a lock: {}.", LIMITS.join(", "));
     for path in LIMITS {
-        stage.apply(path).await?;
+        cluster.apply(path).await?;
     }
-    let before = stage.plane.api_requests().await?;
-    let page = stage.open_page()?;
+    let before = cluster.plane.api_requests().await?;
+    let page = cluster.start_ui()?;
     println!("Web UI (while the demo runs): {}", page.link);
 
     println!("Creating pods: {}.\n", JOBS.join(", "));
-    let pods = stage.create_pods(&JOBS, RUN_FOR).await?;
-    watch_them_run(&stage, pods).await?;
-    println!("\n{}", verdict::reach(&stage, &before).await?);
+    let pods = cluster.create_pods(&JOBS, RUN_FOR).await?;
+    watch_them_run(&cluster, pods).await?;
+    println!("\n{}", verify::check_history(&cluster, &before).await?);
     Ok(Running {
         page,
         _controller: controller,
-        stage,
+        cluster,
     })
 }
 
 /// Displays progress until all pods have succeeded.
-async fn watch_them_run(stage: &Stage, pods: usize) -> Result<()> {
+async fn watch_them_run(cluster: &DemoCluster, pods: usize) -> Result<()> {
     let start = Instant::now();
-    let mut picture = Picture::new();
+    let mut progress = ProgressDisplay::new();
     loop {
-        let snapshot = Snapshot::take(stage).await?;
-        picture.show(&snapshot, start.elapsed())?;
+        let snapshot = Snapshot::take(cluster).await?;
+        progress.show(&snapshot, start.elapsed())?;
         if snapshot.succeeded() == pods {
             return Ok(());
         }
         if snapshot.failed() > 0 || start.elapsed() > TIMEOUT {
             let done = snapshot.succeeded();
-            let log = stage.log_path();
-            stage.plane.keep_directory("the demo failed");
+            let log = cluster.log_path();
+            cluster.plane.keep_directory("the demo failed");
             return Err(format!(
                 "{done} of {pods} pods succeeded within {:.0} s and {} failed; see the controller log at {}",
                 start.elapsed().as_secs_f64(),

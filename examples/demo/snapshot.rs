@@ -9,7 +9,7 @@ use serde::de::DeserializeOwned;
 use sluice::api::{ConcurrencyLimit, Key, Lock, names, slot_names};
 
 use super::Result;
-use super::stage::Stage;
+use super::cluster::DemoCluster;
 
 /// Limits and locks, sorted by key.
 #[derive(Default)]
@@ -36,9 +36,9 @@ pub(super) struct Row {
 
 impl Snapshot {
     /// Lists the limits, locks and pods.
-    pub(super) async fn take(stage: &Stage) -> Result<Self> {
+    pub(super) async fn take(cluster: &DemoCluster) -> Result<Self> {
         let mut snapshot = Self::default();
-        for limit in list::<ConcurrencyLimit>(stage).await? {
+        for limit in list::<ConcurrencyLimit>(cluster).await? {
             // Skip families: their slots belong to the derived per-worker limits, which are also
             // listed.
             if limit.spec.per_worker.is_none() {
@@ -53,12 +53,12 @@ impl Snapshot {
                 row.held = limit.status.map_or(0, |status| status.ledger.in_use);
             }
         }
-        for lock in list::<Lock>(stage).await? {
+        for lock in list::<Lock>(cluster).await? {
             let row = snapshot.row(key_of(&lock.name_any()));
             row.slots = 1;
             row.held = lock.status.map_or(0, |status| status.in_use);
         }
-        for pod in list::<Pod>(stage).await? {
+        for pod in list::<Pod>(cluster).await? {
             if let Some(key) = requested_key(&pod) {
                 let slot_name = pod.annotations().get(&slot_names::annotation_key(&key));
                 snapshot.row(key).count(&pod, slot_name);
@@ -100,14 +100,14 @@ impl Row {
     }
 }
 
-async fn list<K>(stage: &Stage) -> Result<Vec<K>>
+async fn list<K>(cluster: &DemoCluster) -> Result<Vec<K>>
 where
     K: Resource<Scope = kube::core::NamespaceResourceScope, DynamicType = ()>
         + Clone
         + DeserializeOwned
         + std::fmt::Debug,
 {
-    let api = Api::<K>::namespaced(stage.client.clone(), &stage.namespace);
+    let api = Api::<K>::namespaced(cluster.client.clone(), &cluster.namespace);
     Ok(api.list(&ListParams::default()).await?.items)
 }
 

@@ -1,4 +1,4 @@
-//! Part (s): two cluster-wide replicas beside finished, unrelated and waiting pods.
+//! Part `old-cluster`: two cluster-wide replicas beside finished, unrelated and waiting pods.
 
 mod periodic;
 mod pods;
@@ -13,10 +13,10 @@ use serde_json::{Value, json};
 use sluice::api::{ConcurrencyLimit, ConcurrencyLimitSpec};
 use sluice_testenv::ControllerProcess;
 
+use super::cluster::{BenchCluster, LIMIT, eventually, memory};
 use super::controller::{CONTROLLER_USER, Controller, binary, log_path};
 use super::report::{About, Goal, Report, median, milliseconds};
-use super::stage::{LIMIT, Stage, eventually, memory};
-use super::{Result, policies};
+use super::{Result, chart_policies};
 use proxy::{Proxy, Traffic};
 
 const NAMESPACES: [&str; 4] = ["team-a", "team-b", "team-c", "team-d"];
@@ -63,12 +63,12 @@ struct Latency {
 
 pub(super) async fn run(report: &mut Report) -> Result<()> {
     // The other parts' objects would count too, so this part has its own control plane.
-    let stage = Stage::set().await?;
-    populate(&stage).await?;
+    let cluster = BenchCluster::start().await?;
+    populate(&cluster).await?;
     let mut baseline = None;
     for finished in [0, 5_000, 50_000] {
         measure(
-            &stage,
+            &cluster,
             Size {
                 finished,
                 waiting: 0,
@@ -80,69 +80,77 @@ pub(super) async fn run(report: &mut Report) -> Result<()> {
     }
 
     for namespace in NAMESPACES {
-        create(&stage, namespace, pods::requesting("waiting", LIMIT)).await?;
+        create(&cluster, namespace, pods::requesting("waiting", LIMIT)).await?;
     }
-    measure_cold_start(&stage, report).await?;
+    measure_cold_start(&cluster, report).await?;
     for (finished, waiting) in [
         (5_000, 5_000),
         (LARGEST.finished, LARGEST.waiting),
         (5_000, 60_000),
     ] {
-        measure(&stage, Size { finished, waiting }, &mut baseline, report).await?;
+        measure(&cluster, Size { finished, waiting }, &mut baseline, report).await?;
     }
     Ok(())
 }
 
 /// Creates a full limit in each namespace, a finished pod and an unrelated pod.
-async fn populate(stage: &Stage) -> Result<()> {
-    stage.plane.namespace_named(HOME).await?;
-    policies::set(stage, HOME, &policies::render(&json!([])).await?, true).await?;
-    let controller =
-        Controller::launch_as_service_account(stage, &format!("{HOME},{}", NAMESPACES.join(",")))?;
+async fn populate(cluster: &BenchCluster) -> Result<()> {
+    cluster.plane.namespace_named(HOME).await?;
+    chart_policies::set(
+        cluster,
+        HOME,
+        &chart_policies::render(&json!([])).await?,
+        true,
+    )
+    .await?;
+    let controller = Controller::launch_as_service_account(
+        cluster,
+        &format!("{HOME},{}", NAMESPACES.join(",")),
+    )?;
     for namespace in NAMESPACES {
-        stage.plane.namespace_named(namespace).await?;
-        stage.create_limit(namespace, 1).await?;
-        create(stage, namespace, pods::requesting("holder", LIMIT)).await?;
-        wait_for_grant(stage, namespace, "holder").await?;
+        cluster.plane.namespace_named(namespace).await?;
+        cluster.create_limit(namespace, 1).await?;
+        create(cluster, namespace, pods::requesting("holder", LIMIT)).await?;
+        wait_for_grant(cluster, namespace, "holder").await?;
     }
 
-    stage.create_limit(HOME, 1).await?;
-    create(stage, HOME, pods::unrelated("unrelated")).await?;
-    create(stage, HOME, pods::requesting("finished", LIMIT)).await?;
-    wait_for_grant(stage, HOME, "finished").await?;
+    cluster.create_limit(HOME, 1).await?;
+    create(cluster, HOME, pods::unrelated("unrelated")).await?;
+    create(cluster, HOME, pods::requesting("finished", LIMIT)).await?;
+    wait_for_grant(cluster, HOME, "finished").await?;
     let succeeded = Patch::Merge(json!({"status": {"phase": "Succeeded"}}));
-    stage
+    cluster
         .pods(HOME)
         .patch_status("finished", &PatchParams::default(), &succeeded)
         .await?;
-    stage
-        .limit_has(HOME, "to be free", |status| status["inUse"] == 0)
+    cluster
+        .wait_for_limit(HOME, "to be free", |status| status["inUse"] == 0)
         .await?;
     controller.stop().await
 }
 
-async fn start_proxy(stage: &Stage, size: Size, unrelated: usize) -> Result<Arc<Proxy>> {
+async fn start_proxy(cluster: &BenchCluster, size: Size, unrelated: usize) -> Result<Arc<Proxy>> {
     let counts = [
         ("finished", size.finished),
         ("unrelated", unrelated),
         ("waiting", size.waiting / NAMESPACES.len()),
     ];
-    let kubeconfig = stage
+    let kubeconfig = cluster
         .plane
         .kubeconfig_as(CONTROLLER_USER, &["system:masters"])?;
     let upstream = sluice::client::configuration_of(Some(&kubeconfig), None)
         .await?
         .try_into()?;
-    Proxy::start(upstream, counts.into(), &stage.plane).await
+    Proxy::start(upstream, counts.into(), &cluster.plane).await
 }
 
 /// Starts two replicas together in the largest cluster, as an install does.
-async fn measure_cold_start(stage: &Stage, report: &mut Report) -> Result<()> {
-    let proxy = start_proxy(stage, LARGEST, LARGEST.finished).await?;
+async fn measure_cold_start(cluster: &BenchCluster, report: &mut Report) -> Result<()> {
+    let proxy = start_proxy(cluster, LARGEST, LARGEST.finished).await?;
     let started = Instant::now();
     let _replicas = tokio::try_join!(
-        start_replica(stage, &proxy, "cold-1"),
-        start_replica(stage, &proxy, "cold-2"),
+        start_replica(cluster, &proxy, "cold-1"),
+        start_replica(cluster, &proxy, "cold-2"),
     )?;
 
     let mut report = report.about("(s) cold start beside 150000 pods: ".to_owned());
@@ -158,7 +166,7 @@ async fn measure_cold_start(stage: &Stage, report: &mut Report) -> Result<()> {
 
 /// Takes two replicas through a sweep, a recount, an expired watch and a failover.
 async fn measure(
-    stage: &Stage,
+    cluster: &BenchCluster,
     size: Size,
     baseline: &mut Option<Baseline>,
     report: &mut Report,
@@ -169,8 +177,8 @@ async fn measure(
     ));
     // A large first sweep would postpone the first relist by hours, so `periodic` adds the copies.
     let unrelated = if size == LARGEST { 0 } else { finished };
-    let proxy = start_proxy(stage, size, unrelated).await?;
-    let leader = start_replica(stage, &proxy, &format!("leader-{finished}-{waiting}")).await?;
+    let proxy = start_proxy(cluster, size, unrelated).await?;
+    let leader = start_replica(cluster, &proxy, &format!("leader-{finished}-{waiting}")).await?;
     let started = Instant::now();
     // The first streaming list started the watch.
     eventually("the new leader's list and sweep", async || {
@@ -183,13 +191,13 @@ async fn measure(
         milliseconds(started.elapsed()),
         "ms",
     );
-    let standby = start_replica(stage, &proxy, "standby").await?;
+    let standby = start_replica(cluster, &proxy, "standby").await?;
     let standby_started = Instant::now();
 
     let name = format!("new-{finished}-{waiting}");
     report.note(
         "recount of the first new limit",
-        measure_recount(stage, &name).await?,
+        measure_recount(cluster, &name).await?,
         "ms",
     );
 
@@ -202,7 +210,7 @@ async fn measure(
 
     // A full quota admits no further pod.
     if waiting <= ADMITTED_MIN {
-        let latency = measure_latency(stage, &name).await?;
+        let latency = measure_latency(cluster, &name).await?;
         let baseline = match baseline {
             Some(baseline) => baseline,
             None => baseline.insert(Baseline {
@@ -214,7 +222,7 @@ async fn measure(
         let continuous = baseline.continuous_per_hour;
         if size == LARGEST {
             let measurement = periodic::Measurement {
-                stage,
+                cluster,
                 proxy: &proxy,
                 leader_log: leader.log(),
                 standby_started,
@@ -248,11 +256,11 @@ async fn measure(
 }
 
 /// Creates a limit, and returns the milliseconds until its recount is complete.
-async fn measure_recount(stage: &Stage, name: &str) -> Result<f64> {
+async fn measure_recount(cluster: &BenchCluster, name: &str) -> Result<f64> {
     let started = Instant::now();
-    create_limit(stage, name).await?;
+    create_limit(cluster, name).await?;
     eventually("the recount", async || {
-        let status = stage.limits(HOME).get(name).await?.status;
+        let status = cluster.limits(HOME).get(name).await?.status;
         Ok(status.is_some_and(|it| it.ledger.fenced))
     })
     .await?;
@@ -311,12 +319,16 @@ async fn measure_failover(
 
 /// Starts a replica in a mount namespace in which it reads the chart's memory limit. The limit is
 /// not enforced, so that an excess can be measured.
-async fn start_replica(stage: &Stage, proxy: &Proxy, role: &str) -> Result<ControllerProcess> {
+async fn start_replica(
+    cluster: &BenchCluster,
+    proxy: &Proxy,
+    role: &str,
+) -> Result<ControllerProcess> {
     let limit = LIMIT_MIB * 1024.0 * 1024.0;
     let script = format!(
         "mount -t tmpfs none /sys/fs/cgroup && echo {limit} >/sys/fs/cgroup/memory.max && exec \"$@\""
     );
-    let replica = ControllerProcess::spawn(&log_path(stage, role), |addresses| {
+    let replica = ControllerProcess::spawn(&log_path(cluster, role), |addresses| {
         let mut command = Command::new("unshare");
         command
             .args(["--map-root-user", "--mount", "sh", "-c", &script, "sh"])
@@ -344,18 +356,18 @@ async fn measure_idle(proxy: &Proxy) -> Traffic {
 }
 
 /// Times the first grant of new limits, and the handover to a second pod.
-async fn measure_latency(stage: &Stage, prefix: &str) -> Result<Latency> {
+async fn measure_latency(cluster: &BenchCluster, prefix: &str) -> Result<Latency> {
     let mut first_grants = Vec::new();
     let mut handovers = Vec::new();
     for sample in 0..SAMPLES {
         let limit = format!("{prefix}-{sample}");
         let started = Instant::now();
-        create_limit(stage, &limit).await?;
-        create(stage, HOME, pods::requesting("first", &limit)).await?;
-        wait_for_grant(stage, HOME, "first").await?;
+        create_limit(cluster, &limit).await?;
+        create(cluster, HOME, pods::requesting("first", &limit)).await?;
+        wait_for_grant(cluster, HOME, "first").await?;
         first_grants.push(milliseconds(started.elapsed()));
 
-        handovers.push(measure_handover(stage, &limit).await?);
+        handovers.push(measure_handover(cluster, &limit).await?);
     }
     Ok(Latency {
         first_grant: median(first_grants),
@@ -364,13 +376,13 @@ async fn measure_latency(stage: &Stage, prefix: &str) -> Result<Latency> {
 }
 
 /// Deletes the holder `first`, and returns the milliseconds until a waiting pod is granted.
-async fn measure_handover(stage: &Stage, limit: &str) -> Result<f64> {
-    create(stage, HOME, pods::requesting("second", limit)).await?;
+async fn measure_handover(cluster: &BenchCluster, limit: &str) -> Result<f64> {
+    create(cluster, HOME, pods::requesting("second", limit)).await?;
     let started = Instant::now();
-    stage.delete_pods(HOME, ["first"]).await?;
-    wait_for_grant(stage, HOME, "second").await?;
+    cluster.delete_pods(HOME, ["first"]).await?;
+    wait_for_grant(cluster, HOME, "second").await?;
     let handover = milliseconds(started.elapsed());
-    stage.delete_pods(HOME, ["second"]).await?;
+    cluster.delete_pods(HOME, ["second"]).await?;
     Ok(handover)
 }
 
@@ -411,22 +423,22 @@ async fn command_peak(proxy: &Proxy, command: &str) -> Result<f64> {
     Ok(peak)
 }
 
-async fn create(stage: &Stage, namespace: &str, pod: Value) -> Result<()> {
-    stage.create_all(namespace, &pod, 1, 1).await.map(drop)
+async fn create(cluster: &BenchCluster, namespace: &str, pod: Value) -> Result<()> {
+    cluster.create_all(namespace, &pod, 1, 1).await.map(drop)
 }
 
-async fn create_limit(stage: &Stage, name: &str) -> Result<()> {
+async fn create_limit(cluster: &BenchCluster, name: &str) -> Result<()> {
     let limit = ConcurrencyLimit::new(name, ConcurrencyLimitSpec::with_slots(1));
-    stage
+    cluster
         .limits(HOME)
         .create(&PostParams::default(), &limit)
         .await?;
     Ok(())
 }
 
-async fn wait_for_grant(stage: &Stage, namespace: &str, name: &str) -> Result<()> {
+async fn wait_for_grant(cluster: &BenchCluster, namespace: &str, name: &str) -> Result<()> {
     eventually(&format!("pod {name} to be granted"), async || {
-        let pod = stage.pods(namespace).get(name).await?;
+        let pod = cluster.pods(namespace).get(name).await?;
         Ok(pod.spec.is_some_and(|spec| spec.scheduling_gates.is_none()))
     })
     .await

@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 use super::proxy::{Proxy, Traffic};
 use super::{HOME, LARGEST, create, create_limit, measure_handover, pods, wait_for_grant};
 use crate::Result;
+use crate::cluster::{BenchCluster, eventually};
 use crate::report::{About, Goal, median, milliseconds};
-use crate::stage::{Stage, eventually};
 
 /// The average interval of the lists that the budget does not cover.
 const TEN_MINUTES: Duration = Duration::from_secs(600);
@@ -21,7 +21,7 @@ const LIMIT: &str = "during-relist";
 const INTERVAL_FIELD: &str = "interval_minutes=";
 
 pub(super) struct Measurement<'a> {
-    pub(super) stage: &'a Stage,
+    pub(super) cluster: &'a BenchCluster,
     pub(super) proxy: &'a Proxy,
     pub(super) leader_log: &'a Path,
     pub(super) standby_started: Instant,
@@ -67,8 +67,8 @@ impl Measurement<'_> {
 
     /// Hands a slot over repeatedly for as long as the leader's first relist lasts.
     async fn measure_relist(&self, report: &mut About<'_>) -> Result<()> {
-        let stage = self.stage;
-        create_limit(stage, LIMIT).await?;
+        let cluster = self.cluster;
+        create_limit(cluster, LIMIT).await?;
         let lists = self.proxy.counters().streamed_lists;
         let has_started = || async { (self.proxy.counters().relists.requests > 0.0).then_some(()) };
         sluice_testenv::eventually("the relist", TIMERS_MAX, POLL, has_started).await?;
@@ -77,10 +77,10 @@ impl Measurement<'_> {
         let mut handovers = Vec::new();
         // The last handover may outlast the relist, as every one would if the watch were stopped.
         while self.proxy.counters().streamed_lists == lists {
-            create(stage, HOME, pods::requesting("first", LIMIT)).await?;
-            wait_for_grant(stage, HOME, "first").await?;
+            create(cluster, HOME, pods::requesting("first", LIMIT)).await?;
+            wait_for_grant(cluster, HOME, "first").await?;
             if self.proxy.counters().streamed_lists == lists {
-                handovers.push(measure_handover(stage, LIMIT).await?);
+                handovers.push(measure_handover(cluster, LIMIT).await?);
             }
         }
         if handovers.is_empty() {
@@ -115,7 +115,7 @@ impl Measurement<'_> {
         let edit = r#"--patch={"spec":{"validationActions":["Deny","Audit"]}}"#;
         let binding = "validatingadmissionpolicybinding/sluice-request";
         let arguments = ["patch", binding, "--type=merge", edit];
-        let output = self.stage.plane.kubectl(&arguments)?.output()?;
+        let output = self.cluster.plane.kubectl(&arguments)?.output()?;
         if !output.status.success() {
             return Err(String::from_utf8_lossy(&output.stderr).into());
         }

@@ -27,7 +27,7 @@ pub(super) const TIMEOUT: Duration = Duration::from_secs(180);
 /// Polling interval of [`eventually`].
 const POLL: Duration = Duration::from_millis(20);
 
-pub(super) struct Stage {
+pub(super) struct BenchCluster {
     pub(super) plane: ControlPlane,
     pub(super) client: Client,
 }
@@ -45,8 +45,8 @@ impl From<BenchPod> for String {
     }
 }
 
-impl Stage {
-    pub(super) async fn set() -> Result<Self> {
+impl BenchCluster {
+    pub(super) async fn start() -> Result<Self> {
         Self::with_crds(all_crds()).await
     }
 
@@ -58,11 +58,11 @@ impl Stage {
             .without_scheduler()
             .without_controller_manager()
             .many_pods();
-        Self::start(options, definitions).await
+        Self::with_options(options, definitions).await
     }
 
     /// Starts a control plane with these options and CRDs.
-    pub(super) async fn start(
+    pub(super) async fn with_options(
         options: Options,
         definitions: impl IntoIterator<Item = CustomResourceDefinition>,
     ) -> Result<Self> {
@@ -94,7 +94,7 @@ impl Stage {
     }
 
     /// Waits until nothing more is written to these kinds, and returns the count.
-    pub(super) async fn quiet(&self, resources: &[&str]) -> Result<u64> {
+    pub(super) async fn wait_for_no_writes(&self, resources: &[&str]) -> Result<u64> {
         let mut last = self.writes(resources).await?;
         let mut since = Instant::now();
         eventually("the writes to stop", async || {
@@ -122,7 +122,7 @@ impl Stage {
         let limit = ConcurrencyLimit::new(LIMIT, spec);
         let limits = self.limits(namespace);
         limits.create(&PostParams::default(), &limit).await?;
-        self.limit_has(namespace, "to be fenced", |status| status["fenced"] == true)
+        self.wait_for_limit(namespace, "to be fenced", |status| status["fenced"] == true)
             .await
     }
 
@@ -136,7 +136,7 @@ impl Stage {
     }
 
     /// Waits until the limit's status satisfies `wanted`.
-    pub(super) async fn limit_has(
+    pub(super) async fn wait_for_limit(
         &self,
         namespace: &str,
         what: &str,

@@ -1,14 +1,14 @@
-//! Parts (a) and (b): slots become free for 1,000 of the waiting pods. This is compared with a bare loop that opens as many
+//! Parts `baseline` and `throughput`: slots become free for 1,000 of the waiting pods. This is compared with a bare loop that opens as many
 //! gates.
 
 use std::time::Instant;
 
 use super::Result;
+use super::baseline;
+use super::cluster::{BenchCluster, BenchPod};
 use super::controller::Controller;
-use super::floor;
 use super::observer::Observer;
 use super::report::{Goal, Report, median, rate};
-use super::stage::{BenchPod, Stage};
 
 /// Gates that open in one run. This is also the most leases that a limit can have.
 const OPENED: usize = 1_000;
@@ -20,26 +20,26 @@ const PAIRS: usize = 5;
 const CONNECTIONS: [usize; 4] = [1, 4, 16, 64];
 
 /// Measures only the baselines.
-pub(super) async fn baselines_only(stage: &Stage, report: &mut Report) -> Result<()> {
+pub(super) async fn baselines_only(cluster: &BenchCluster, report: &mut Report) -> Result<()> {
     let mut baselines = [const { Vec::new() }; CONNECTIONS.len()];
     for _ in 0..PAIRS {
-        measure_baselines(stage, &mut baselines).await?;
+        measure_baselines(cluster, &mut baselines).await?;
     }
     report_baselines(report, &baselines);
     Ok(())
 }
 
-pub(super) async fn run(stage: &Stage, report: &mut Report) -> Result<()> {
-    let few = Queue::fill(stage, OPENED).await?;
-    let many = Queue::fill(stage, MANY).await?;
+pub(super) async fn run(cluster: &BenchCluster, report: &mut Report) -> Result<()> {
+    let few = Queue::fill(cluster, OPENED).await?;
+    let many = Queue::fill(cluster, MANY).await?;
     let mut baselines = [const { Vec::new() }; CONNECTIONS.len()];
     let (mut with_few, mut with_many, mut costs) = (Vec::new(), Vec::new(), Vec::new());
     for _ in 0..PAIRS {
-        measure_baselines(stage, &mut baselines).await?;
-        let (rate, cost) = few.open(stage).await?;
+        measure_baselines(cluster, &mut baselines).await?;
+        let (rate, cost) = few.open(cluster).await?;
         with_few.push(rate);
         costs.push(cost);
-        with_many.push(many.open(stage).await?.0);
+        with_many.push(many.open(cluster).await?.0);
     }
     report_baselines(report, &baselines);
     let sluice_rate = median(with_few);
@@ -61,11 +61,11 @@ pub(super) async fn run(stage: &Stage, report: &mut Report) -> Result<()> {
 }
 
 async fn measure_baselines(
-    stage: &Stage,
+    cluster: &BenchCluster,
     baselines: &mut [Vec<f64>; CONNECTIONS.len()],
 ) -> Result<()> {
     for (connections, rates) in CONNECTIONS.into_iter().zip(baselines) {
-        rates.push(floor::run(stage, OPENED, connections).await?);
+        rates.push(baseline::run(cluster, OPENED, connections).await?);
     }
     Ok(())
 }
@@ -85,44 +85,46 @@ struct Queue {
 }
 
 impl Queue {
-    async fn fill(stage: &Stage, waiting: usize) -> Result<Self> {
-        let (controller, namespace) = Controller::with_limit(stage, "opening", 0).await?;
+    async fn fill(cluster: &BenchCluster, waiting: usize) -> Result<Self> {
+        let (controller, namespace) = Controller::with_limit(cluster, "opening", 0).await?;
         let queue = Self {
             namespace,
             waiting,
             controller,
         };
-        queue.add(stage, waiting).await?;
+        queue.add(cluster, waiting).await?;
         Ok(queue)
     }
 
-    async fn add(&self, stage: &Stage, pods: usize) -> Result<Vec<BenchPod>> {
-        let created = stage.create_pods(&self.namespace, pods).await?;
+    async fn add(&self, cluster: &BenchCluster, pods: usize) -> Result<Vec<BenchPod>> {
+        let created = cluster.create_pods(&self.namespace, pods).await?;
         self.controller.waits_for(self.waiting).await?;
         Ok(created)
     }
 
     /// Opens 1,000 slots, and then restores the queue as it was. Returns the gates opened per second, until the last one
     /// was observed open, and the controller's CPU time per gate in milliseconds.
-    async fn open(&self, stage: &Stage) -> Result<(f64, f64)> {
+    async fn open(&self, cluster: &BenchCluster) -> Result<(f64, f64)> {
         let namespace = &self.namespace;
-        let mut observer = Observer::start(stage, namespace).await?;
+        let mut observer = Observer::start(cluster, namespace).await?;
         let cpu = self.controller.cpu_seconds()?;
         let start = Instant::now();
-        let (resized, opened) =
-            tokio::join!(stage.resize(namespace, OPENED), observer.next_many(OPENED));
+        let (resized, opened) = tokio::join!(
+            cluster.resize(namespace, OPENED),
+            observer.next_many(OPENED)
+        );
         resized?;
         let opened = opened?;
         let last = opened.last().map_or(start, |it| it.at);
         let cpu = self.controller.cpu_seconds()? - cpu;
-        stage.resize(namespace, 0).await?;
-        stage
+        cluster.resize(namespace, 0).await?;
+        cluster
             .delete_pods(namespace, opened.into_iter().map(|it| it.pod))
             .await?;
-        stage
-            .limit_has(namespace, "to be free", |status| status["inUse"] == 0)
+        cluster
+            .wait_for_limit(namespace, "to be free", |status| status["inUse"] == 0)
             .await?;
-        self.add(stage, OPENED).await?;
+        self.add(cluster, OPENED).await?;
         Ok((rate(OPENED, last - start), cpu * 1_000.0 / OPENED as f64))
     }
 }

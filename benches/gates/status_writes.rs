@@ -1,4 +1,4 @@
-//! Part (l): what a status write of a limit costs the API server, against the same write of a kind without rules, and of one
+//! Part `status-writes`: what a status write of a limit costs the API server, against the same write of a kind without rules, and of one
 //! without a schema.
 //!
 //! The kinds are copies of `ConcurrencyLimit` in separate API groups, so that all three are on one server and take turns.
@@ -13,8 +13,8 @@ use serde_json::{Value, json};
 use sluice::api::{ConcurrencyLimit, all_crds};
 
 use super::Result;
+use super::cluster::{BenchCluster, eventually};
 use super::report::{Goal, Report, median};
-use super::stage::{Stage, eventually};
 
 /// Numbers of holders.
 const LEASES: [usize; 3] = [1, 20, 200];
@@ -32,14 +32,14 @@ const SLOTS: usize = 1_000;
 /// The token of the first holder.
 const FIRST_TOKEN: usize = 1_000_000;
 
-pub(super) async fn run(stage: &Stage, report: &mut Report) -> Result<()> {
+pub(super) async fn run(cluster: &BenchCluster, report: &mut Report) -> Result<()> {
     for (what, group) in KINDS {
-        install(stage, what, group).await?;
+        install(cluster, what, group).await?;
     }
     for leases in LEASES {
         let mut limits = Vec::new();
         for (_, group) in KINDS {
-            let mut limit = Limit::create(stage, group, leases).await?;
+            let mut limit = Limit::create(cluster, group, leases).await?;
             // The first writes of a kind compile its rules.
             limit.write(WRITES).await?;
             limits.push(limit);
@@ -48,9 +48,9 @@ pub(super) async fn run(stage: &Stage, report: &mut Report) -> Result<()> {
         for turn in 0..TURNS {
             for offset in 0..KINDS.len() {
                 let kind = (turn + offset) % KINDS.len();
-                let cpu = stage.server_cpu_seconds()?;
+                let cpu = cluster.server_cpu_seconds()?;
                 limits[kind].write(WRITES).await?;
-                let cpu = stage.server_cpu_seconds()? - cpu;
+                let cpu = cluster.server_cpu_seconds()? - cpu;
                 costs[kind].push(cpu * 1_000.0 / WRITES as f64);
             }
         }
@@ -67,7 +67,7 @@ pub(super) async fn run(stage: &Stage, report: &mut Report) -> Result<()> {
 }
 
 /// Installs a copy of the kind, and waits until it is served.
-async fn install(stage: &Stage, what: &str, group: &str) -> Result<()> {
+async fn install(cluster: &BenchCluster, what: &str, group: &str) -> Result<()> {
     let crds = all_crds();
     let mut crd = serde_json::to_value(crds.first().ok_or("there are no CRDs")?)?;
     crd["metadata"]["name"] = format!("concurrencylimits.{group}").into();
@@ -82,9 +82,9 @@ async fn install(stage: &Stage, what: &str, group: &str) -> Result<()> {
         _ => {}
     }
     let crd: CustomResourceDefinition = serde_json::from_value(crd)?;
-    let crds = Api::<CustomResourceDefinition>::all(stage.client.clone());
+    let crds = Api::<CustomResourceDefinition>::all(cluster.client.clone());
     crds.create(&PostParams::default(), &crd).await?;
-    let objects = api(stage, group);
+    let objects = api(cluster, group);
     eventually("the copy of the CRD to be served", async || {
         Ok(objects.list(&Default::default()).await.is_ok())
     })
@@ -99,11 +99,11 @@ fn remove_rules(schema: &mut Value) {
     }
 }
 
-fn api(stage: &Stage, group: &str) -> Api<DynamicObject> {
+fn api(cluster: &BenchCluster, group: &str) -> Api<DynamicObject> {
     let original = ApiResource::erase::<ConcurrencyLimit>(&());
     let kind = GroupVersionKind::gvk(group, &original.version, &original.kind);
     let resource = ApiResource::from_gvk_with_plural(&kind, &original.plural);
-    Api::namespaced_with(stage.client.clone(), "default", &resource)
+    Api::namespaced_with(cluster.client.clone(), "default", &resource)
 }
 
 /// A limit of one of these kinds.
@@ -115,8 +115,8 @@ struct Limit {
 }
 
 impl Limit {
-    async fn create(stage: &Stage, group: &str, leases: usize) -> Result<Self> {
-        let api = api(stage, group);
+    async fn create(cluster: &BenchCluster, group: &str, leases: usize) -> Result<Self> {
+        let api = api(cluster, group);
         let object: DynamicObject = serde_json::from_value(json!({
             "apiVersion": format!("{group}/v1alpha1"), "kind": "ConcurrencyLimit",
             "metadata": {"name": format!("limit-{leases}")}, "spec": {"slots": SLOTS},

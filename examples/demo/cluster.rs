@@ -20,7 +20,7 @@ use super::{Result, cli};
 const NODES: [&str; 3] = ["worker-1", "worker-2", "worker-3"];
 
 /// A control plane and the namespace for the demo pods.
-pub(super) struct Stage {
+pub(super) struct DemoCluster {
     pub(super) plane: ControlPlane,
     pub(super) client: Client,
     pub(super) namespace: String,
@@ -29,9 +29,9 @@ pub(super) struct Stage {
     _nodes: FakeNodes,
 }
 
-impl Stage {
+impl DemoCluster {
     /// Starts a control plane with three nodes.
-    pub(super) async fn set(options: Options) -> Result<Self> {
+    pub(super) async fn start(options: Options) -> Result<Self> {
         let plane = ControlPlane::start(options).await?;
         let nodes = FakeNodes::start(&plane, &NODES, NodeOptions::default()).await?;
         Ok(Self {
@@ -64,13 +64,13 @@ impl Stage {
     }
 
     /// Starts `sluice ui`.
-    pub(super) fn open_page(&self) -> Result<Page> {
+    pub(super) fn start_ui(&self) -> Result<Page> {
         let mut command = Command::new(&self.sluice);
         command.arg("ui").env("KUBECONFIG", self.plane.kubeconfig());
         Ok(Page::open(&mut command)?)
     }
 
-    /// Applies the objects in a file. Jobs are left to [`Stage::create_pods`].
+    /// Applies the objects in a file. Jobs are left to [`DemoCluster::create_pods`].
     pub(super) async fn apply(&self, path: &str) -> Result<()> {
         let mut objects = read_manifests(path)?;
         objects.retain(|object| !is_job(object));

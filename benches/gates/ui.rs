@@ -1,4 +1,4 @@
-//! Part (k): `sluice ui` with 10,000 waiting pods and 1,000 limits. The baseline for the first view is a plain list of the
+//! Part `ui`: `sluice ui` with 10,000 waiting pods and 1,000 limits. The baseline for the first view is a plain list of the
 //! same objects, whose response is discarded.
 
 use std::process::Command;
@@ -11,10 +11,10 @@ use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader, Lines};
 use tokio::net::TcpStream;
 
 use super::Result;
+use super::cluster::{BenchCluster, cpu_seconds, memory};
 use super::controller::{Controller, binary};
 use super::report::{Goal, Report, median};
 use super::scale::{create_limits, create_pods, waiting_pod};
-use super::stage::{Stage, cpu_seconds, memory};
 
 const LIMITS: usize = 1_000;
 const WAITING: usize = 10_000;
@@ -31,19 +31,21 @@ struct Opened {
     lines: Lines<BufReader<TcpStream>>,
 }
 
-pub(super) async fn run(stage: &Stage, report: &mut Report) -> Result<()> {
-    let namespace = stage.plane.namespace("page").await?;
-    let controller = Controller::start(stage, &namespace, false).await?;
-    create_limits(stage, &namespace, LIMITS, 1).await?;
+pub(super) async fn run(cluster: &BenchCluster, report: &mut Report) -> Result<()> {
+    let namespace = cluster.plane.namespace("page").await?;
+    let controller = Controller::start(cluster, &namespace, false).await?;
+    create_limits(cluster, &namespace, LIMITS, 1).await?;
     // One of each limit's pods holds its slot.
-    create_pods(stage, &namespace, WAITING + LIMITS, LIMITS).await?;
+    create_pods(cluster, &namespace, WAITING + LIMITS, LIMITS).await?;
     controller.waits_for_all(WAITING).await?;
-    stage.quiet(&["pods", "concurrencylimits"]).await?;
+    cluster
+        .wait_for_no_writes(&["pods", "concurrencylimits"])
+        .await?;
     let (mut firsts, mut baselines) = (Vec::new(), Vec::new());
     for _ in 0..PAIRS {
-        baselines.push(list(stage).await?.as_secs_f64());
+        baselines.push(list(cluster).await?.as_secs_f64());
         let start = Instant::now();
-        let mut page = Opened::new(stage).await?;
+        let mut page = Opened::new(cluster).await?;
         page.shows(WAITING).await?;
         firsts.push(start.elapsed().as_secs_f64());
         page.page.kill();
@@ -55,12 +57,12 @@ pub(super) async fn run(stage: &Stage, report: &mut Report) -> Result<()> {
     let part = "first view / plain list";
     report.add(part, first / baseline, "", Goal::AtMost(3.0));
 
-    let mut page = Opened::new(stage).await?;
+    let mut page = Opened::new(cluster).await?;
     page.shows(WAITING).await?;
     let id = page.page.id();
     let (cpu, begun) = (cpu_seconds(id)?, Instant::now());
     let mut updates = Vec::new();
-    let pods = stage.pods(&namespace);
+    let pods = cluster.pods(&namespace);
     for number in 1..=UPDATES {
         let pod = serde_json::from_value(waiting_pod(number))?;
         pods.create(&PostParams::default(), &pod).await?;
@@ -82,8 +84,8 @@ pub(super) async fn run(stage: &Stage, report: &mut Report) -> Result<()> {
 }
 
 /// Lists the same objects as the page, in two concurrent requests.
-async fn list(stage: &Stage) -> Result<Duration> {
-    let client = stage.plane.client();
+async fn list(cluster: &BenchCluster) -> Result<Duration> {
+    let client = cluster.plane.client();
     let label = names::MANAGED.replace('/', "%2F");
     let pods = format!(
         "/api/v1/pods?labelSelector={label}%3D{}",
@@ -102,11 +104,11 @@ async fn list(stage: &Stage) -> Result<Duration> {
 }
 
 impl Opened {
-    async fn new(stage: &Stage) -> Result<Self> {
+    async fn new(cluster: &BenchCluster) -> Result<Self> {
         let mut command = Command::new(binary());
         let command = command
             .arg("ui")
-            .env("KUBECONFIG", stage.plane.kubeconfig());
+            .env("KUBECONFIG", cluster.plane.kubeconfig());
         let page = Page::open(command)?;
         let mut stream = TcpStream::connect(page.address).await?;
         let request = format!(

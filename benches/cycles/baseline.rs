@@ -12,7 +12,7 @@ use tokio::sync::Mutex;
 use tokio::task::JoinSet;
 
 use super::Result;
-use super::stage::Stage;
+use super::cluster::BenchCluster;
 
 /// Limit of the baseline, which no controller serves.
 const LIMIT: &str = "floor";
@@ -26,9 +26,9 @@ pub(super) struct Baseline {
 }
 
 impl Baseline {
-    pub(super) async fn set(stage: &Stage, leases: usize) -> Result<Self> {
-        let namespace = stage.plane.namespace("floor").await?;
-        let limits = stage.limits(&namespace);
+    pub(super) async fn set(cluster: &BenchCluster, leases: usize) -> Result<Self> {
+        let namespace = cluster.plane.namespace("floor").await?;
+        let limits = cluster.limits(&namespace);
         let spec = ConcurrencyLimitSpec::with_slots(i32::try_from(leases)?);
         let created = limits
             .create(&PostParams::default(), &ConcurrencyLimit::new(LIMIT, spec))
@@ -43,7 +43,7 @@ impl Baseline {
             )
             .await?;
         Ok(Self {
-            claims: Api::namespaced(stage.client.clone(), &namespace),
+            claims: Api::namespaced(cluster.client.clone(), &namespace),
             limits,
             limit: Arc::new(Mutex::new(written)),
         })

@@ -18,13 +18,13 @@ const NAME_WIDTH: usize = 16;
 const POD_WIDTH: usize = 9;
 
 /// The display state, including the last rows printed.
-pub(super) struct Picture {
+pub(super) struct ProgressDisplay {
     is_terminal: bool,
     lines_on_screen: usize,
     last: BTreeMap<String, Row>,
 }
 
-impl Picture {
+impl ProgressDisplay {
     pub(super) fn new() -> Self {
         Self {
             is_terminal: io::stdout().is_terminal(),

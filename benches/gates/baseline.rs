@@ -11,17 +11,17 @@ use sluice::ledger::{
 };
 
 use super::Result;
+use super::cluster::{BenchCluster, BenchPod, LIMIT};
 use super::observer::{Observer, SilentWatch};
 use super::report::rate;
-use super::stage::{BenchPod, LIMIT, Stage};
 
 /// Opens the gates of new pods over this many connections. Returns gates per second, until the last was observed open.
-pub(super) async fn run(stage: &Stage, pods: usize, connections: usize) -> Result<f64> {
-    let namespace = stage.plane.namespace("floor").await?;
-    let pods = stage.create_pods(&namespace, pods).await?;
-    let mut observer = Observer::start(stage, &namespace).await?;
-    let _simulated_controller_watch = SilentWatch::start(stage, &namespace).await?;
-    let bare = BareLoop::warm(stage, &namespace, connections).await?;
+pub(super) async fn run(cluster: &BenchCluster, pods: usize, connections: usize) -> Result<f64> {
+    let namespace = cluster.plane.namespace("floor").await?;
+    let pods = cluster.create_pods(&namespace, pods).await?;
+    let mut observer = Observer::start(cluster, &namespace).await?;
+    let _simulated_controller_watch = SilentWatch::start(cluster, &namespace).await?;
+    let bare = BareLoop::warm(cluster, &namespace, connections).await?;
     let start = Instant::now();
     let patches = stream::iter(&pods).map(|pod| bare.open(pod));
     let (done, opened) = tokio::join!(
@@ -31,7 +31,7 @@ pub(super) async fn run(stage: &Stage, pods: usize, connections: usize) -> Resul
     done?;
     let last = opened?.last().map_or(start, |it| it.at);
     let rate = rate(pods.len(), last - start);
-    stage.delete_pods(&namespace, pods).await?;
+    cluster.delete_pods(&namespace, pods).await?;
     Ok(rate)
 }
 
@@ -43,8 +43,12 @@ pub(super) struct BareLoop {
 
 impl BareLoop {
     /// A client whose connections are open, as a running controller's are.
-    pub(super) async fn warm(stage: &Stage, namespace: &str, connections: usize) -> Result<Self> {
-        let client = stage.plane.client();
+    pub(super) async fn warm(
+        cluster: &BenchCluster,
+        namespace: &str,
+        connections: usize,
+    ) -> Result<Self> {
+        let client = cluster.plane.client();
         stream::iter(0..connections)
             .map(async |_| {
                 let request = http::Request::get("/version").body(Vec::new())?;

@@ -11,21 +11,24 @@ use sluice_checker::{Assumptions, Scope, check, check_quiescent};
 use sluice_testenv::RequestKind;
 
 use super::Result;
-use super::stage::Stage;
+use super::cluster::DemoCluster;
 
 /// Checks the history and returns a summary. Fails if a limit was ever exceeded or any other
 /// invariant was violated.
 ///
 /// `before` holds the API server's request counts from before the first pod was created.
-pub(super) async fn reach(stage: &Stage, before: &BTreeMap<RequestKind, u64>) -> Result<String> {
-    let requests = stage.plane.api_requests().await?;
-    let events = Api::<Event>::namespaced(stage.client.clone(), &stage.namespace)
+pub(super) async fn check_history(
+    cluster: &DemoCluster,
+    before: &BTreeMap<RequestKind, u64>,
+) -> Result<String> {
+    let requests = cluster.plane.api_requests().await?;
+    let events = Api::<Event>::namespaced(cluster.client.clone(), &cluster.namespace)
         .list(&ListParams::default())
         .await?;
     let ours = |event: &&Event| event.reporting_controller.as_deref() == Some(names::REPORTER);
     let events = events.items.iter().filter(ours).count();
-    let scope = Scope::namespace(&stage.namespace);
-    let history = sluice_testenv::history::record(&stage.plane.etcd_url(), scope).await?;
+    let scope = Scope::namespace(&cluster.namespace);
+    let history = sluice_testenv::history::record(&cluster.plane.etcd_url(), scope).await?;
 
     let nothing = Assumptions::none();
     let mut violations = check(&history, &nothing);
