@@ -136,7 +136,7 @@ impl Cluster {
         for uid in finished {
             self.harness.server.delete_pod(&uid);
         }
-        self.harness.advance(Span::seconds(seconds).0);
+        self.harness.advance_ms(Span::seconds(seconds).0);
     }
 
     /// Delivers all messages, and returns the requests that are not waiting.

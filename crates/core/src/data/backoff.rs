@@ -3,7 +3,7 @@
 //! The jitter is a hash of the object's name instead of a random number. This keeps the ledger
 //! deterministic, and still prevents different objects from retrying in lockstep.
 
-use super::bounds::{BACKOFF_MAX, BACKOFF_MIN, UNANSWERED_BACKOFF_MAX};
+use super::bounds::{BACKOFF_MAX, BACKOFF_MIN, TIMEOUT_BACKOFF_MAX};
 use super::time::Span;
 
 /// Returns the delay before attempt `failures + 1` after a rejection. Doubles from [`BACKOFF_MIN`]
@@ -12,9 +12,9 @@ pub(crate) fn back_off(failures: u32, name: &str) -> Span {
     doubled(failures, name, BACKOFF_MAX)
 }
 
-/// Returns the delay after a timeout. Doubles from [`BACKOFF_MIN`] to [`UNANSWERED_BACKOFF_MAX`].
+/// Returns the delay after a timeout. Doubles from [`BACKOFF_MIN`] to [`TIMEOUT_BACKOFF_MAX`].
 pub(crate) fn back_off_after_timeout(failures: u32, name: &str) -> Span {
-    doubled(failures, name, UNANSWERED_BACKOFF_MAX)
+    doubled(failures, name, TIMEOUT_BACKOFF_MAX)
 }
 
 /// Doubles the delay up to `max`, then adds up to 25% jitter from the FNV-1a hash of `name`.
@@ -41,6 +41,6 @@ mod tests {
         assert!(back_off(3, "a") >= Span(BACKOFF_MIN.0 * 8));
         assert!(back_off(u32::MAX, "a").0 <= BACKOFF_MAX.0 / 4 * 5);
         assert_ne!(back_off(9, "a"), back_off(9, "b"));
-        assert!(back_off_after_timeout(u32::MAX, "a").0 <= UNANSWERED_BACKOFF_MAX.0 / 4 * 5);
+        assert!(back_off_after_timeout(u32::MAX, "a").0 <= TIMEOUT_BACKOFF_MAX.0 / 4 * 5);
     }
 }

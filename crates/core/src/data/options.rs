@@ -1,6 +1,6 @@
 //! Ledger configuration.
 
-use super::bounds::{CLAIM_ENDED_KEPT, NAMESPACE_REQUESTS_KB, REQUESTS_KB};
+use super::bounds::{FINISHED_CLAIM_RETENTION, NAMESPACE_REQUESTS_KB, REQUESTS_KB};
 use super::ids::Name;
 use super::time::Span;
 
@@ -61,7 +61,7 @@ pub struct ClaimOptions {
 impl Default for ClaimOptions {
     fn default() -> Self {
         Self {
-            ended: CLAIM_ENDED_KEPT,
+            ended: FINISHED_CLAIM_RETENTION,
             released: Span(0),
             reuse: true,
         }

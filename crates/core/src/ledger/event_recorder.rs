@@ -10,8 +10,8 @@ use std::collections::BTreeMap;
 use super::Ledger;
 use super::timers::Timer;
 use crate::data::bounds::{
-    EVENT_SUMMARY_EVERY, EVENTS_BURST, EVENTS_PER_SECOND, NOTICE_AFTER, NOTICES_PER_SECOND,
-    RECHECK_EVERY,
+    EVENT_SUMMARY_EVERY, EVENTS_BURST, EVENTS_PER_SECOND, RECHECK_EVERY, WAIT_CHECKS_PER_SECOND,
+    WAIT_EVENT_DELAY,
 };
 use crate::data::{About, Effect, Event, LimitKey, Span, Tick, Uid};
 use crate::limit::Limit;
@@ -108,7 +108,7 @@ impl Ledger {
     /// Schedules an event that reports why a request is waiting, if it is still waiting by then.
     pub(super) fn schedule_wait_event(&mut self, uid: &Uid) {
         if self.options.events {
-            let at = self.context.now.tick.after(NOTICE_AFTER);
+            let at = self.context.now.tick.after(WAIT_EVENT_DELAY);
             self.work_queue.wake(at, Timer::WaitEvent(uid.clone()));
         }
     }
@@ -130,7 +130,7 @@ impl Ledger {
         // The cause can change without any update to the request, so recheck it periodically. The
         // interval grows with the number of requests.
         let waiting = u64::try_from(self.requests.len()).unwrap_or(u64::MAX);
-        let interval = Span::seconds(waiting / NOTICES_PER_SECOND).max(RECHECK_EVERY);
+        let interval = Span::seconds(waiting / WAIT_CHECKS_PER_SECOND).max(RECHECK_EVERY);
         self.work_queue
             .wake(now.after(interval), Timer::WaitEvent(uid.clone()));
         let state = request.queue_state();

@@ -15,7 +15,9 @@ use std::sync::Arc;
 
 use super::Ledger;
 use super::timers::Timer;
-use crate::data::bounds::{ENDLESS_ASIDE, LOOKS_UNCOUNTED, POOL_LOOKS_MAX, REQUEST_LOOKS_MAX};
+use crate::data::bounds::{
+    LIMIT_RECONCILES_MAX, LOOP_GUARD_SUSPENSION, LOOP_GUARD_THRESHOLD, REQUEST_RECONCILES_MAX,
+};
 use crate::data::{LimitKey, Tick, Uid};
 use crate::messages::Cause;
 use crate::queue::QueueState;
@@ -50,7 +52,7 @@ impl Ledger {
     /// Returns `false` if the object is suspended or has been reconciled too often in this pass.
     pub(super) fn may_reconcile(&mut self, make_key: impl FnOnce() -> ReconcileKey) -> bool {
         self.loop_guard.total = self.loop_guard.total.saturating_add(1);
-        if self.loop_guard.total <= LOOKS_UNCOUNTED && self.loop_guard.suspended.is_empty() {
+        if self.loop_guard.total <= LOOP_GUARD_THRESHOLD && self.loop_guard.suspended.is_empty() {
             return true;
         }
 
@@ -64,8 +66,8 @@ impl Ledger {
         let count = self.loop_guard.counts.entry(object.clone()).or_default();
         *count = count.saturating_add(1);
         let max = match object {
-            ReconcileKey::Request(_) => REQUEST_LOOKS_MAX,
-            ReconcileKey::Limit(_) => POOL_LOOKS_MAX,
+            ReconcileKey::Request(_) => REQUEST_RECONCILES_MAX,
+            ReconcileKey::Limit(_) => LIMIT_RECONCILES_MAX,
         };
         if *count <= max {
             return true;
@@ -75,7 +77,7 @@ impl Ledger {
     }
 
     fn suspend(&mut self, object: ReconcileKey) {
-        let until = self.context.now.tick.after(ENDLESS_ASIDE);
+        let until = self.context.now.tick.after(LOOP_GUARD_SUSPENSION);
         let name: Arc<str> = match &object {
             ReconcileKey::Request(uid) => {
                 self.work_queue.wake(until, Timer::Request(uid.clone()));

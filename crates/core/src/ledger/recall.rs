@@ -15,7 +15,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::Ledger;
 use super::timers::Timer;
-use crate::data::bounds::{RATE_PATIENCE, RECALL_TIMEOUT, RECALLS_PER_PASS_MAX, REUSE_QUANTUM};
+use crate::data::bounds::{
+    ALLOTMENT_RECALL_DELAY, RECALL_TIMEOUT, RECALLS_PER_PASS_MAX, REUSE_QUANTUM,
+};
 use crate::data::{
     Amount, ClaimPhase, LedgerBug, LimitKey, Name, ReusePurpose, Tick, Uid, Units, sum,
 };
@@ -320,8 +322,14 @@ impl Ledger {
             let releasing = self.context.pooled.pending_units(key, requester, now);
             let concurrent = need.held.saturating_add(need.largest_take);
             let at = limit.free_at(need.total);
-            at.is_some_and(|at| at <= now.after(RATE_PATIENCE))
-                || limit.refills_in_turn(concurrent, need.total, releasing, RATE_PATIENCE, now)
+            at.is_some_and(|at| at <= now.after(ALLOTMENT_RECALL_DELAY))
+                || limit.refills_in_turn(
+                    concurrent,
+                    need.total,
+                    releasing,
+                    ALLOTMENT_RECALL_DELAY,
+                    now,
+                )
         };
         let limit = self.context.limits.get(key);
         self.soon_free(key, requester) >= need.total

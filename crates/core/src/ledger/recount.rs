@@ -28,7 +28,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::Ledger;
 use super::timers::Timer;
 use crate::data::bounds::{
-    CHANGED_LIMITS_MAX, GONE_CLAIMS_MAX, RAISES_PER_SECOND, RECOUNT_LOOK_EVERY,
+    CHANGED_LIMITS_MAX, GONE_CLAIMS_MAX, RAISES_PER_SECOND, RECOUNT_POLL_INTERVAL,
     RECOUNT_RAISES_IN_FLIGHT,
 };
 use crate::data::{Ask, Attempt, LimitKey, Name, ParsedRequest, RequestView, Span, Tick, Uid};
@@ -275,7 +275,7 @@ impl Ledger {
             if let Some(limit) = self.context.limits.get_mut(key) {
                 limit.set_recount(RecountPhase::Raising(remaining));
             }
-            let next_check = self.context.now.tick.after(RECOUNT_LOOK_EVERY);
+            let next_check = self.context.now.tick.after(RECOUNT_POLL_INTERVAL);
             self.work_queue.wake(next_check, Timer::Limit(key.clone()));
         }
         !must_wait

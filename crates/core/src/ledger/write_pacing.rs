@@ -11,8 +11,8 @@
 use std::collections::BTreeMap;
 
 use crate::data::bounds::{
-    LARGE_STATUS_LEASES, LEASE_BYTES, LEASES_MAX, SHOWN_AFTER, SHOWN_BURST, SHOWN_EVERY,
-    STATUS_BYTES_PER_MS, STATUS_BYTES_PER_MS_ALL,
+    INFO_WRITE_BURST, INFO_WRITE_DELAY, INFO_WRITE_INTERVAL, LARGE_STATUS_LEASES, LEASE_BYTES,
+    LEASES_MAX, STATUS_BYTES_PER_MS, STATUS_BYTES_PER_MS_ALL,
 };
 use crate::data::{LimitKey, Span, Tick};
 
@@ -43,9 +43,9 @@ impl WritePacer {
     /// If there have been few such writes recently, the delay is short. A grant or release is
     /// usually written during the delay and carries the change.
     pub(super) fn schedule_cosmetic(&mut self, now: Tick) -> Tick {
-        self.cosmetic = self.cosmetic.max(now).after(SHOWN_EVERY);
-        let ahead = Span(SHOWN_EVERY.0.saturating_mul(SHOWN_BURST));
-        Tick(self.cosmetic.0.saturating_sub(ahead.0)).max(now.after(SHOWN_AFTER))
+        self.cosmetic = self.cosmetic.max(now).after(INFO_WRITE_INTERVAL);
+        let ahead = Span(INFO_WRITE_INTERVAL.0.saturating_mul(INFO_WRITE_BURST));
+        Tick(self.cosmetic.0.saturating_sub(ahead.0)).max(now.after(INFO_WRITE_DELAY))
     }
 
     /// Accounts for a written status with this many leases. Returns when the limit may write again.
@@ -103,15 +103,18 @@ mod tests {
         let scheduled: Vec<u64> = (0..100)
             .map(|_| pacer.schedule_cosmetic(Tick(5_000)).0)
             .collect();
-        let soon = 5_000 + SHOWN_AFTER.0;
+        let soon = 5_000 + INFO_WRITE_DELAY.0;
         let in_burst = scheduled.iter().filter(|at| **at == soon).count();
-        let meanwhile = SHOWN_AFTER.0 / SHOWN_EVERY.0;
-        assert_eq!(u64::try_from(in_burst), Ok(SHOWN_BURST + meanwhile));
+        let meanwhile = INFO_WRITE_DELAY.0 / INFO_WRITE_INTERVAL.0;
+        assert_eq!(u64::try_from(in_burst), Ok(INFO_WRITE_BURST + meanwhile));
         assert!(scheduled.is_sorted());
-        assert_eq!(scheduled[99], 5_000 + (100 - SHOWN_BURST) * SHOWN_EVERY.0);
+        assert_eq!(
+            scheduled[99],
+            5_000 + (100 - INFO_WRITE_BURST) * INFO_WRITE_INTERVAL.0
+        );
         assert_eq!(
             pacer.schedule_cosmetic(Tick(60_000)),
-            Tick(60_000 + SHOWN_AFTER.0)
+            Tick(60_000 + INFO_WRITE_DELAY.0)
         );
     }
 

@@ -19,7 +19,7 @@
 //! `tests/data/golden`, and on a real control plane in `tests/it`.
 
 use super::Limit;
-use crate::data::bounds::{LEVEL_PARTS_MAX, LEVEL_SHOWN_STEPS};
+use crate::data::bounds::{LEVEL_PARTS_MAX, REFILL_WRITES_MAX};
 use crate::data::{Decay, Lease, Level, LimitObject, LimitState, Span, Tick, Units, sum};
 
 /// A level, the local time at which it was measured, and its drain rate.
@@ -168,7 +168,7 @@ impl Limit {
     /// Returns when to refresh the displayed usage if nothing else changes after `written`: after
     /// each step of the refill, and when it completes. Returns `None` if the level does not drain.
     pub(super) fn next_refresh_at(&self, written: Option<Level>) -> Option<Tick> {
-        let step = self.capacity().div_ceil(LEVEL_SHOWN_STEPS);
+        let step = self.capacity().div_ceil(REFILL_WRITES_MAX);
         self.bucket
             .drains_to(self.units_of(written).saturating_sub(step))
     }

@@ -5,7 +5,7 @@
 //! whole period. `request/release.rs` decides when such a lease is removed.
 
 use super::{Limit, NextWrite, WriteContext};
-use crate::data::bounds::{SETTLING_LAG_MAX, SETTLING_NOTED_EVERY_MIN};
+use crate::data::bounds::{SETTLING_LAG_MAX, SETTLING_WRITE_INTERVAL_MIN};
 use crate::data::{LimitState, Span, Tick, Uid};
 
 /// The checkpoint interval is the shortest remaining time divided by this number.
@@ -52,7 +52,8 @@ impl Limit {
             return;
         };
 
-        let interval = Span(first.since(now).0 / CHECKPOINT_DIVISOR).max(SETTLING_NOTED_EVERY_MIN);
+        let interval =
+            Span(first.since(now).0 / CHECKPOINT_DIVISOR).max(SETTLING_WRITE_INTERVAL_MIN);
         let due = self.settling_written_at.get_or_insert(now).after(interval);
         if due > now && !self.has_outdated_linger(now) {
             result.wakes.push(due);

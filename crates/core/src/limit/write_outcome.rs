@@ -207,7 +207,7 @@ impl Limit {
 mod tests {
     use std::sync::Arc;
 
-    use crate::data::bounds::{BACKOFF_MIN, SHOWN_AFTER};
+    use crate::data::bounds::{BACKOFF_MIN, INFO_WRITE_DELAY};
     use crate::testing::helpers::follower;
     use crate::testing::server::limit;
     use crate::testing::{limit_spec, pod};
@@ -360,7 +360,7 @@ mod tests {
             "a grant may carry the change"
         );
         let later = Now {
-            tick: NOW.tick.after(SHOWN_AFTER),
+            tick: NOW.tick.after(INFO_WRITE_DELAY),
             ..NOW
         };
         ledger.handle(later, Command::Tick);

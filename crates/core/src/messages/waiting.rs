@@ -175,8 +175,8 @@ pub(crate) fn in_namespace(existing: &LimitKey) -> String {
 /// This is only a fallback for controllers that do not write `status.ahead`.
 pub fn ahead_in(message: &str) -> Option<u32> {
     let parts = message.split(['.', ',', ';']);
-    let mut summary_and_usage = parts.filter_map(|part| part.strip_suffix(AHEAD));
-    summary_and_usage.find_map(|number| number.split_whitespace().next()?.parse().ok())
+    let mut positions = parts.filter_map(|part| part.strip_suffix(AHEAD));
+    positions.find_map(|number| number.split_whitespace().next()?.parse().ok())
 }
 
 /// Returns the summary of the message and the usage figures that follow it.

@@ -532,7 +532,7 @@ mod tests {
         };
         harness.server.create_limit(key, spec);
         let uid = harness.server.put_pod(pod("a", "gpu:w")).uid;
-        harness.settle(1);
+        harness.settle_seconds(1);
         let status = harness.controllers[0].ledger.told(&uid, |_| true).unwrap();
         let advice = "is paused; to resume, run `sluice resume gpu -n ns`";
         assert!(status.message.ends_with(advice), "{}", status.message);
@@ -549,7 +549,7 @@ mod tests {
             add_mention(wants, lock("schema--read"), Amount::Exclusive);
         }
         let uid = harness.server.put_pod(view).uid;
-        harness.settle(1);
+        harness.settle_seconds(1);
         let message = harness.ledger().told(&uid, |_| true).unwrap().message;
         assert!(
             message.ends_with("write schema:shared or schema:exclusive"),
@@ -583,7 +583,7 @@ mod tests {
                 harness.server.create_limit(key, spec);
             }
             let uid = harness.server.put_pod(pod("a", "matlab")).uid;
-            harness.settle(1);
+            harness.settle_seconds(1);
             let status = harness.controllers[0].ledger.told(&uid, |_| true).unwrap();
             assert_eq!(status.message, expected);
         }

@@ -19,7 +19,8 @@ use std::collections::BTreeMap;
 
 use super::{PooledClaim, RecallRequester};
 use crate::data::bounds::{
-    RECALL_TIMEOUT, RECALL_TURN, RECALLS_PAUSE, REUSE_QUANTUM, REUSE_QUANTUM_PER_COPY, SLOW_WRITE,
+    RECALL_INTERVAL_MIN, RECALL_TIMEOUT, RECALL_TURN, REUSE_QUANTUM, REUSE_QUANTUM_PER_COPY,
+    SLOW_WRITE,
 };
 use crate::data::{LimitKey, Name, Span, Tick, Uid, Units, sum};
 
@@ -281,7 +282,7 @@ impl PooledClaims {
         if let Some(pool) = self.0.get_mut(key)
             && is_paced
         {
-            pool.next_transfer_at = now.after(RECALLS_PAUSE);
+            pool.next_transfer_at = now.after(RECALL_INTERVAL_MIN);
         }
     }
 

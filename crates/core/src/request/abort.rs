@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use super::patch_retry::{PatchRetry, PatchState};
 use super::{Action, Actions, GrantBackoff, Phase, Request};
-use crate::data::bounds::{OPEN_GATE_REFUSED_PARK, RECOUNT_RAISE_TIMEOUT};
+use crate::data::bounds::{RECOUNT_RAISE_TIMEOUT, REJECTED_GRANT_BACKOFF};
 use crate::data::{Attempt, ClaimAction, ClaimPhase, End, LimitKey, RequestAction, Tick};
 use crate::messages::Cause;
 use crate::queue::{Context, QueueState};
@@ -237,7 +237,7 @@ impl Request {
             && abort.reason == AbortReason::GateRejected
             && abort.retry.failing_since.is_none()
         {
-            let until = context.now.tick.after(OPEN_GATE_REFUSED_PARK);
+            let until = context.now.tick.after(REJECTED_GRANT_BACKOFF);
             let message = abort.retry.message.take().unwrap_or_default();
             self.retry_after = Some(GrantBackoff {
                 until,

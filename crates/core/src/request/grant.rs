@@ -13,7 +13,7 @@ use super::linger::Linger;
 use super::patch_retry::{PatchRetry, PatchState};
 use super::plan::{DurableLease, Plan, PlanEntry, PlannedLease};
 use super::{Action, Actions, Phase, Request};
-use crate::data::bounds::{OPEN_GATE_REFUSED_FOR, OPEN_GATE_UNANSWERED_FOR};
+use crate::data::bounds::{OPEN_GATE_REJECTION_TIMEOUT, OPEN_GATE_RESPONSE_TIMEOUT};
 use crate::data::{
     Amount, Attempt, ClaimAction, ClaimView, GrantedLease, Lease, LimitKey, Micros, OpenGate,
     ReleasePolicy, RequestAction, ReusePurpose, Token,
@@ -282,9 +282,9 @@ impl Request {
         };
 
         let timeout = if retry.rejected {
-            OPEN_GATE_REFUSED_FOR
+            OPEN_GATE_REJECTION_TIMEOUT
         } else {
-            OPEN_GATE_UNANSWERED_FOR
+            OPEN_GATE_RESPONSE_TIMEOUT
         };
         let deadline = retry.failing_since.map(|it| it.after(timeout));
         if deadline.is_some_and(|at| at <= now) && retry.state != PatchState::InFlight {

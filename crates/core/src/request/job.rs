@@ -10,7 +10,7 @@
 use super::live_read::LiveRead;
 use super::termination::DeletionEvidence;
 use super::{Action, Actions, Phase, Request};
-use crate::data::bounds::{JOB_PODS_CHECK_EVERY, JOB_PODS_PATIENCE};
+use crate::data::bounds::{JOB_PODS_CHECK_EVERY, JOB_WITHOUT_PODS_EVENT_DELAY};
 use crate::data::{Effect, PatchOutcome, PodPhase, ReleasePolicy, RequestView, Tick};
 use crate::messages::{Cause, EventMessage};
 use crate::queue::Context;
@@ -126,7 +126,7 @@ impl Request {
             return;
         }
         let since = self.job.podless_since.get_or_insert(now);
-        let at = since.after(JOB_PODS_PATIENCE);
+        let at = since.after(JOB_WITHOUT_PODS_EVENT_DELAY);
         if at > now {
             actions.push(Action::WakeAt(at));
         } else if !self.job.no_pods_reported {

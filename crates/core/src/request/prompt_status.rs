@@ -4,7 +4,7 @@
 //! optional. Tested in `ledger/tests/claims.rs`.
 
 use super::{Action, Actions, Request};
-use crate::data::bounds::{CLAIM_TIMEOUT_LOOK_EVERY, SHORT_TIMEOUT_MAX};
+use crate::data::bounds::{SHORT_TIMEOUT_MAX, TIMEOUT_GRACE_POLL_INTERVAL};
 use crate::data::{ClaimPhase, Span};
 use crate::messages::Cause;
 use crate::queue::{Context, QueueState};
@@ -67,7 +67,10 @@ impl Request {
         let is_near = self.exceeds_timeout(earliest, context);
         if !is_near {
             let delay = self.time_remaining(earliest, context.now);
-            let at = context.now.tick.after(delay.max(CLAIM_TIMEOUT_LOOK_EVERY));
+            let at = context
+                .now
+                .tick
+                .after(delay.max(TIMEOUT_GRACE_POLL_INTERVAL));
             actions.push(Action::WakeAt(at));
         }
         is_near

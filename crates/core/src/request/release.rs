@@ -16,7 +16,9 @@ use std::sync::Arc;
 use super::linger::Linger;
 use super::termination::{DeletionEvidence, classify};
 use super::{Action, Actions, Phase, Release, ReleaseReason, Request};
-use crate::data::bounds::{NODE_CHECK_EVERY, NOTICE_AFTER, RECHECK_EVERY, REFUSED_SETTLE};
+use crate::data::bounds::{
+    KUBELET_REJECTION_LINGER, NODE_CHECK_EVERY, RECHECK_EVERY, WAIT_EVENT_DELAY,
+};
 use crate::data::{
     Containers, End, Lease, LimitKey, Now, ReleasePolicy, RequestAction, RequestText, Span, Tick,
 };
@@ -112,7 +114,8 @@ impl Request {
     }
 
     fn rejected_settling_time(&self) -> Option<Span> {
-        self.was_rejected_by_kubelet().then_some(REFUSED_SETTLE)
+        self.was_rejected_by_kubelet()
+            .then_some(KUBELET_REJECTION_LINGER)
     }
 
     /// Returns `true` if the holder was, or may have been, granted this lease.
@@ -402,7 +405,7 @@ impl Request {
         let waited = context.now.server.since(self.view.arrival);
         actions.push(Action::Granted(waited));
         let seen_for = context.now.tick.since(self.first_seen);
-        if seen_for >= NOTICE_AFTER && self.reported_cause.is_some() {
+        if seen_for >= WAIT_EVENT_DELAY && self.reported_cause.is_some() {
             let event = EventMessage::Granted(self.view.kind(), waited.0 / 1000);
             actions.push(Action::Emit(event));
         }

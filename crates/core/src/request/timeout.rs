@@ -8,8 +8,8 @@
 
 use super::{Action, Actions, Request};
 use crate::data::bounds::{
-    CLAIM_TIMEOUT_GRACE, CLAIM_TIMEOUT_LOOK_EVERY, CLOCK_SETTLES_AFTER, RECOUNT_TIMEOUT_GRACE,
-    SLOW_WRITE, TRY_ONCE_RECALL_TIMEOUT,
+    CLAIM_TIMEOUT_GRACE, CLOCK_SETTLES_AFTER, RECOUNT_TIMEOUT_GRACE, SLOW_WRITE,
+    TIMEOUT_GRACE_POLL_INTERVAL, TRY_ONCE_RECALL_TIMEOUT,
 };
 use crate::data::{Ask, Attempt, LimitKey, Now, ParsedRequest, RequestAction, Span};
 use crate::limit::RecountPhase;
@@ -146,7 +146,7 @@ impl Request {
         };
         let remaining = match self.time_remaining(timeout, context.now) {
             // Poll during the grace period.
-            Span(0) if self.fails_on_timeout() => CLAIM_TIMEOUT_LOOK_EVERY,
+            Span(0) if self.fails_on_timeout() => TIMEOUT_GRACE_POLL_INTERVAL,
             remaining => remaining,
         };
         if remaining > Span(0) {

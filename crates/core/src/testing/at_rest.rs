@@ -19,10 +19,10 @@ pub(crate) fn assert_finished_requests_cost_nothing(seed: u64, harness: &mut Har
         harness.wake(controller);
     }
     harness.server.create_limit(limit("late"), limit_spec(1));
-    harness.settle(2 * OBSERVED_SECONDS);
+    harness.settle_seconds(2 * OBSERVED_SECONDS);
 
     harness.traffic = Some(Vec::new());
-    harness.settle(OBSERVED_SECONDS);
+    harness.settle_seconds(OBSERVED_SECONDS);
     let mut traffic = harness.traffic.take().unwrap_or_default();
     traffic.retain(|effect| !is_outstanding_work(harness, effect));
     assert!(traffic.is_empty(), "seed {seed}: not quiet: {traffic:?}");

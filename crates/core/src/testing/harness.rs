@@ -237,8 +237,14 @@ impl Harness {
         self.controllers[index].late.extend(writes);
     }
 
-    /// Advances all clocks.
+    /// The previous name of [`Harness::advance_ms`].
+    #[deprecated(note = "renamed to `advance_ms`")]
     pub fn advance(&mut self, milliseconds: u64) {
+        self.advance_ms(milliseconds);
+    }
+
+    /// Advances all clocks.
+    pub fn advance_ms(&mut self, milliseconds: u64) {
         self.tick += milliseconds;
         self.server.clock = Micros(self.server.clock.0 + milliseconds * 1000);
         let now = self.now();
@@ -427,10 +433,10 @@ impl Harness {
     }
 
     /// Advances time in steps of 100 ms, delivering all messages after each step.
-    pub(crate) fn settle(&mut self, seconds: u64) {
+    pub(crate) fn settle_seconds(&mut self, seconds: u64) {
         for _ in 0..seconds * 10 {
             self.drain();
-            self.advance(100);
+            self.advance_ms(100);
         }
         self.drain();
     }

@@ -29,7 +29,7 @@ pub(crate) fn harness_with_specs<'a>(
     for (name, spec) in limits {
         harness.server.create_limit(limit(name), spec);
     }
-    harness.settle(1);
+    harness.settle_seconds(1);
     harness
 }
 

@@ -71,7 +71,7 @@ fn run(seed: u64, check: EntryCheck, bug: Option<SeededBug>) -> Result<Coverage,
         }
         if harness.rng.one_in(6) || !harness.step() {
             let delay = 1 + harness.rng.roll(700);
-            harness.advance(delay);
+            harness.advance_ms(delay);
         }
         if let Err(violation) = reader.read(&harness.server) {
             let log = harness.server.format_log(40);
@@ -146,13 +146,13 @@ fn converge(seed: u64, harness: &mut Harness, reader: &mut LogReader) -> Result<
     harness.faults = 0;
     sweep(harness);
     for _ in 0..2 {
-        harness.settle(20);
+        harness.settle_seconds(20);
         change_family(harness);
     }
     create_family(harness, None);
-    harness.settle(5);
+    harness.settle_seconds(5);
     collect_garbage(harness);
-    harness.settle(30);
+    harness.settle_seconds(30);
     at_rest::assert_restart_changes_nothing(seed, harness);
 
     for (name, slots) in [("gpu", 2), ("db", 1), ("net", 3)] {
@@ -169,15 +169,15 @@ fn converge(seed: u64, harness: &mut Harness, reader: &mut LogReader) -> Result<
     if has_names(seed) {
         restore_named_limits(harness);
     }
-    harness.settle(30);
+    harness.settle_seconds(30);
     assert_all_counted(seed, harness);
     terminate_all(seed, harness, reader)?;
     // Allow time for presumed terminations to settle, idle worker limits to be deleted, and the
     // third worker to be registered.
-    harness.settle(200);
+    harness.settle_seconds(200);
     operator_acts(harness);
     terminate_all(seed, harness, reader)?;
-    harness.settle(60);
+    harness.settle_seconds(60);
     let stuck: Vec<String> = harness
         .server
         .pods
@@ -230,7 +230,7 @@ fn converge(seed: u64, harness: &mut Harness, reader: &mut LogReader) -> Result<
 /// Terminates running holders until none remain.
 fn terminate_all(seed: u64, harness: &mut Harness, reader: &mut LogReader) -> Result<(), String> {
     for _ in 0..120 {
-        harness.settle(20);
+        harness.settle_seconds(20);
         reader.read(&harness.server).map_err(|violation| {
             let log = harness.server.format_log(60);
             format!("seed {seed} after the faults: {violation}\n{log}")

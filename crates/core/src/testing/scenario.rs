@@ -43,7 +43,7 @@ impl ScenarioRunner {
         self.command(verb, &words);
         let from = self.harness.server.log.len();
         match verb {
-            "advance" => self.harness.settle(words[0].parse().unwrap()),
+            "advance" => self.harness.settle_seconds(words[0].parse().unwrap()),
             _ => self.harness.drain(),
         }
         self.write_transcript(from, out);

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use super::Ledger;
 use super::{CompletedList, ListFreshness};
 use crate::data::backoff::back_off_after_timeout;
-use crate::data::bounds::{LIST_BURST, LIST_PAUSE_FACTOR, LIST_PAUSE_MAX, WATCH_PATIENCE};
+use crate::data::bounds::{LIMIT_WATCH_TIMEOUT, LIST_BURST, LIST_DELAY_FACTOR, LIST_DELAY_MAX};
 use crate::data::{Effect, LimitKey, RequestView, Span};
 use crate::ledger::timers::Timer;
 use crate::limit::{Limit, RecountPhase};
@@ -26,8 +26,8 @@ impl Ledger {
         let now = self.context.now.tick;
         match limit.unwatched_since() {
             None => ListFreshness::Reusable(*at),
-            Some(at) if at.after(WATCH_PATIENCE) > now => {
-                ListFreshness::AwaitingWatch(at.after(WATCH_PATIENCE))
+            Some(at) if at.after(LIMIT_WATCH_TIMEOUT) > now => {
+                ListFreshness::AwaitingWatch(at.after(LIMIT_WATCH_TIMEOUT))
             }
             Some(_) => ListFreshness::Stale,
         }
@@ -142,10 +142,10 @@ impl Ledger {
         let now = self.context.now.tick;
         let recounts = &mut self.recounts;
         let elapsed = now.since(recounts.list_started);
-        let delay = Span(elapsed.0.saturating_mul(LIST_PAUSE_FACTOR));
+        let delay = Span(elapsed.0.saturating_mul(LIST_DELAY_FACTOR));
         recounts.list_spent = recounts.list_spent.max(now).after(delay);
         let ahead = recounts.list_spent.since(now).minus(LIST_BURST);
-        recounts.list_after = now.after(ahead.min(LIST_PAUSE_MAX));
+        recounts.list_after = now.after(ahead.min(LIST_DELAY_MAX));
         self.work_queue.wake(recounts.list_after, Timer::Listing);
     }
 

@@ -30,7 +30,7 @@ fn request_waits_when_the_lease_list_is_full() {
     let uids: Vec<Uid> = (0..=LEASES_MAX)
         .map(|number| create(&mut harness, &format!("p{number}")))
         .collect();
-    harness.settle(4);
+    harness.settle_seconds(4);
     assert_eq!(status(&harness, "gpu").leases.len(), LEASES_MAX);
     let last = &uids[LEASES_MAX];
     assert!(!is_gate_open(&harness, last));
@@ -38,7 +38,7 @@ fn request_waits_when_the_lease_list_is_full() {
     assert_eq!(state(&harness, last), Some(full));
     assert!(has_event(&harness, "LeasesFull"), "{:?}", harness.events);
     terminate(&mut harness, &uids[0]);
-    harness.settle(2);
+    harness.settle_seconds(2);
     assert!(is_gate_open(&harness, last));
 }
 
@@ -52,18 +52,18 @@ fn too_many_running_holders_block_grants() {
             harness.server.put_pod(view).uid
         })
         .collect();
-    harness.settle(1);
+    harness.settle_seconds(1);
     harness.server.create_limit(limit("gpu"), limit_spec(5_000));
-    harness.settle(2);
+    harness.settle_seconds(2);
     let uid = create(&mut harness, "late");
-    harness.settle(2);
+    harness.settle_seconds(2);
     let ready = status(&harness, "gpu").conditions["Ready"].clone();
     assert_eq!((ready.holds, &*ready.reason), (false, "TooManyHolders"));
     assert!(!is_gate_open(&harness, &uid));
     // The remaining holders fit into the status.
     terminate(&mut harness, &uids[0]);
     terminate(&mut harness, &uids[1]);
-    harness.settle(3);
+    harness.settle_seconds(3);
     assert!(status(&harness, "gpu").fenced);
     assert!(is_gate_open(&harness, &uid));
     assert_eq!(status(&harness, "gpu").entries().count(), LEASES_MAX);
@@ -76,7 +76,7 @@ fn status_rejected_for_one_request_is_written_for_the_others() {
     let uids: Vec<Uid> = ["a", "b", "bad", "c", "d"]
         .map(|name| create(&mut harness, name))
         .into();
-    harness.settle(60);
+    harness.settle_seconds(60);
     for uid in &uids {
         assert_eq!(
             is_gate_open(&harness, uid),
@@ -86,7 +86,7 @@ fn status_rejected_for_one_request_is_written_for_the_others() {
     }
     assert!(has_event(&harness, "RevealRefused"), "{:?}", harness.events);
     harness.rejected_holders.clear();
-    harness.settle(150);
+    harness.settle_seconds(150);
     assert!(is_gate_open(&harness, &uids[2]));
 }
 
@@ -95,17 +95,17 @@ fn denied_gate_patch_frees_slots_for_the_next_request() {
     let mut harness = harness(&[("gpu", 1)]);
     harness.denied.push(PatchKind::OpenGate);
     let uid = create(&mut harness, "a");
-    harness.settle(2);
+    harness.settle_seconds(2);
     assert_eq!(status(&harness, "gpu").leases.len(), 0);
-    harness.settle(10);
+    harness.settle_seconds(10);
     assert!(has_event(&harness, "RevealRefused"), "{:?}", harness.events);
     // The controller retries after two minutes.
     harness.denied.clear();
     let next = create(&mut harness, "b");
-    harness.settle(2);
+    harness.settle_seconds(2);
     assert!(is_gate_open(&harness, &next));
     terminate(&mut harness, &next);
-    harness.settle(180);
+    harness.settle_seconds(180);
     assert!(is_gate_open(&harness, &uid));
 }
 
@@ -116,13 +116,13 @@ fn pod_whose_attempt_cannot_be_raised_keeps_its_slots() {
         .denied
         .extend([PatchKind::OpenGate, PatchKind::RaiseAttempt]);
     let uid = create(&mut harness, "a");
-    harness.settle(200);
+    harness.settle_seconds(200);
     assert_eq!(status(&harness, "gpu").leases.len(), 1);
     assert!(has_event(&harness, "AbortRefused"), "{:?}", harness.events);
     // A webhook recovers after minutes of downtime. The next retry raises the attempt, and the pod
     // starts immediately.
     harness.denied.clear();
-    harness.settle(BACKOFF_MAX.0.div_ceil(1_000) + 2);
+    harness.settle_seconds(BACKOFF_MAX.0.div_ceil(1_000) + 2);
     assert!(is_gate_open(&harness, &uid));
 }
 
@@ -133,7 +133,7 @@ fn restored_gated_pod_fails_if_its_lease_has_the_last_attempt() {
     running.gates.ours = None;
     set_attempt(&mut running, Attempt::TimedOut);
     let a = harness.server.put_pod(running).uid;
-    harness.settle(1);
+    harness.settle_seconds(1);
     let attempts = |harness: &Harness| -> Vec<Attempt> {
         let status = status(harness, "gpu");
         status.leases.iter().map(|lease| lease.attempt).collect()
@@ -143,7 +143,7 @@ fn restored_gated_pod_fails_if_its_lease_has_the_last_attempt() {
     // counting up to it.
     harness.server.put_pod(pod("a", "gpu=1"));
     let b = create(&mut harness, "b");
-    harness.settle(5);
+    harness.settle_seconds(5);
     let restored = &harness.server.pods[&a];
     assert_eq!(restored.attempt, Some(Attempt::TimedOut));
     assert!(has_terminated(&harness, &a));
@@ -158,7 +158,7 @@ fn highest_attempt_number_is_followed_by_timed_out() {
     let mut view = pod("a", "gpu=1");
     set_attempt(&mut view, Attempt::Number(u32::MAX));
     let a = harness.server.put_pod(view).uid;
-    harness.settle(70);
+    harness.settle_seconds(70);
     assert_eq!(harness.server.pods[&a].attempt, Some(Attempt::TimedOut));
     assert!(status(&harness, "gpu").leases.is_empty());
 }
@@ -169,7 +169,7 @@ fn many_waiting_pods_are_summarized_in_one_event() {
     for number in 0..300 {
         create(&mut harness, &format!("p{number}"));
     }
-    harness.settle(60);
+    harness.settle_seconds(60);
     let many = harness
         .events
         .iter()

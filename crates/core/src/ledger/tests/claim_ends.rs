@@ -18,7 +18,7 @@ fn cancelling_during_a_grant_leaks_nothing() {
         harness.step();
     }
     release(&mut harness, &one);
-    harness.settle(3);
+    harness.settle_seconds(3);
     assert_eq!(phase(&harness, &one), None);
     assert_eq!(holders(&harness, "gpu"), [""; 0]);
 }
@@ -27,9 +27,9 @@ fn cancelling_during_a_grant_leaks_nothing() {
 fn operator_release_revokes_the_claim_and_frees_its_slots() {
     let mut harness = harness(&[("gpu", 1)]);
     let one = create(&mut harness, claim("one", "gpu=1", 600));
-    harness.settle(1);
+    harness.settle_seconds(1);
     operator_release(&mut harness, "gpu", &one);
-    harness.settle(2);
+    harness.settle_seconds(2);
     assert_eq!(phase(&harness, &one), Some(ClaimPhase::Revoked));
     assert_eq!(holders(&harness, "gpu"), [""; 0]);
 }
@@ -40,24 +40,24 @@ fn operator_release_revokes_the_claim_and_frees_its_slots() {
 fn operator_frees_the_slots_of_a_claim_that_cannot_be_revoked() {
     let mut harness = harness(&[("gpu", 1)]);
     let one = create(&mut harness, claim("one", "gpu=1", 600));
-    harness.settle(1);
+    harness.settle_seconds(1);
     harness.denied.push(PatchKind::Revoke);
     operator_release(&mut harness, "gpu", &one);
-    harness.settle(5);
+    harness.settle_seconds(5);
     assert_eq!(
         holders(&harness, "gpu"),
         ["one"],
         "the holder may still be notified"
     );
-    harness.settle(30);
+    harness.settle_seconds(30);
     assert_eq!(phase(&harness, &one), Some(ClaimPhase::Granted));
     assert_eq!(holders(&harness, "gpu"), [""; 0]);
     let next = create(&mut harness, claim("next", "gpu=1", 600));
-    harness.settle(30);
+    harness.settle_seconds(30);
     assert_eq!(phase(&harness, &next), Some(ClaimPhase::Granted));
     assert_eq!(holders(&harness, "gpu"), ["next"]);
     harness.denied.clear();
-    harness.settle(15);
+    harness.settle_seconds(15);
     assert_eq!(phase(&harness, &one), Some(ClaimPhase::Revoked));
 }
 
@@ -67,11 +67,11 @@ fn concurrent_renewal_does_not_delay_a_revocation() {
     let mut view = claim("one", "gpu=1", 20);
     view.claim.as_mut().unwrap().hold_max = Some(Span::seconds(10));
     let one = create(&mut harness, view);
-    harness.settle(9);
+    harness.settle_seconds(9);
     renew(&mut harness, &one);
     // The revocation is sent before the watch delivers the renewal.
-    harness.advance(2_000);
-    harness.settle(1);
+    harness.advance_ms(2_000);
+    harness.settle_seconds(1);
     assert_eq!(phase(&harness, &one), Some(ClaimPhase::Revoked));
 }
 
@@ -81,11 +81,11 @@ fn max_hold_revokes_a_renewed_claim_and_its_slots_linger() {
     let mut view = claim("one", "gpu=1", 20);
     view.claim.as_mut().unwrap().hold_max = Some(Span::seconds(30));
     let one = create(&mut harness, view);
-    harness.settle(15);
+    harness.settle_seconds(15);
     renew(&mut harness, &one);
-    harness.settle(14);
+    harness.settle_seconds(14);
     renew(&mut harness, &one);
-    harness.settle(2);
+    harness.settle_seconds(2);
     assert_eq!(phase(&harness, &one), Some(ClaimPhase::Revoked));
     assert_eq!(
         holders(&harness, "gpu"),
@@ -93,7 +93,7 @@ fn max_hold_revokes_a_renewed_claim_and_its_slots_linger() {
         "the holder may not have observed the revocation"
     );
     release(&mut harness, &one);
-    harness.settle(1);
+    harness.settle_seconds(1);
     assert_eq!(
         holders(&harness, "gpu"),
         [""; 0],
@@ -114,10 +114,10 @@ fn pod_bound_claim_needs_no_renewals() {
     let mut view = claim("one", "gpu=1", 20);
     view.claim.as_mut().unwrap().pod = Some((pod.clone(), "worker".into()));
     let one = create(&mut harness, view);
-    harness.settle(100);
+    harness.settle_seconds(100);
     assert_eq!(phase(&harness, &one), Some(ClaimPhase::Granted));
     terminate(&mut harness, &pod);
-    harness.settle(17);
+    harness.settle_seconds(17);
     assert_eq!(phase(&harness, &one), Some(ClaimPhase::Revoked));
     assert_eq!(holders(&harness, "gpu"), [""; 0]);
 }
@@ -126,11 +126,11 @@ fn pod_bound_claim_needs_no_renewals() {
 fn failover_restarts_leases_and_revokes_no_claim_early() {
     let mut harness = harness(&[("gpu", 1)]);
     let one = create(&mut harness, claim("one", "gpu=1", 20));
-    harness.settle(18);
+    harness.settle_seconds(18);
     harness.crash(0);
-    harness.settle(20);
+    harness.settle_seconds(20);
     assert_eq!(phase(&harness, &one), Some(ClaimPhase::Granted));
-    harness.settle(3);
+    harness.settle_seconds(3);
     assert_eq!(phase(&harness, &one), Some(ClaimPhase::Revoked));
 }
 
@@ -147,7 +147,7 @@ fn outage_leaves_holders_time_to_renew() {
     let alive = create(&mut harness, claim("alive", "gpu=1", 60));
     create(&mut harness, claim("dead", "gpu=1", 60));
     create(&mut harness, claim("short", "gpu=1", 20));
-    harness.settle(1);
+    harness.settle_seconds(1);
     // The ledger is not polled during an outage.
     harness.tick += 120_000;
     let ledger = &mut harness.controllers[0].ledger;
@@ -157,10 +157,10 @@ fn outage_leaves_holders_time_to_renew() {
     };
     ledger.handle(now, Command::Tick);
     suspend_expiry(&mut harness);
-    harness.settle(29);
+    harness.settle_seconds(29);
     assert_eq!(holders(&harness, "gpu"), ["alive", "dead", "short"]);
     renew(&mut harness, &alive);
-    harness.settle(2);
+    harness.settle_seconds(2);
     assert_eq!(holders(&harness, "gpu"), ["alive"]);
 }
 
@@ -169,12 +169,12 @@ fn repeated_outages_do_not_restart_a_long_lease() {
     let mut harness = harness(&[("gpu", 1)]);
     let one = create(&mut harness, claim("one", "gpu=1", 200));
     for _ in 0..4 {
-        harness.settle(50);
+        harness.settle_seconds(50);
         suspend_expiry(&mut harness);
     }
-    harness.settle(29);
+    harness.settle_seconds(29);
     assert_eq!(phase(&harness, &one), Some(ClaimPhase::Granted));
-    harness.settle(2);
+    harness.settle_seconds(2);
     assert_eq!(phase(&harness, &one), Some(ClaimPhase::Revoked));
 }
 
@@ -182,15 +182,15 @@ fn repeated_outages_do_not_restart_a_long_lease() {
 fn competing_leaders_do_not_delay_lease_expiry() {
     let mut harness = harness(&[("gpu", 1), ("db", 9)]);
     let dead = create(&mut harness, claim("dead", "gpu=1", 45));
-    harness.settle(1);
+    harness.settle_seconds(1);
     for round in 0..5 {
         let rival = harness.start();
         let leader = std::mem::replace(&mut harness.controllers[0], rival);
         let epoch = leader.ledger.epoch();
         create(&mut harness, pod(&format!("pod-{round}"), "db"));
-        harness.settle(1);
+        harness.settle_seconds(1);
         harness.controllers[0] = leader;
-        harness.settle(9);
+        harness.settle_seconds(9);
         assert!(harness.controllers[0].ledger.epoch() > epoch);
     }
     assert_eq!(phase(&harness, &dead), Some(ClaimPhase::Revoked));
@@ -202,13 +202,13 @@ fn renewals_write_no_status() {
     let uids: Vec<Uid> = (0..4)
         .map(|number| create(&mut harness, claim(&format!("c{number}"), "gpu=1", 30)))
         .collect();
-    harness.settle(8);
+    harness.settle_seconds(8);
     let before = harness.server.limits[&limit("gpu")].version;
     for _ in 0..10 {
         for uid in &uids {
             renew(&mut harness, uid);
         }
-        harness.settle(10);
+        harness.settle_seconds(10);
     }
     assert_eq!(harness.server.limits[&limit("gpu")].version, before);
 }

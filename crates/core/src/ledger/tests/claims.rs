@@ -19,7 +19,7 @@ fn claim_is_granted_released_and_deleted() {
     let mut harness = harness(&[("gpu", 1)]);
     let one = create(&mut harness, claim("one", "gpu=1", 60));
     let two = create(&mut harness, pod("two", "gpu=1"));
-    harness.settle(1);
+    harness.settle_seconds(1);
     assert_eq!(phase(&harness, &one), Some(ClaimPhase::Granted));
     let granted = harness.server.pods[&one].granted.clone().unwrap();
     assert!(granted.leases[0].token > Token(0));
@@ -29,7 +29,7 @@ fn claim_is_granted_released_and_deleted() {
         (HolderKind::Claim, Some(Span::seconds(63)))
     );
     release(&mut harness, &one);
-    harness.settle(1);
+    harness.settle_seconds(1);
     assert_eq!(phase(&harness, &one), None, "the claim is deleted");
     assert_eq!(holders(&harness, "gpu"), ["two"]);
     assert!(is_gate_open(&harness, &two));
@@ -41,22 +41,22 @@ fn claim_is_granted_released_and_deleted() {
 fn claim_expires_only_without_renewals() {
     let mut harness = harness(&[("gpu", 1)]);
     let one = create(&mut harness, claim("one", "gpu=1", 20));
-    harness.settle(1);
+    harness.settle_seconds(1);
     for _ in 0..5 {
-        harness.settle(15);
+        harness.settle_seconds(15);
         renew(&mut harness, &one);
     }
     assert_eq!(phase(&harness, &one), Some(ClaimPhase::Granted));
-    harness.settle(20);
+    harness.settle_seconds(20);
     assert_eq!(
         phase(&harness, &one),
         Some(ClaimPhase::Granted),
         "not revoked before 1.05 times the lease"
     );
-    harness.settle(2);
+    harness.settle_seconds(2);
     assert_eq!(phase(&harness, &one), Some(ClaimPhase::Revoked));
     assert_eq!(holders(&harness, "gpu"), [""; 0]);
-    harness.settle(301);
+    harness.settle_seconds(301);
     assert_eq!(
         phase(&harness, &one),
         None,
@@ -72,7 +72,7 @@ fn limit_caps_the_lease_duration() {
     });
     create(&mut harness, claim("long", "gpu=1", 600));
     create(&mut harness, claim("short", "gpu=1", 20));
-    harness.settle(1);
+    harness.settle_seconds(1);
     assert_eq!(holders(&harness, "gpu"), ["long", "short"]);
     let stats = harness.controllers[0].ledger.take_stats();
     assert_eq!((stats.grants, stats.leases_shortened), (2, 1));
@@ -85,7 +85,7 @@ fn claim_deleted_while_its_limit_is_disabled_still_counts_afterwards() {
         ..limit_spec(1)
     });
     let one = create(&mut harness, claim("one", "gpu=1", 20));
-    harness.settle(1);
+    harness.settle_seconds(1);
     assert_eq!(phase(&harness, &one), Some(ClaimPhase::Granted));
     assert_eq!(
         holders(&harness, "gpu"),
@@ -93,17 +93,17 @@ fn claim_deleted_while_its_limit_is_disabled_still_counts_afterwards() {
         "a Disabled limit counts no holders"
     );
     harness.server.delete_pod(&one);
-    harness.settle(2);
+    harness.settle_seconds(2);
     edit(&mut harness, "gpu", |spec| spec.mode = Mode::Active);
     let two = create(&mut harness, claim("two", "gpu=1", 600));
-    harness.settle(10);
+    harness.settle_seconds(10);
     assert_eq!(
         holders(&harness, "gpu"),
         ["one"],
         "the holder may still consider its lease valid"
     );
     assert_eq!(phase(&harness, &two), Some(ClaimPhase::Pending));
-    harness.settle(12);
+    harness.settle_seconds(12);
     assert_eq!(holders(&harness, "gpu"), ["two"]);
 }
 
@@ -111,12 +111,12 @@ fn claim_deleted_while_its_limit_is_disabled_still_counts_afterwards() {
 fn lease_of_an_unknown_claim_lingers_after_failover() {
     let mut harness = harness(&[("gpu", 1)]);
     let one = create(&mut harness, claim("one", "gpu=1", 20));
-    harness.settle(1);
+    harness.settle_seconds(1);
     harness.server.delete_pod(&one);
     harness.crash(0);
-    harness.settle(20);
+    harness.settle_seconds(20);
     assert_eq!(holders(&harness, "gpu"), ["one"]);
-    harness.settle(3);
+    harness.settle_seconds(3);
     assert_eq!(holders(&harness, "gpu"), [""; 0]);
 }
 
@@ -124,10 +124,10 @@ fn lease_of_an_unknown_claim_lingers_after_failover() {
 fn claim_released_before_its_deletion_frees_its_slots_immediately() {
     let mut harness = harness(&[("gpu", 1)]);
     let one = create(&mut harness, claim("one", "gpu=1", 600));
-    harness.settle(1);
+    harness.settle_seconds(1);
     release(&mut harness, &one);
     harness.server.delete_pod(&one);
-    harness.settle(2);
+    harness.settle_seconds(2);
     assert_eq!(holders(&harness, "gpu"), [""; 0]);
 }
 
@@ -145,7 +145,7 @@ fn claim_that_ignores_missing_limits_is_denied_by_a_small_one() {
             wants.ignore_missing = true;
         }
         let uid = create(&mut harness, view);
-        harness.settle(2);
+        harness.settle_seconds(2);
         assert_eq!(phase(&harness, &uid), Some(expected), "{name}");
     }
 }
@@ -160,21 +160,21 @@ fn missing_or_small_limit_denies_only_new_claims() {
         wants.deny_missing = false;
     }
     let lenient = create(&mut harness, lenient);
-    harness.settle(2);
+    harness.settle_seconds(2);
     assert_eq!(phase(&harness, &missing), Some(ClaimPhase::Denied));
     assert_eq!(phase(&harness, &large), Some(ClaimPhase::Denied));
     assert_eq!(phase(&harness, &lenient), Some(ClaimPhase::Pending));
     edit(&mut harness, "gpu", |spec| spec.capacity = 0);
-    harness.settle(1);
+    harness.settle_seconds(1);
     let waits = create(&mut harness, claim("waits", "gpu=1", 60));
-    harness.settle(2);
+    harness.settle_seconds(2);
     assert_eq!(
         phase(&harness, &waits),
         Some(ClaimPhase::Pending),
         "the limit is scaled to zero"
     );
     harness.server.delete_limit(&limit("gpu"));
-    harness.settle(2);
+    harness.settle_seconds(2);
     assert_eq!(
         phase(&harness, &waits),
         Some(ClaimPhase::Pending),
@@ -192,7 +192,7 @@ fn cause_is_reported_promptly_if_the_client_depends_on_it() {
         [&short, &long].map(|uid| harness.server.pods[uid].claim.as_ref().unwrap().explained)
     };
     harness.drain();
-    harness.advance(bounds::CLAIM_TIMEOUT_LOOK_EVERY.0);
+    harness.advance_ms(bounds::TIMEOUT_GRACE_POLL_INTERVAL.0);
     harness.drain();
     assert_eq!(explained(&harness), [true, false]);
     harness.server.delete_limit(&limit("gpu"));
@@ -204,9 +204,9 @@ fn cause_is_reported_promptly_if_the_client_depends_on_it() {
 fn zero_timeout_request_is_tried_once() {
     let mut harness = harness(&[("gpu", 1)]);
     let one = create(&mut harness, claim_with_timeout("one", 0));
-    harness.settle(1);
+    harness.settle_seconds(1);
     let two = create(&mut harness, claim_with_timeout("two", 0));
-    harness.settle(2);
+    harness.settle_seconds(2);
     assert_eq!(phase(&harness, &one), Some(ClaimPhase::Granted));
     assert_eq!(phase(&harness, &two), Some(ClaimPhase::TimedOut));
 }
@@ -225,7 +225,7 @@ fn zero_timeout_request_outlasts_the_rollback_of_a_withdrawn_claim() {
 
             release(&mut harness, &withdrawn);
             let once = create(&mut harness, claim_with_timeout("once", 0));
-            harness.settle(2);
+            harness.settle_seconds(2);
             let found = phase(&harness, &once);
             assert_eq!(
                 found,
@@ -243,13 +243,13 @@ fn zero_timeout_request_is_decided_on_a_new_limit() {
     // The limit is not fenced yet, but requests that fit are still granted.
     let one = create(&mut harness, claim_with_timeout("one", 0));
     let two = create(&mut harness, claim_with_timeout("two", 0));
-    harness.settle(1);
+    harness.settle_seconds(1);
     for uid in [&one, &two] {
         assert_eq!(phase(&harness, uid), Some(ClaimPhase::Granted));
     }
     let waits = create(&mut harness, claim("waits", "gpu=1", 60));
     let three = create(&mut harness, claim_with_timeout("three", 0));
-    harness.settle(1);
+    harness.settle_seconds(1);
     assert_eq!(phase(&harness, &waits), Some(ClaimPhase::Pending));
     assert_eq!(phase(&harness, &three), Some(ClaimPhase::TimedOut));
 }
@@ -267,14 +267,14 @@ fn dead_process_costs_one_expiry() {
     for number in 0..16 {
         claim_of(&mut harness, &format!("task-{number}"), "gpu=1", "worker");
     }
-    harness.settle(1);
+    harness.settle_seconds(1);
     let next = create(&mut harness, pod("next", "gpu=1"));
-    harness.settle(60);
+    harness.settle_seconds(60);
     assert!(!is_gate_open(&harness, &next));
     // The harness fires timers once per second.
-    harness.settle(20);
+    harness.settle_seconds(20);
     assert!(is_gate_open(&harness, &next));
-    harness.settle(310);
+    harness.settle_seconds(310);
     assert_eq!(
         harness.controllers[0].ledger.context.sessions,
         Default::default()
@@ -287,13 +287,13 @@ fn expiry_does_not_affect_an_active_session_or_another_user() {
         let mut harness = harness(&[("gpu", 1), ("db", 1)]);
         claim_of(&mut harness, "abandoned", "gpu=1", "worker");
         let held = claim_of(&mut harness, "held", "db=1", "worker");
-        harness.settle(1);
+        harness.settle_seconds(1);
         let waiting = claim_of(&mut harness, "waiting", "gpu=1", user);
-        harness.settle(55);
+        harness.settle_seconds(55);
         if renews {
             renew(&mut harness, &held);
         }
-        harness.settle(18);
+        harness.settle_seconds(18);
         assert_eq!(
             phase(&harness, &waiting),
             Some(ClaimPhase::Granted),

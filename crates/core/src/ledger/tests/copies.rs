@@ -63,7 +63,7 @@ fn shared_claim_gets_all_free_copies() {
     let waits = create_shared(&mut harness, "waits", "api=1", 100);
     assert_eq!(units(&harness, &waits), 0);
     release(&mut harness, &two);
-    harness.settle(1);
+    harness.settle_seconds(1);
     assert_eq!(
         units(&harness, &waits),
         1,
@@ -75,12 +75,12 @@ fn shared_claim_gets_all_free_copies() {
 fn shared_claim_gets_one_copy_while_others_wait() {
     let mut harness = harness(&[("api", 4)]);
     let full = create(&mut harness, claim("full", "api=4"));
-    harness.settle(1);
+    harness.settle_seconds(1);
     let big = create(&mut harness, pod("big", "api=3"));
     harness.drain();
     let several = create_shared(&mut harness, "several", "api=1", 4);
     release(&mut harness, &full);
-    harness.settle(1);
+    harness.settle_seconds(1);
     assert!(is_gate_open(&harness, &big));
     assert_eq!(units(&harness, &several), 1);
 }
@@ -95,7 +95,7 @@ fn shared_claim_gets_one_copy_if_its_limit_shrinks_mid_grant() {
     }
     // The edit makes the server reject the in-flight write.
     edit(&mut harness, "api", |spec| spec.capacity = 3);
-    harness.settle(1);
+    harness.settle_seconds(1);
     assert_eq!(units(&harness, &many), 1);
 }
 
@@ -146,6 +146,6 @@ fn undersized_lease_is_corrected() {
     status.batch = Some("another-1".into());
     object.status = Parsed::Read(Arc::new(status));
     harness.server.put_limit(object);
-    harness.settle(2);
+    harness.settle_seconds(2);
     assert_eq!(units(&harness, &claim), 5);
 }

@@ -75,7 +75,7 @@ fn cost_with(holders: usize) -> Cost {
         pods.map(|view| harness.server.put_pod(view).uid).collect()
     };
     create(&mut harness, "old", holders - GRANTS);
-    harness.settle(10);
+    harness.settle_seconds(10);
     let mut cost = Cost::default();
     let position = harness.server.log.len();
     let granted = create(&mut harness, "new", GRANTS);
@@ -122,14 +122,14 @@ fn blocked_cost_with(holders: usize, priority: i32) -> Cost {
         Some(Amount::Exclusive),
         0,
     );
-    harness.settle(100);
+    harness.settle_seconds(100);
     for index in 0..holders {
         let name = format!("holder-{index}");
         create(&mut harness, &name, "gpu", Some(Amount::Shared), priority);
     }
-    harness.settle(10);
+    harness.settle_seconds(10);
     terminate(&mut harness, &first);
-    harness.settle(1);
+    harness.settle_seconds(1);
     let (mut cost, position) = (Cost::default(), harness.server.log.len());
     let late = (0..GRANTS).map(|it| create(&mut harness, &format!("late-{it}"), "db", None, 0));
     let late: Vec<Uid> = late.collect();

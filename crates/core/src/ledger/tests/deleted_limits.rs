@@ -36,7 +36,7 @@ fn audit(harness: &mut Harness) {
     };
     let ledger = &mut harness.controllers[0].ledger;
     ledger.handle(ledger.context.now, audited);
-    harness.settle(1);
+    harness.settle_seconds(1);
 }
 
 fn has_entry(harness: &Harness) -> bool {
@@ -48,12 +48,12 @@ fn has_entry(harness: &Harness) -> bool {
 fn wrongly_deleted() -> (Harness, Uid) {
     let mut harness = harness(&[("db", 2)]);
     submit(&mut harness, "ns", "running", "db=1");
-    harness.settle(15);
+    harness.settle_seconds(15);
 
     let waiting = submit(&mut harness, "ns", "waiting", "db=1");
     let view = Box::new(harness.server.pods[&waiting].clone());
     handle_with_wrong_404s(&mut harness, Command::RequestSeen(view));
-    harness.settle(1);
+    harness.settle_seconds(1);
     assert!(!is_gate_open(&harness, &waiting));
     (harness, waiting)
 }
@@ -65,14 +65,14 @@ fn wrongly_deleted_twice() -> (Harness, Uid) {
     let ledger = &mut harness.controllers[0].ledger;
     ledger.context.now.tick = Tick(harness.tick);
     handle_with_wrong_404s(&mut harness, Command::Tick);
-    harness.settle(30);
+    harness.settle_seconds(30);
     assert!(!is_gate_open(&harness, &waiting));
     (harness, waiting)
 }
 
 fn assert_repaired(harness: &mut Harness, waiting: &Uid) {
     let excess = submit(harness, "ns", "excess", "db=1");
-    harness.settle(2);
+    harness.settle_seconds(2);
     assert!(is_gate_open(harness, waiting));
     assert!(!is_gate_open(harness, &excess));
     assert_eq!(holders(harness, "db").len(), 2);
@@ -81,7 +81,7 @@ fn assert_repaired(harness: &mut Harness, waiting: &Uid) {
 #[test]
 fn deletion_that_the_watch_does_not_confirm_is_read_again() {
     let (mut harness, waiting) = wrongly_deleted();
-    harness.settle(10);
+    harness.settle_seconds(10);
     assert_repaired(&mut harness, &waiting);
 }
 
@@ -112,7 +112,7 @@ fn repair_survives_failed_reads_of_a_limit_that_no_request_names() {
         found: Found::Unknown,
     };
     ledger.handle(now, failed);
-    harness.settle(5);
+    harness.settle_seconds(5);
 
     let status = harness.server.limits[&limit("db")].status.read();
     assert!(status.is_some_and(|status| status.fenced));
@@ -130,14 +130,14 @@ fn edit_repairs_a_wrong_deletion() {
 fn audit_drops_the_tombstone_of_a_limit_that_no_request_names() {
     let mut harness = harness(&[("db", 1)]);
     let holder = submit(&mut harness, "ns", "holder", "db=1");
-    harness.settle(1);
+    harness.settle_seconds(1);
     harness.server.delete_limit(&limit("db"));
-    harness.settle(1);
+    harness.settle_seconds(1);
     audit(&mut harness);
     assert!(has_entry(&harness), "the holder still names the limit");
 
     terminate(&mut harness, &holder);
-    harness.settle(1);
+    harness.settle_seconds(1);
     audit(&mut harness);
 
     assert!(!has_entry(&harness));
@@ -149,7 +149,7 @@ fn follower_retains_a_tombstone_while_a_grant_may_be_in_flight() {
     let mut harness = harness(&[("db", 1)]);
     let holder = submit(&mut harness, "ns", "holder", "db=1");
     let gated = Box::new(harness.server.pods[&holder].clone());
-    harness.settle(1);
+    harness.settle_seconds(1);
     let last = Box::new(harness.server.limits[&limit("db")].clone());
     let running = Box::new(harness.server.pods[&holder].clone());
 

@@ -16,7 +16,7 @@ fn unconfirmed_pod_counts_in_a_recreated_limit() {
     };
     harness.server.create_limit(limit("gpu"), spec.clone());
     let a = harness.server.put_pod(pod("a", "gpu=1")).uid;
-    harness.settle(1);
+    harness.settle_seconds(1);
     assert!(is_gate_open(&harness, &a));
     harness.controllers.clear();
     let mut view = harness.server.pods[&a].clone();
@@ -30,7 +30,7 @@ fn unconfirmed_pod_counts_in_a_recreated_limit() {
     let controller = harness.start();
     harness.controllers.push(controller);
     let b = harness.server.put_pod(pod("b", "gpu=1")).uid;
-    harness.settle(60);
+    harness.settle_seconds(60);
     assert!(
         !is_gate_open(&harness, &b),
         "the containers of a may still be running"
@@ -57,6 +57,6 @@ fn unconfirmed_slots_are_freed_when_the_gate_is_restored() {
     }
     // Simulate a restored backup.
     harness.server.put_pod(pod("a", "gpu=1"));
-    harness.settle(5);
+    harness.settle_seconds(5);
     assert!(is_gate_open(&harness, &a));
 }

@@ -28,7 +28,7 @@ fn submit_many(harness: &mut Harness, namespace: &str, count: usize, slots: &str
     for number in 0..count {
         submit(harness, namespace, &format!("{namespace}-{number}"), slots);
     }
-    harness.settle(1);
+    harness.settle_seconds(1);
 }
 
 fn running<'a>(
@@ -52,7 +52,7 @@ fn terminate_one(harness: &mut Harness, namespace: &str) {
     if let Some(uid) = first.map(|pod| pod.uid.clone()) {
         terminate(harness, &uid);
     }
-    harness.settle(1);
+    harness.settle_seconds(1);
 }
 
 fn status_message(harness: &Harness, uid: &str) -> String {
@@ -86,7 +86,7 @@ fn batched_grants_are_shared_fairly() {
     submit(&mut harness, "a", "other-shape", "gpu=2");
     submit_many(&mut harness, "b", 6, "gpu=1");
     harness.server.create_limit(limit("gpu"), fair(6));
-    harness.settle(5);
+    harness.settle_seconds(5);
     assert_eq!((count(&harness, "a"), count(&harness, "b")), (3, 3));
 }
 
@@ -119,7 +119,7 @@ fn priority_outranks_fair_sharing() {
     let mut urgent = pod("urgent", "gpu=1");
     (urgent.namespace, urgent.priority) = ("a".into(), 1);
     harness.server.put_pod(urgent);
-    harness.settle(1);
+    harness.settle_seconds(1);
     terminate_one(&mut harness, "a");
     assert_eq!((count(&harness, "a"), count(&harness, "b")), (2, 0));
 }
@@ -128,12 +128,12 @@ fn priority_outranks_fair_sharing() {
 fn large_request_retains_its_queue_position() {
     let mut harness = harness(&[("gpu", 6)]);
     submit(&mut harness, "a", "stays", "gpu=1");
-    harness.settle(1);
+    harness.settle_seconds(1);
     submit_many(&mut harness, "b", 40, "gpu=1");
     // `large` needs all the slots that `b` holds. Unless it kept its queue position, `b` would go
     // first as soon as `b` held nothing.
     let large = submit(&mut harness, "a", "large", "gpu=5");
-    harness.settle(61);
+    harness.settle_seconds(61);
     for _ in 0..5 {
         terminate_one(&mut harness, "b");
     }
@@ -161,7 +161,7 @@ fn request_for_all_slots_is_not_starved() {
             );
             let namespace = ["a", "b", "c"][rng.roll(3) as usize];
             terminate_one(&mut harness, namespace);
-            harness.settle(4);
+            harness.settle_seconds(4);
             if crashes && rounds == 16 {
                 harness.crash(0);
             }
@@ -254,12 +254,12 @@ fn dominant_share_orders_requests_across_fair_limits() {
     submit(&mut harness, "a", "a-net", "net=1");
     submit(&mut harness, "b", "b-gpu", "gpu=4");
     submit(&mut harness, "c", "holder", "door=1");
-    harness.settle(1);
+    harness.settle_seconds(1);
     submit(&mut harness, "a", "a-both", "gpu=1, net=1, door=1");
     submit(&mut harness, "b", "b-one", "gpu=1, door=1");
     // A request that names no fair limit is ordered as if its namespace held no slots.
     submit(&mut harness, "b", "b-none", "door=1");
-    harness.settle(1);
+    harness.settle_seconds(1);
     let waiters = harness.controllers[0].ledger.waiters(&limit("door"));
     let names: Vec<&str> = waiters.iter().map(|it| it.name.as_str()).collect();
     assert_eq!(names, ["b-none", "b-one", "a-both"]);
@@ -273,13 +273,13 @@ fn worker_limits_share_fairly() {
         ..fair(2)
     };
     harness.server.create_limit(limit("fam"), family);
-    harness.settle(1);
+    harness.settle_seconds(1);
     for (namespace, name) in [("a", "a1"), ("a", "a2"), ("a", "a3"), ("b", "b1")] {
         let mut view = pod(name, "fam=1");
         view.namespace = namespace.into();
         view.labels = Arc::new([("worker".into(), "w1".into())].into());
         create(&mut harness, view);
-        harness.settle(1);
+        harness.settle_seconds(1);
     }
     terminate_one(&mut harness, "a");
     assert_eq!((count(&harness, "a"), count(&harness, "b")), (1, 1));
@@ -291,10 +291,10 @@ fn request_that_is_observed_after_a_release_does_not_overtake_its_namespace() {
     submit_many(&mut harness, "a", 3, "gpu=1");
     let mut late = pod("late", "gpu=1, net=1");
     (late.namespace, late.arrival) = ("a".into(), harness.server.clock);
-    harness.settle(1);
+    harness.settle_seconds(1);
     terminate_one(&mut harness, "a");
     harness.server.put_pod(late);
-    harness.settle(1);
+    harness.settle_seconds(1);
     let waiters = harness.controllers[0].ledger.waiters(&limit("gpu"));
     let names: Vec<&str> = waiters.iter().map(|it| it.name.as_str()).collect();
     assert_eq!(names, ["a-2", "late"]);

@@ -24,7 +24,7 @@ fn busy_family(slots: Units) -> (Harness, Uid) {
     let mut view = pod("a", "gpu");
     view.labels = Arc::new(Labels::new([("team", "red"), ("host", "big")]));
     let uid = create(&mut harness, view);
-    harness.settle(1);
+    harness.settle_seconds(1);
     assert!(is_gate_open(&harness, &uid));
     (harness, uid)
 }
@@ -47,7 +47,7 @@ fn missing_worker_is_not_ignored_before_the_watch_delivers_its_family() {
         }
         create(&mut harness, view)
     });
-    harness.settle(5);
+    harness.settle_seconds(5);
 
     assert_eq!(uids.map(|uid| is_gate_open(&harness, &uid)), [true, false]);
     assert_eq!(holders(&harness, "gpu--red"), ["a"]);
@@ -60,7 +60,7 @@ fn claim_is_not_denied_before_the_watch_delivers_a_larger_family() {
     lose_event(&mut harness);
 
     let uid = create(&mut harness, claim("c", "gpu:red=2", 60));
-    harness.settle(5);
+    harness.settle_seconds(5);
     assert_eq!(phase(&harness, &uid), Some(ClaimPhase::Granted));
 }
 
@@ -68,7 +68,7 @@ fn claim_is_not_denied_before_the_watch_delivers_a_larger_family() {
 fn oversized_claim_on_a_new_worker_is_denied() {
     let mut harness = harness_with_specs([("gpu", family_spec(1))]);
     let uid = create(&mut harness, claim("c", "gpu:red=2", 60));
-    harness.settle(5);
+    harness.settle_seconds(5);
     assert_eq!(phase(&harness, &uid), Some(ClaimPhase::Denied));
 }
 
@@ -79,7 +79,7 @@ fn altered_worker_is_reported_and_updated_with_backoff() {
     harness.traffic = Some(Vec::new());
     edit(&mut harness, "gpu", |spec| spec.capacity = 2);
     let waiter = create(&mut harness, pod("b", "gpu:red"));
-    harness.settle(10);
+    harness.settle_seconds(10);
 
     let state = state(&harness, &waiter);
     let is_reported = matches!(
@@ -92,7 +92,7 @@ fn altered_worker_is_reported_and_updated_with_backoff() {
     assert!(updates.count() < 20);
 
     harness.alters_workers = false;
-    harness.settle(60);
+    harness.settle_seconds(60);
     assert!(is_gate_open(&harness, &waiter));
 }
 
@@ -104,7 +104,7 @@ fn worker_of_an_invalid_family_grants_nothing() {
     harness.server.put_limit(family);
 
     let waiter = create(&mut harness, pod("b", "gpu:red"));
-    harness.settle(5);
+    harness.settle_seconds(5);
     let cause = Cause::Quarantined(limit("gpu"));
     assert_eq!(
         state(&harness, &waiter),
@@ -127,12 +127,12 @@ fn holder_with_a_record_of_an_earlier_release_follows_its_family() {
     edit(&mut harness, "gpu", |spec| {
         spec.family = Some(family("host"))
     });
-    harness.settle(5);
+    harness.settle_seconds(5);
     assert_eq!(holders(&harness, "gpu--red"), ["a"]);
     assert_eq!(holders(&harness, "gpu--big"), ["a"]);
 
     edit(&mut harness, "gpu", |spec| spec.family = None);
-    harness.settle(5);
+    harness.settle_seconds(5);
     assert_eq!(holders(&harness, "gpu"), ["a"]);
 }
 
@@ -144,12 +144,12 @@ fn family_recounts_whenever_it_becomes_a_plain_limit() {
     });
     let holder = create(&mut harness, pod("a", "gpu:red"));
     let waiter = create(&mut harness, pod("b", "gpu:red"));
-    harness.settle(5);
+    harness.settle_seconds(5);
     assert!(is_gate_open(&harness, &holder));
 
     // Another controller may have a grant for the waiter in flight, which only a raise voids.
     let before = harness.server.pods[&waiter].attempt;
     edit(&mut harness, "gpu", |spec| spec.family = None);
-    harness.settle(5);
+    harness.settle_seconds(5);
     assert!(harness.server.pods[&waiter].attempt > before);
 }

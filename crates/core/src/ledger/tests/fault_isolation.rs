@@ -40,9 +40,9 @@ fn misspelt_annotation_is_reported_once_and_the_pod_holds_nothing() {
     view.ask = Ask::Bad("no request".into());
     view.unknown_annotation = Some("did you mean sluice.dev/slots?".into());
     harness.server.put_pod(view.clone());
-    harness.settle(3);
+    harness.settle_seconds(3);
     let last = harness.server.put_pod(view);
-    harness.settle(3);
+    harness.settle_seconds(3);
     let expected = ["UnknownAnnotation did you mean sluice.dev/slots?"];
     assert_eq!(harness.events, expected);
     assert_eq!(harness.server.pods[&last.uid], last);
@@ -56,15 +56,15 @@ fn unpatchable_pods_do_not_block_other_namespaces() {
         harness.unpatchable.push(uid);
     }
     let victim = pod_in(&mut harness, "good", "a", "gpu=1");
-    harness.settle(1);
+    harness.settle_seconds(1);
     harness
         .server
         .create_limit(key_in("evil", "own"), limit_spec(1));
-    harness.settle(1);
+    harness.settle_seconds(1);
     harness
         .server
         .create_limit(key_in("good", "gpu"), limit_spec(1));
-    harness.settle(1);
+    harness.settle_seconds(1);
     assert!(is_gate_open(&harness, &victim));
 }
 
@@ -76,18 +76,18 @@ fn unpatchable_pod_delays_its_limit_only_briefly() {
         .collect();
     harness.unpatchable.clone_from(&stuck);
     let other = submit(&mut harness, "ns", "other", "gpu=1");
-    harness.settle(1);
+    harness.settle_seconds(1);
     harness.server.create_limit(limit("gpu"), limit_spec(1));
-    harness.settle(3);
+    harness.settle_seconds(3);
     assert!(!status(&harness, "gpu").fenced);
-    harness.settle(7);
+    harness.settle_seconds(7);
     assert!(status(&harness, "gpu").fenced);
     assert!(is_gate_open(&harness, &other));
     assert_eq!(state(&harness, &stuck[0]), Some(RequestState::Aborting));
     // The stuck pods proceed as soon as they can be patched.
     harness.unpatchable.clear();
     terminate(&mut harness, &other);
-    harness.settle(60);
+    harness.settle_seconds(60);
     assert_eq!(
         stuck.iter().filter(|it| is_gate_open(&harness, it)).count(),
         1,
@@ -100,12 +100,12 @@ fn operator_frees_the_slots_of_an_unpatchable_pod() {
     let mut harness = harness(&[("gpu", 1)]);
     let stuck = submit(&mut harness, "ns", "stuck", "gpu=1");
     harness.unpatchable.push(stuck.clone());
-    harness.settle(80);
+    harness.settle_seconds(80);
     let next = submit(&mut harness, "ns", "next", "gpu=1");
-    harness.settle(5);
+    harness.settle_seconds(5);
     assert!(!is_gate_open(&harness, &next));
     operator_release(&mut harness, "gpu", &stuck);
-    harness.settle(35);
+    harness.settle_seconds(35);
     assert!(is_gate_open(&harness, &next));
 }
 
@@ -115,7 +115,7 @@ fn frequently_edited_limit_still_grants() {
     let pods: Vec<Uid> = (0..100)
         .map(|number| submit(&mut harness, "ns", &format!("p{number}"), "gpu=1"))
         .collect();
-    harness.settle(1);
+    harness.settle_seconds(1);
     harness.server.create_limit(limit("gpu"), limit_spec(50));
     // Deliver messages slowly, so that no recount completes between two edits.
     for round in 0..40 {
@@ -123,7 +123,7 @@ fn frequently_edited_limit_still_grants() {
         for _ in 0..60 {
             harness.step();
         }
-        harness.advance(2_000);
+        harness.advance_ms(2_000);
     }
     assert!(pods.iter().any(|uid| is_gate_open(&harness, uid)));
 }
@@ -142,13 +142,13 @@ fn pod_with_timeout(harness: &mut Harness, name: &str, timeout: Span) -> Uid {
 #[test]
 fn pod_never_times_out_early() {
     let mut harness = harness(&[("gpu", 0)]);
-    harness.advance(900);
+    harness.advance_ms(900);
     let uid = pod_with_timeout(&mut harness, "a", Span::seconds(1));
     harness.drain();
-    harness.advance(950);
+    harness.advance_ms(950);
     harness.drain();
     assert!(!has_terminated(&harness, &uid));
-    harness.settle(1);
+    harness.settle_seconds(1);
     assert!(has_terminated(&harness, &uid));
 }
 
@@ -157,20 +157,20 @@ fn forward_clock_jump_fails_no_pod() {
     let mut harness = Harness::new(1, 0, 1);
     harness.server.create_limit(limit("gpu"), limit_spec(0));
     let before = pod_with_timeout(&mut harness, "before", Span::seconds(3_600));
-    harness.settle(1);
+    harness.settle_seconds(1);
     harness.server.clock.0 += 2 * HOUR;
-    harness.settle(60);
+    harness.settle_seconds(60);
     assert!(!has_terminated(&harness, &before));
     // The server's clock is correct when it timestamps this pod.
     harness.server.clock.0 -= 2 * HOUR;
     let during = pod_with_timeout(&mut harness, "during", Span::seconds(3_600));
     harness.server.clock.0 += 2 * HOUR;
-    harness.settle(60);
+    harness.settle_seconds(60);
     assert!(!has_terminated(&harness, &during));
     harness.server.clock.0 -= 2 * HOUR;
-    harness.settle(3_500);
+    harness.settle_seconds(3_500);
     let after = pod_with_timeout(&mut harness, "after", Span::seconds(3_600));
-    harness.settle(200);
+    harness.settle_seconds(200);
     let failed = [&before, &during, &after].map(|uid| has_terminated(&harness, uid));
     assert_eq!(failed, [true, true, false]);
 }
@@ -180,11 +180,11 @@ fn wait_before_a_failover_counts_towards_the_timeout() {
     let mut harness = Harness::new(1, 0, 1);
     harness.server.create_limit(limit("gpu"), limit_spec(0));
     let uid = pod_with_timeout(&mut harness, "a", Span::seconds(600));
-    harness.settle(590);
+    harness.settle_seconds(590);
     harness.crash(0);
-    harness.settle(9);
+    harness.settle_seconds(9);
     assert!(!has_terminated(&harness, &uid));
-    harness.settle(CLOCK_SETTLES_AFTER.0 / 1000);
+    harness.settle_seconds(CLOCK_SETTLES_AFTER.0 / 1000);
     assert!(has_terminated(&harness, &uid));
 }
 
@@ -195,9 +195,9 @@ fn request_is_not_starved_while_the_lease_list_is_full() {
     let big: Vec<Uid> = (0..LEASES_MAX)
         .map(|number| submit(&mut harness, "ns", &format!("big{number}"), "big=1"))
         .collect();
-    harness.settle(4);
+    harness.settle_seconds(4);
     let mut running = vec![submit(&mut harness, "ns", "small-first", "small=1")];
-    harness.settle(1);
+    harness.settle_seconds(1);
     let both = submit(&mut harness, "ns", "both", "big=1, small=4");
     // Both limits have steady turnover: each terminated holder is replaced by a new request.
     for (round, holder) in big.iter().take(90).enumerate() {
@@ -213,7 +213,7 @@ fn request_is_not_starved_while_the_lease_list_is_full() {
         if let Some(index) = runs {
             terminate(&mut harness, &running.remove(index));
         }
-        harness.settle(1);
+        harness.settle_seconds(1);
     }
     assert!(is_gate_open(&harness, &both));
 }
@@ -223,17 +223,17 @@ fn pod_that_was_released_while_gated_never_starts() {
     let mut harness = harness(&[("gpu", 1)]);
     let released = submit(&mut harness, "ns", "released", "gpu=1");
     harness.unpatchable.push(released.clone());
-    harness.settle(10);
+    harness.settle_seconds(10);
     operator_release(&mut harness, "gpu", &released);
-    harness.settle(10);
+    harness.settle_seconds(10);
 
     harness.unpatchable.clear();
-    harness.settle(200);
+    harness.settle_seconds(200);
     assert!(!is_gate_open(&harness, &released));
     let status = harness.ledger().told(&released, |_| true).unwrap();
     assert!(status.message.contains("delete it"), "{}", status.message);
 
     let next = submit(&mut harness, "ns", "next", "gpu=1");
-    harness.settle(1);
+    harness.settle_seconds(1);
     assert!(is_gate_open(&harness, &next));
 }

@@ -16,16 +16,16 @@ fn late_lease_for_an_edited_pod_does_not_block_its_grant() {
         let mut harness = Harness::new(seed, 0, 1);
         harness.server.create_limit(limit("net"), limit_spec(3));
         harness.server.create_limit(limit("gpu"), limit_spec(1));
-        harness.settle(1);
+        harness.settle_seconds(1);
         let uid = create(&mut harness, pod("a", "net=3"));
         harness.step();
         let view = harness.server.pods[&uid].clone();
         harness.server.put_pod(edited(view, slots));
         harness.crash(0);
-        harness.settle(5);
+        harness.settle_seconds(5);
         assert!(is_gate_open(&harness, &uid), "seed {seed}");
         terminate(&mut harness, &uid);
-        harness.settle(5);
+        harness.settle_seconds(5);
         assert_eq!(holders(&harness, "net"), [""; 0], "seed {seed}");
     }
 }
@@ -46,7 +46,7 @@ fn granted_after(view: &RequestView, change: fn(&mut Lease)) -> (Attempt, Lease)
     foreign.batch = Some("rival-1".into());
     object.status = Parsed::Read(Arc::new(foreign));
     harness.server.put_limit(object);
-    harness.settle(5);
+    harness.settle_seconds(5);
     let granted = harness.server.pods[&uid].granted.clone();
     let attempt = granted.expect("the request is granted").attempt;
     (attempt, status(&harness, "net").leases[0].clone())

@@ -35,7 +35,7 @@ fn each_line_changes_the_usage_by_its_slots() {
     assert_eq!(lines(&mut harness), ["Granted big=3 gpu 3/3 waited 0"]);
     create(&mut harness, pod("a", "gpu=1"));
     create(&mut harness, pod("b", "gpu=2"));
-    harness.settle(7);
+    harness.settle_seconds(7);
     terminate(&mut harness, &big);
     let expected = [
         "Released(Confirmed) big=3 gpu 0/3 waited 0",
@@ -50,7 +50,7 @@ fn lock_counts_its_holders() {
     let mut harness = harness(&[]);
     let spec = limit_spec(LOCK_UNITS);
     harness.server.create_limit(lock("door"), spec);
-    harness.settle(1);
+    harness.settle_seconds(1);
     let mut request = |name, amount| {
         let mut view = pod(name, "");
         if let Ask::Wants(wants) = &mut view.ask {
@@ -81,7 +81,7 @@ fn release_after_a_failover_repeats_the_grant() {
     let fields = view.claim.as_mut().unwrap();
     (fields.user, fields.description) = (Some("ana".into()), Some("demo".into()));
     create(&mut harness, view);
-    harness.settle(5);
+    harness.settle_seconds(5);
     terminate(&mut harness, &first);
     harness.drain();
     let Some(HistoryEntry::Lease(granted)) = harness.controllers[0].history.pop() else {
@@ -91,7 +91,7 @@ fn release_after_a_failover_repeats_the_grant() {
     assert_eq!(granted.user, Some("ana".into()));
     assert_eq!(granted.description, Some("demo".into()));
     harness.crash(0);
-    harness.settle(22);
+    harness.settle_seconds(22);
     let released = Transition {
         kind: TransitionKind::Released(ReleaseCause::Presumed),
         at: granted.at.after(Span::seconds(21)),
@@ -115,7 +115,7 @@ fn holder_that_vanished_during_downtime_has_only_its_lease() {
     harness.drain();
     harness.server.delete_pod(&uid);
     harness.crash(0);
-    harness.settle(11);
+    harness.settle_seconds(11);
     let expected = ["Held a=1 gpu 1/1", "Released(Presumed) a=1 gpu 0/1"];
     assert_eq!(lines(&mut harness), expected);
 }
@@ -126,9 +126,9 @@ fn long_lived_holder_is_logged_periodically() {
     create(&mut harness, pod("a", "gpu=2"));
     assert_eq!(lines(&mut harness).len(), 1);
     for _ in 0..3 {
-        harness.advance(HELD_LINE_EVERY.0 - 1);
+        harness.advance_ms(HELD_LINE_EVERY.0 - 1);
         assert_eq!(lines(&mut harness), [""; 0]);
-        harness.advance(1);
+        harness.advance_ms(1);
         assert_eq!(lines(&mut harness), ["Held a=2 gpu 2/3 waited 0"]);
     }
 }
@@ -140,11 +140,11 @@ fn inherited_holders_are_logged_at_a_bounded_rate() {
     for index in 0..count {
         harness.server.put_pod(pod(&format!("p{index}"), "gpu=1"));
     }
-    harness.settle(2);
+    harness.settle_seconds(2);
     harness.crash(0);
     let mut all = lines(&mut harness);
     assert_eq!(all.len(), HELD_LINES_PER_SECOND);
-    harness.settle(5);
+    harness.settle_seconds(5);
     all.extend(lines(&mut harness));
     let usage = format!("gpu {count}/1000");
     assert!(
@@ -179,7 +179,7 @@ fn recreated_limit_adopts_its_holders_without_their_wait() {
     harness.server.delete_limit(&limit("gpu"));
     assert_eq!(lines(&mut harness), ["Deleted gpu"]);
     harness.server.create_limit(limit("gpu"), limit_spec(1));
-    harness.settle(2);
+    harness.settle_seconds(2);
     terminate(&mut harness, &a);
     let expected = [
         "Adopted a=1 gpu 1/1",
@@ -205,7 +205,7 @@ fn corrected_lease_is_not_adopted_again() {
         let mut object = harness.server.limits[&limit("gpu")].clone();
         object.status = Parsed::Read(corrupted.into());
         harness.server.put_limit(object);
-        harness.settle(5);
+        harness.settle_seconds(5);
         let lease = &status(&harness, "gpu").entries().next().unwrap();
         assert_eq!(
             (lease.attempt, lease.amount),
@@ -227,10 +227,10 @@ fn lease_that_regains_its_names_is_not_adopted_again() {
     harness.drain();
     harness.server.delete_limit(&limit("env"));
     harness.server.create_limit(limit("env"), limit_spec(1));
-    harness.settle(2);
+    harness.settle_seconds(2);
     assert_eq!(lines(&mut harness).last().unwrap(), "Adopted a=1 env 1/1");
     edit(&mut harness, "env", |spec| *spec = named_spec("red"));
-    harness.settle(2);
+    harness.settle_seconds(2);
     assert!(status(&harness, "env").leases[0].slot_names.is_some());
     assert_eq!(lines(&mut harness), [""; 0]);
 }
@@ -252,7 +252,7 @@ fn adoption_is_recorded_before_the_release() {
         }
         terminate(&mut harness, &uid);
         // A holder from an outdated list counts until it is polled.
-        harness.settle(30);
+        harness.settle_seconds(30);
         let lines = lines(&mut harness);
         let kinds: Vec<_> = lines.iter().filter_map(|it| it.split(' ').next()).collect();
         let is_adopted = kinds == ["Adopted", "Released(Confirmed)"];
@@ -278,7 +278,7 @@ fn release_during_a_checkpoint_is_recorded_once() {
         harness.controllers.push(controller);
         for _ in 0..30_000 / latency_ms {
             harness.step();
-            harness.advance(latency_ms);
+            harness.advance_ms(latency_ms);
         }
         let lines = lines(&mut harness);
         let expected = ["Held a=1 gpu 1/1", "Released(Presumed) a=1 gpu 0/1"];
@@ -305,7 +305,7 @@ fn grant_is_recorded_only_if_its_gate_opened() {
                 break;
             }
         }
-        harness.settle(3);
+        harness.settle_seconds(3);
         assert_eq!(holders(&harness, "gpu"), [""; 0]);
         let lines = lines(&mut harness);
         assert_eq!(lines.len(), 2 * usize::from(was_granted), "{lines:?}");
@@ -327,7 +327,7 @@ fn rate_limit_take_is_not_recorded() {
         add_mention(wants, limit("api"), Amount::Rate(1));
     }
     let uid = create(&mut harness, view);
-    harness.settle(1);
+    harness.settle_seconds(1);
     assert!(harness.server.pods[&uid].is_gate_open());
     assert_eq!(lines(&mut harness), [""; 0]);
 }
@@ -340,7 +340,7 @@ fn ledger_records_nothing_by_default() {
     harness.controllers[0].ledger = ledger;
     harness.server.create_limit(limit("gpu"), limit_spec(1));
     create(&mut harness, pod("a", "gpu=1"));
-    harness.settle(2);
+    harness.settle_seconds(2);
     assert_eq!(holders(&harness, "gpu"), ["a"]);
     assert_eq!(lines(&mut harness), [""; 0]);
 }

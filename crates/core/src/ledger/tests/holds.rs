@@ -50,10 +50,10 @@ fn set_until(harness: &mut Harness, uid: &Uid, until: Micros) {
 fn wait(harness: &mut Harness, seconds: u64) {
     harness.drain();
     for _ in 0..seconds / 10 {
-        harness.advance(10_000);
+        harness.advance_ms(10_000);
         harness.drain();
     }
-    harness.settle(seconds % 10);
+    harness.settle_seconds(seconds % 10);
 }
 
 /// Asserts that `gpu` is freed in `seconds`, to within a second.
@@ -85,10 +85,10 @@ fn hold_expires_at_its_end_and_the_lock_delay_follows() {
     let mut harness = harness_with_lock_delay(30);
     let uid = hold(&mut harness, 4 * HOUR);
     wait(&mut harness, 4 * HOUR - 1);
-    harness.advance(999);
+    harness.advance_ms(999);
     harness.drain();
     assert_eq!(phase(&harness, &uid), Some(ClaimPhase::Granted));
-    harness.advance(1);
+    harness.advance_ms(1);
     harness.drain();
     assert_eq!(phase(&harness, &uid), Some(ClaimPhase::Revoked));
     assert!(harness.server.pods[&uid].claim.as_ref().unwrap().expired);
@@ -121,7 +121,7 @@ fn new_leader_revokes_an_overdue_hold_after_fifteen_seconds() {
     let mut harness = harness(&[("gpu", 1)]);
     hold(&mut harness, 600);
     harness.controllers.clear();
-    harness.advance(700_000);
+    harness.advance_ms(700_000);
     let controller = harness.start();
     harness.controllers.push(controller);
     assert_freed_in(&mut harness, 15);
@@ -133,7 +133,7 @@ fn extension_that_overtakes_the_revocation_wins() {
     let uid = hold(&mut harness, 60);
     wait(&mut harness, 59);
     // The revocation is in flight.
-    harness.advance(1_000);
+    harness.advance_ms(1_000);
     extend(&mut harness, &uid, 120);
     assert_freed_in(&mut harness, 120);
 }
@@ -179,7 +179,7 @@ fn reconciling_a_hold_adds_no_periodic_timers() {
     wait(&mut harness, 120);
     let deadline = |harness: &Harness| harness.controllers[0].ledger.poll_deadline().unwrap().0;
     let first = deadline(&harness);
-    harness.advance(first - harness.tick);
+    harness.advance_ms(first - harness.tick);
     assert_eq!(deadline(&harness), first + bounds::HOLD_CHECK_EVERY.0);
 }
 
@@ -250,7 +250,7 @@ fn deleting_an_expired_hold_does_not_free_it_earlier() {
             harness.server.delete_pod(&uid);
         }
         for (millis, expected) in [(0, 1), (1_900, 1), (1_100, 0)] {
-            harness.advance(millis);
+            harness.advance_ms(millis);
             harness.drain();
             assert_eq!(holders(&harness, "gpu").len(), expected, "{is_deleted}");
         }
@@ -291,7 +291,7 @@ fn hold_outlasts_changes_of_its_limit_and_can_be_extended() {
         |harness| edit(harness, "gpu", |spec| spec.capacity = 0),
         |harness| {
             harness.server.delete_limit(&limit("gpu"));
-            harness.settle(5);
+            harness.settle_seconds(5);
             harness.server.create_limit(limit("gpu"), limit_spec(1));
         },
     ];

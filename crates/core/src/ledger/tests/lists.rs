@@ -20,13 +20,13 @@ fn harness() -> Harness {
 
 fn create(harness: &mut Harness, name: &str) {
     harness.server.create_limit(limit(name), limit_spec(1));
-    harness.settle(1);
+    harness.settle_seconds(1);
 }
 
 /// Creates a pod that requests these slots, and asserts that it starts.
 fn holder(harness: &mut Harness, name: &str, slots: &str) -> Uid {
     let uid = harness.server.put_pod(pod(name, slots)).uid;
-    harness.settle(1);
+    harness.settle_seconds(1);
     assert!(is_gate_open(harness, &uid), "{name} is still waiting");
     uid
 }
@@ -55,9 +55,9 @@ fn limit_deleted_while_held_needs_a_fresh_list() {
     create(&mut harness, "gpu");
     holder(&mut harness, "runs", "gpu=1");
     harness.server.delete_limit(&limit("gpu"));
-    harness.settle(1);
+    harness.settle_seconds(1);
     create(&mut harness, "gpu");
-    harness.settle(10);
+    harness.settle_seconds(10);
     assert_eq!(harness.lists, 2);
     assert_eq!(holders(&harness, "gpu"), ["runs"]);
 }
@@ -67,11 +67,11 @@ fn previously_disabled_limit_needs_a_fresh_list() {
     let mut harness = harness();
     create(&mut harness, "gpu");
     edit(&mut harness, "gpu", |spec| spec.mode = Mode::Disabled);
-    harness.settle(1);
+    harness.settle_seconds(1);
     holder(&mut harness, "runs", "gpu=1");
     harness.server.delete_limit(&limit("gpu"));
     create(&mut harness, "gpu");
-    harness.settle(10);
+    harness.settle_seconds(10);
     assert_eq!(harness.lists, 2);
     assert_eq!(holders(&harness, "gpu"), ["runs"]);
 }
@@ -132,7 +132,7 @@ fn recount_voids_a_grant_to_a_namespace_that_is_no_longer_admitted() {
     let mut view = pod("foreign", "gpu=1");
     view.namespace = "team".into();
     let foreign = harness.server.put_pod(view);
-    harness.settle(1);
+    harness.settle_seconds(1);
     // Another controller has written the pod's lease, and its gate patch is in flight.
     let mut status = status(&harness, "gpu").clone();
     status.leases[0].uid = foreign.uid.clone();
@@ -141,7 +141,7 @@ fn recount_voids_a_grant_to_a_namespace_that_is_no_longer_admitted() {
     harness.server.delete_limit(&limit("gpu"));
 
     create(&mut harness, "gpu");
-    harness.settle(10);
+    harness.settle_seconds(10);
 
     assert!(harness.server.pods[&foreign.uid].attempt > foreign.attempt);
 }
@@ -160,7 +160,7 @@ fn lose_deletion(harness: &mut Harness, uid: &Uid) {
 fn new_leaders_list_repairs_lost_events_and_is_reused() {
     let mut harness = Harness::new(1, 0, 1);
     handle(&mut harness, Command::RefreshRequests);
-    harness.settle(1);
+    harness.settle_seconds(1);
     create(&mut harness, "gpu");
     assert_eq!(harness.lists, 1);
 
@@ -168,11 +168,11 @@ fn new_leaders_list_repairs_lost_events_and_is_reused() {
     lose_deletion(&mut harness, &deleted);
     let missed = harness.server.put_pod(pod("missed", "gpu=1")).uid;
     harness.server.log.pop();
-    harness.settle(120);
+    harness.settle_seconds(120);
     assert_eq!(holders(&harness, "gpu"), ["deleted"]);
 
     handle(&mut harness, Command::RefreshRequests);
-    harness.settle(120);
+    harness.settle_seconds(120);
     assert!(is_gate_open(&harness, &missed));
 }
 
@@ -217,7 +217,7 @@ fn pod_that_an_audit_lacks_is_read_once() {
         present: [].into(),
     };
     handle(&mut harness, audited);
-    harness.settle(120);
+    harness.settle_seconds(120);
     assert_eq!(holders(&harness, "gpu"), ["runs"]);
 
     let traffic = harness.traffic.iter().flatten();
@@ -266,7 +266,7 @@ fn pod_that_a_follower_found_is_counted_before_the_first_grant() {
         let waiting = harness.server.put_pod(pod("waiting", "gpu=1")).uid;
         harness.wake(controller);
 
-        harness.settle(30);
+        harness.settle_seconds(30);
         assert!(!is_gate_open(&harness, &waiting));
         assert_eq!(holders(&harness, "gpu"), ["bypassed"]);
         assert_eq!(harness.server.pods[&bypassed.uid].managed, is_patchable);

@@ -23,9 +23,9 @@ fn reserved() -> (Harness, [Uid; 2], Uid) {
     let mut harness = harness(&[("gpu", 2)]);
     edit(&mut harness, "gpu", |spec| spec.order = Order::Strict);
     let web = ["web-1", "web-2"].map(|name| deployment_pod(&mut harness, name));
-    harness.settle(1);
+    harness.settle_seconds(1);
     let large = create(&mut harness, pod("large", "gpu=2"));
-    harness.settle(70);
+    harness.settle_seconds(70);
     assert!(web.iter().all(|uid| is_gate_open(&harness, uid)));
     (harness, web, large)
 }
@@ -35,26 +35,26 @@ fn replacement_pod_bypasses_a_reservation() {
     let (mut harness, web, large) = reserved();
     let other = deployment_pod(&mut harness, "api-1");
     terminate(&mut harness, &web[0]);
-    harness.settle(2);
+    harness.settle_seconds(2);
     assert!(
         !is_gate_open(&harness, &other),
         "this pod is not a replacement"
     );
     let next = deployment_pod(&mut harness, "web-3");
     let more = deployment_pod(&mut harness, "web-4");
-    harness.settle(2);
+    harness.settle_seconds(2);
     assert!(is_gate_open(&harness, &next));
     // The long-running workload has regained its previous slots and gets no more.
     assert!(!is_gate_open(&harness, &more));
     terminate(&mut harness, &web[1]);
-    harness.settle(2);
+    harness.settle_seconds(2);
     assert!(is_gate_open(&harness, &more));
     assert!(!is_gate_open(&harness, &large));
     // The long-running workload shuts down, so its pods are not replaced.
     for uid in [&next, &more] {
         terminate(&mut harness, uid);
     }
-    harness.settle(2);
+    harness.settle_seconds(2);
     assert!(is_gate_open(&harness, &large));
 }
 
@@ -64,14 +64,14 @@ fn late_replacement_bypasses_a_reservation_only_while_its_workload_holds_the_lim
         let mut harness = harness(&[("gpu", 2)]);
         edit(&mut harness, "gpu", |spec| spec.order = Order::Strict);
         let [replaced, _] = ["web-1", remaining].map(|it| deployment_pod(&mut harness, it));
-        harness.settle(1);
+        harness.settle_seconds(1);
         create(&mut harness, pod("large", "gpu=2"));
         terminate(&mut harness, &replaced);
-        harness.settle(1);
+        harness.settle_seconds(1);
 
-        harness.advance(3_600_000);
+        harness.advance_ms(3_600_000);
         let late = deployment_pod(&mut harness, "web-3");
-        harness.settle(2);
+        harness.settle_seconds(2);
         assert_eq!(is_gate_open(&harness, &late), starts, "{remaining}");
     }
 }
@@ -80,7 +80,7 @@ fn late_replacement_bypasses_a_reservation_only_while_its_workload_holds_the_lim
 fn replacement_is_granted_across_a_failover() {
     let (mut harness, web, _) = reserved();
     terminate(&mut harness, &web[0]);
-    harness.settle(2);
+    harness.settle_seconds(2);
     // The new leader does not know that the pod is a replacement.
     let next = {
         harness.controllers.clear();
@@ -89,7 +89,7 @@ fn replacement_is_granted_across_a_failover() {
     harness.server.clock.0 += 1_000_000;
     let fresh = harness.start();
     harness.controllers.push(fresh);
-    harness.settle(2);
+    harness.settle_seconds(2);
     assert!(is_gate_open(&harness, &next));
 }
 
@@ -98,7 +98,7 @@ fn reservation_event_names_the_reserving_request() {
     let (mut harness, web, _) = reserved();
     let other = deployment_pod(&mut harness, "api-1");
     terminate(&mut harness, &web[0]);
-    harness.settle(5);
+    harness.settle_seconds(5);
     assert!(!is_gate_open(&harness, &other));
     let events = harness
         .events
@@ -120,15 +120,15 @@ fn request_that_cannot_fit_beside_a_deployment_reserves_once_the_deployment_is_g
         edit(&mut harness, "gpu", |it| it.namespace_max = namespace_max);
         let web = deployment_pod(&mut harness, "web-1");
         let large = create(&mut harness, pod("large", "gpu=2"));
-        harness.settle(70);
+        harness.settle_seconds(70);
         let [first, second] = ["first", "second"].map(|it| create(&mut harness, pod(it, "gpu")));
-        harness.settle(1);
+        harness.settle_seconds(1);
         assert!(is_gate_open(&harness, &first));
         let why = message(&harness, &large);
         let cause = "it cannot start while limit ns/gpu is held by Deployment ns/web, whose pods do not finish: scale";
         assert!(why.contains(cause), "{why}");
         terminate(&mut harness, &web);
-        harness.settle(1);
+        harness.settle_seconds(1);
         assert!(!is_gate_open(&harness, &second));
         assert!(!message(&harness, &large).contains("Deployment"));
     }
@@ -158,7 +158,7 @@ fn exclusive_request_behind_a_deployment_names_it_and_blocks_later_readers() {
     );
     let writer = request("writer", "app", Amount::Exclusive);
     let reader = request("reader", "app", Amount::Shared);
-    harness.settle(70);
+    harness.settle_seconds(70);
     assert!(message(&harness, &writer).contains("lock ns/db is held by StatefulSet ns/api,"));
     assert!(message(&harness, &reader).contains("is reserved for pod writer"));
 }
@@ -168,7 +168,7 @@ fn standby_replica_is_not_reported() {
     let mut harness = harness(&[("gpu", 1)]);
     let [_, standby, other] =
         ["web-1", "web-2", "api-1"].map(|it| deployment_pod(&mut harness, it));
-    harness.settle(1);
+    harness.settle_seconds(1);
     let ledger = &harness.controllers[0].ledger;
     assert_eq!(ledger.blocking_services(&standby), None);
     assert!(ledger.blocking_services(&other).is_some());
@@ -180,7 +180,7 @@ fn event_reports_once_that_a_request_has_become_unreachable() {
     create(&mut harness, pod("batch", "gpu=1"));
     create(&mut harness, pod("large", "gpu=2"));
     let reports = |harness: &mut Harness| {
-        harness.settle(30);
+        harness.settle_seconds(30);
         let notice = "It cannot start while long-running workloads hold limit ns/gpu";
         harness
             .events

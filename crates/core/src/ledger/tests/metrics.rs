@@ -56,12 +56,12 @@ fn missing_slots_are_exactly_enough_to_start_every_request() {
         for (index, amount) in requests.iter().enumerate() {
             start(&mut harness, &format!("p{index}"), &format!("gpu={amount}"));
         }
-        harness.settle(1);
+        harness.settle_seconds(1);
         assert_eq!(missing_slots(&harness), missing, "{slots} slots");
 
         for (added, is_enough) in [(missing - 1, false), (missing, true)] {
             edit(&mut harness, "gpu", |spec| spec.capacity = slots + added);
-            harness.settle(1);
+            harness.settle_seconds(1);
             let has_started_all = harness.ledger().waits().is_empty();
             assert_eq!(has_started_all, is_enough, "{slots} + {added} slots");
         }
@@ -88,7 +88,7 @@ fn pause_is_a_wait_without_missing_slots() {
 fn set_mode(harness: &mut Harness, mode: Mode) -> Micros {
     let now = harness.server.clock;
     edit(harness, "gpu", |spec| spec.mode = mode);
-    harness.settle(60);
+    harness.settle_seconds(60);
     now
 }
 
@@ -111,7 +111,7 @@ fn each_change_of_mode_has_a_time_and_one_event() {
     for (spec, key) in [(limit_spec(1), "gpu"), (family(), "gpu:w1")] {
         let mut harness = harness_with_specs([("gpu", spec)]);
         start(&mut harness, "a", key);
-        harness.settle(1);
+        harness.settle_seconds(1);
         assert_eq!(harness.ledger().modes().next().unwrap().since, None);
         assert!(!status(&harness, "gpu").conditions.contains_key("Inactive"));
 
@@ -141,7 +141,7 @@ fn time_of_a_pause_survives_a_failover_an_edit_and_a_quarantine() {
     edit(&mut harness, "gpu", |spec| spec.capacity = 2);
     for is_quarantined in [true, false] {
         harness.server.set_quarantine(&limit("gpu"), is_quarantined);
-        harness.settle(30);
+        harness.settle_seconds(30);
     }
     assert_mode(&harness, Mode::Paused, paused_at);
     assert_eq!(mode_events(&harness).len(), 1);
@@ -154,7 +154,7 @@ fn pause_without_a_leader_gets_its_event_from_the_next_one() {
     assert_eq!(harness.server.limits[&limit("gpu")].mode_since(), None);
 
     harness.crash(0);
-    harness.settle(10);
+    harness.settle_seconds(10);
     assert_eq!(mode_events(&harness).len(), 1);
 }
 
@@ -176,15 +176,15 @@ fn request_has_a_wait_and_a_hold_for_each_of_its_limits() {
     let b = start(&mut harness, "b", "db, gpu");
     harness.controllers[0].ledger.enable_timings();
 
-    harness.settle(20);
+    harness.settle_seconds(20);
     terminate(&mut harness, &a);
     harness.drain();
     let waits = take_seconds(&mut harness, TimingKind::Wait);
     assert_eq!(waits, [(group("db"), 20), (group("gpu"), 20)]);
 
-    harness.settle(7);
+    harness.settle_seconds(7);
     terminate(&mut harness, &b);
-    harness.settle(1);
+    harness.settle_seconds(1);
     let holds = take_seconds(&mut harness, TimingKind::Hold);
     assert_eq!(holds, [(group("db"), 7), (group("gpu"), 7)]);
 }
@@ -193,11 +193,11 @@ fn request_has_a_wait_and_a_hold_for_each_of_its_limits() {
 fn hold_time_includes_the_time_before_a_failover() {
     let mut harness = harness(&[("gpu", 1)]);
     let a = start(&mut harness, "a", "gpu");
-    harness.settle(100);
+    harness.settle_seconds(100);
     harness.crash(0);
     harness.controllers[0].ledger.enable_timings();
 
-    harness.settle(10);
+    harness.settle_seconds(10);
     terminate(&mut harness, &a);
     harness.drain();
     let holds = take_seconds(&mut harness, TimingKind::Hold);
@@ -222,7 +222,7 @@ fn workers_and_locks_on_demand_are_grouped() {
     }
 
     create(&mut harness, view);
-    harness.settle(5);
+    harness.settle_seconds(5);
     let waits = take_seconds(&mut harness, TimingKind::Wait);
     let groups: Vec<LimitGroup> = waits.into_iter().map(|(group, _)| group).collect();
     assert_eq!(

@@ -150,7 +150,7 @@ fn prune(harness: &mut Harness, name: &str) {
 fn recreate(harness: &mut Harness, name: &str, spec: LimitSpec) {
     harness.server.delete_limit(&limit(name));
     harness.server.create_limit(limit(name), spec);
-    harness.settle(2);
+    harness.settle_seconds(2);
 }
 
 /// Delivers messages until `is_done`, and leaves the rest in flight.
@@ -209,7 +209,7 @@ fn lost_response_does_not_change_the_names() {
     let mut harness = named("a,b");
     harness.lose_next = true;
     let [one, two] = ["one", "two"].map(|it| start(&mut harness, it, "env=1"));
-    harness.settle(2);
+    harness.settle_seconds(2);
     assert_eq!([names(&harness, &one), names(&harness, &two)], ["a", "b"]);
     assert_eq!(listed(&status(&harness, "env").leases), ["one=a", "two=b"]);
 }
@@ -232,7 +232,7 @@ fn new_leader_delivers_a_durable_lease_with_a_paused_name() {
     let uid = start_granting(&mut harness, pod("one", "env=1"));
     edit(&mut harness, "env", |it| set_paused(it, "a", Some("")));
     harness.crash(0);
-    harness.settle(1);
+    harness.settle_seconds(1);
     assert_eq!(names(&harness, &uid), "a");
     assert_eq!(harness.server.pods[&uid].attempt, Some(Attempt::Number(0)));
 }
@@ -245,9 +245,9 @@ fn competing_controllers_assign_distinct_names() {
             .server
             .create_limit(limit("env"), named_spec("a,b,c"));
         let pods = ["1", "2", "3", "4", "5"].map(|it| create(&mut harness, pod(it, "env=1")));
-        harness.settle(3);
+        harness.settle_seconds(3);
         harness.faults = 0;
-        harness.settle(130);
+        harness.settle_seconds(130);
         let mut granted = pods.map(|uid| names(&harness, &uid));
         granted.sort();
         assert_eq!(granted, ["-", "-", "a", "b", "c"], "seed {seed}");
@@ -286,8 +286,8 @@ fn name_of_a_vanished_lease_is_reserved_until_its_holder_is_read() {
             .ledger
             .handle(now, entry.change.watch_event().unwrap());
     }
-    harness.advance(0);
-    harness.settle(1);
+    harness.advance_ms(0);
+    harness.settle_seconds(1);
     assert_eq!(listed(&status(&harness, "env").leases), ["two=b", "one=a"]);
     assert_eq!(harness.server.pods[&two].attempt, Some(Attempt::Number(0)));
 }
@@ -300,7 +300,7 @@ fn grant_record_wins_over_the_lease() {
         it.leases[0].slot_names = Some(["b".into()].into());
     });
     let two = start(&mut harness, "two", "env=1");
-    harness.settle(1);
+    harness.settle_seconds(1);
     assert_eq!(listed(&status(&harness, "env").leases), ["one=a", "two=b"]);
     assert_eq!(names(&harness, &two), "b");
 }
@@ -310,7 +310,7 @@ fn conflicting_holders_block_the_name_until_both_finish() {
     let mut harness = named("a,b,c");
     let one = start(&mut harness, "one", "env=1");
     let late = submit(&mut harness, running("late", "a"));
-    harness.settle(1);
+    harness.settle_seconds(1);
     let conflicts = harness
         .events
         .iter()
@@ -320,9 +320,9 @@ fn conflicting_holders_block_the_name_until_both_finish() {
     assert!(conflicts[0].contains("slot a is held by both pod ns/one and pod ns/late"));
 
     harness.server.set_quarantine(&limit("env"), true);
-    harness.settle(1);
+    harness.settle_seconds(1);
     harness.server.set_quarantine(&limit("env"), false);
-    harness.settle(2);
+    harness.settle_seconds(2);
     assert!(status(&harness, "env").fenced);
     assert_eq!(listed(&status(&harness, "env").leases), ["one=a"]);
     assert_eq!(listed(&status(&harness, "env").adopted), ["late=a"]);
@@ -360,7 +360,7 @@ fn lease_with_a_name_in_use_is_rolled_back() {
     let one = start_granting(&mut harness, pod("one", "env=1"));
     create(&mut harness, running("late", "a"));
     harness.crash(0);
-    harness.settle(2);
+    harness.settle_seconds(2);
     assert_eq!(names(&harness, &one), "b");
     assert_eq!(harness.server.pods[&one].attempt, Some(Attempt::Number(1)));
 }
@@ -374,7 +374,7 @@ fn added_names_are_not_granted_until_the_unnamed_holders_finish() {
     assert!(is_recalled(&harness, &pooled));
     let new = start(&mut harness, "new", "env=1");
     release(&mut harness, &pooled);
-    harness.settle(1);
+    harness.settle_seconds(1);
     assert_eq!(reason(&harness, &new), Some(Reason::UnnamedHolders));
     assert_eq!(
         condition(&harness, "env", "Ready"),
@@ -395,7 +395,7 @@ fn durable_lease_without_names_is_rolled_back_when_names_are_added() {
     let uid = start_granting(&mut harness, pod("one", "env=1"));
     edit(&mut harness, "env", |it| set_names(it, "a,b"));
     harness.crash(0);
-    harness.settle(1);
+    harness.settle_seconds(1);
     assert_eq!(names(&harness, &uid), "a");
     assert_eq!(harness.server.pods[&uid].attempt, Some(Attempt::Number(1)));
 }
@@ -413,7 +413,7 @@ fn grants_in_flight_are_planned_again_when_names_are_added() {
             state(it, &uid) == Some(RequestState::Granting)
         });
         edit(&mut harness, "env", |it| set_names(it, "a,b,c"));
-        harness.settle(1);
+        harness.settle_seconds(1);
         assert_eq!(names(&harness, &uid), expected);
         assert!(
             harness.server.pods[&uid]
@@ -505,7 +505,7 @@ fn request_for_more_than_the_unpaused_names_reserves_nothing() {
     pause(&mut harness, "env", "b");
     let large = submit(&mut harness, claim_helpers::claim("large", "env=3", 600));
     let small = start(&mut harness, "small", "env=2");
-    harness.settle(1);
+    harness.settle_seconds(1);
     assert_eq!(names(&harness, &small), "a,c");
     assert_eq!(reason(&harness, &large), Some(Reason::NamesPaused));
     assert!(message(&harness, &large).ends_with("; paused: b (\"disk full\")"));
@@ -580,13 +580,13 @@ fn name_is_released_only_with_its_lease() {
     bound.node = Some("node-1".into());
     harness.server.put_pod(bound);
     harness.server.delete_pod(&one);
-    harness.settle(5);
+    harness.settle_seconds(5);
     assert_eq!(names(&harness, &two), "-");
-    harness.settle(6);
+    harness.settle_seconds(6);
     assert_eq!(names(&harness, &two), "a");
     let token = status(&harness, "env").leases[0].token;
     operator_release(&mut harness, "env", &two);
-    harness.settle(1);
+    harness.settle_seconds(1);
     assert_eq!(names(&harness, &three), "a");
     assert!(status(&harness, "env").leases[0].token > token);
 }
@@ -595,7 +595,7 @@ fn name_is_released_only_with_its_lease() {
 fn reusable_claim_gets_one_copy_and_many_uses() {
     let mut harness = named("a,b,c");
     let uid = submit(&mut harness, reusable("pooled", "env=1", 3));
-    harness.settle(2);
+    harness.settle_seconds(2);
     assert_eq!(names(&harness, &uid), "a");
     assert_eq!(harness.server.pods[&uid].reuse().unwrap().copies, 1);
     assert!(status(&harness, "env").leases[0].uses > 1);
@@ -644,7 +644,7 @@ fn each_worker_has_its_own_names_and_paused_names() {
     pause(&mut harness, "gpu", "w2:0");
     let [one, two, waits] = [("one", "gpu:w1"), ("two", "gpu:w2"), ("waits", "gpu:w1")]
         .map(|(name, slots)| start(&mut harness, name, slots));
-    harness.settle(2);
+    harness.settle_seconds(2);
     assert_eq!([names(&harness, &one), names(&harness, &two)], ["0", "1"]);
     // The override of `w2` uses the second name.
     assert!(!message(&harness, &waits).contains("unused"));
@@ -671,7 +671,7 @@ fn pause_for_one_worker_takes_precedence_and_unlisted_names_are_dropped() {
 fn scaled_worker_is_clamped_when_the_list_shrinks() {
     let mut harness = named_family("0,1,2,3", 1);
     start(&mut harness, "one", "gpu:w1");
-    harness.settle(2);
+    harness.settle_seconds(2);
     change(&mut harness, "gpu--w1", |it| it.capacity = 4);
     change(&mut harness, "gpu", |it| set_names(it, "0,1"));
     let spec = harness.server.limits[&limit("gpu--w1")]
@@ -685,7 +685,7 @@ fn scaled_worker_is_clamped_when_the_list_shrinks() {
 fn restored_worker_retains_its_names_under_an_unnamed_family() {
     let mut harness = named_family("0,1", 1);
     start(&mut harness, "one", "gpu:w1");
-    harness.settle(2);
+    harness.settle_seconds(2);
     let mut worker = harness.server.limits[&limit("gpu--w1")].clone();
     worker.owner.as_mut().unwrap().uid = "".into();
     harness.server.delete_limit(&limit("gpu"));
@@ -699,7 +699,7 @@ fn restored_worker_retains_its_names_under_an_unnamed_family() {
     let mut labelled = pod("three", "gpu");
     labelled.labels = Arc::new([("worker".into(), "w1".into())].into());
     let three = submit(&mut harness, labelled);
-    harness.settle(2);
+    harness.settle_seconds(2);
     assert_eq!([names(&harness, &two), names(&harness, &three)], ["1", "-"]);
 }
 
@@ -727,7 +727,7 @@ fn pruned_limit_grants_nothing_until_its_manifest_is_reapplied() {
     harness.server.put_pod(view);
     harness.crash(0);
     let waiter = start(&mut harness, "waiter", "env=1");
-    harness.settle(6);
+    harness.settle_seconds(6);
     assert_eq!(reason(&harness, &waiter), Some(Reason::NamesMissing));
     assert!(message(&harness, &waiter).contains("reapply its manifest"));
     assert_eq!(
@@ -738,7 +738,7 @@ fn pruned_limit_grants_nothing_until_its_manifest_is_reapplied() {
     assert_eq!(listed(&status(&harness, "env").leases), ["one=", "pruned="]);
 
     edit(&mut harness, "env", |it| set_names(it, "a,b,c"));
-    harness.settle(1);
+    harness.settle_seconds(1);
     assert_eq!(
         listed(&status(&harness, "env").leases),
         ["pruned=", "one=a"]
@@ -765,7 +765,7 @@ fn pruned_limit_releases_slots_and_can_be_recreated_without_names() {
 fn pruned_family_serves_no_worker() {
     let mut harness = named_family("0,1", 2);
     start(&mut harness, "one", "gpu:w1");
-    harness.settle(2);
+    harness.settle_seconds(2);
     prune(&mut harness, "gpu");
     prune(&mut harness, "gpu--w1");
     // The limit of `w2` is new, so its own status has no trace of names.
@@ -774,7 +774,7 @@ fn pruned_family_serves_no_worker() {
         if restarts {
             harness.crash(0);
         }
-        harness.settle(2);
+        harness.settle_seconds(2);
         let cause = Some(Cause::NamesMissing(limit("gpu")));
         for uid in &waiters {
             assert_eq!(
@@ -784,7 +784,7 @@ fn pruned_family_serves_no_worker() {
         }
     }
     edit(&mut harness, "gpu", |it| set_names(it, "0,1"));
-    harness.settle(2);
+    harness.settle_seconds(2);
     assert_eq!(waiters.map(|uid| names(&harness, &uid)), ["1", "0"]);
 }
 

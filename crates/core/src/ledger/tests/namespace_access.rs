@@ -11,7 +11,7 @@ fn set_access(harness: &mut Harness, name: &str, access: NamespaceAccess) {
     let name = name.into();
     let command = Command::NamespaceAccessChanged { name, access };
     ledger.handle(ledger.context.now, command);
-    harness.settle(2);
+    harness.settle_seconds(2);
 }
 
 #[test]
@@ -25,7 +25,7 @@ fn denied_namespace_stops_only_the_limits_that_serve_it() {
 
         let limits = ["shared", "widened", "private", "new"];
         let pods = limits.map(|name| submit(&mut harness, "ns", name, name));
-        harness.settle(2);
+        harness.settle_seconds(2);
         let started = pods.each_ref().map(|pod| is_gate_open(&harness, pod));
         assert_eq!(started, [false, false, true, true]);
         let condition = &status(&harness, "shared").conditions["Quarantined"];

@@ -20,10 +20,10 @@ fn finished_pods_cost_nothing_with_or_without_proof() {
     let mut harness = harness(&[("gpu", 2)]);
     let proven = create(&mut harness, pod("proven", "gpu=1"));
     let presumed = create(&mut harness, pod("presumed", "gpu=1"));
-    harness.settle(1);
+    harness.settle_seconds(1);
     terminate(&mut harness, &proven);
     fail_without_proof(&mut harness, &presumed);
-    harness.settle(15);
+    harness.settle_seconds(15);
 
     assert_finished_requests_cost_nothing(0, &mut harness);
 }
@@ -32,16 +32,16 @@ fn finished_pods_cost_nothing_with_or_without_proof() {
 fn recount_counts_a_finished_pod_without_proof_until_it_settles() {
     let mut harness = harness(&[("gpu", 1)]);
     let presumed = create(&mut harness, pod("presumed", "gpu=1"));
-    harness.settle(1);
+    harness.settle_seconds(1);
     harness.server.delete_limit(&limit("gpu"));
     fail_without_proof(&mut harness, &presumed);
-    harness.settle(1);
+    harness.settle_seconds(1);
 
     harness.server.create_limit(limit("gpu"), limit_spec(1));
     let next = create(&mut harness, pod("next", "gpu=1"));
-    harness.settle(5);
+    harness.settle_seconds(5);
     assert_eq!(holders(&harness, "gpu"), ["presumed"]);
-    harness.settle(10);
+    harness.settle_seconds(10);
     assert!(is_gate_open(&harness, &next));
 }
 
@@ -52,7 +52,7 @@ fn waiting_pod_that_only_a_list_delivered_is_read_once() {
     harness.server.log.pop();
     harness.traffic = Some(Vec::new());
     harness.server.create_limit(limit("new"), limit_spec(1));
-    harness.settle(60);
+    harness.settle_seconds(60);
 
     let traffic = harness.traffic.iter().flatten();
     let reads = traffic.filter(|it| matches!(it, Effect::ReadRequest { .. }));
@@ -69,10 +69,10 @@ fn try_once_claim_outlasts_a_slow_recount() {
         wants.timeout = Some(Span(0));
     }
     let once = create(&mut harness, view);
-    harness.settle(10);
+    harness.settle_seconds(10);
     assert!(!is_gate_open(&harness, &once));
 
     harness.lists_fail = false;
-    harness.settle(20);
+    harness.settle_seconds(20);
     assert!(harness.server.pods[&once].granted.is_some());
 }

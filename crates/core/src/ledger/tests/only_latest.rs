@@ -13,7 +13,7 @@ fn full_harness() -> (Harness, Uid) {
     let mut harness = Harness::new(1, 0, 1);
     harness.server.create_limit(limit("gpu"), limit_spec(1));
     let holder = harness.server.put_pod(pod("holder", "gpu=1")).uid;
-    harness.settle(1);
+    harness.settle_seconds(1);
     assert!(is_gate_open(&harness, &holder));
     (harness, holder)
 }
@@ -56,11 +56,11 @@ fn only_the_newest_waiting_request_runs() {
         let mut foreign = pod("abroad", "gpu=1");
         foreign.namespace = "elsewhere".into();
         let foreign = create(&mut harness, foreign, "deploy", 1);
-        harness.settle(2);
+        harness.settle_seconds(2);
         assert_eq!(failed(&harness, &all), [true, true, true, false]);
         assert_eq!(failed(&harness, &[other, foreign]), [false, false]);
         terminate(&mut harness, &holder);
-        harness.settle(2);
+        harness.settle_seconds(2);
         assert!(is_gate_open(&harness, &all[3]));
     }
 }
@@ -73,7 +73,7 @@ fn new_controller_supersedes_older_requests() {
         let all = ["a", "b", "c", "d"].map(|name| deploy(&mut harness, name, seconds));
         let controller = harness.start();
         harness.controllers.push(controller);
-        harness.settle(20);
+        harness.settle_seconds(20);
         assert_eq!(failed(&harness, &all), [true, true, true, false]);
     }
 }
@@ -82,12 +82,12 @@ fn new_controller_supersedes_older_requests() {
 fn pods_and_claims_supersede_each_other() {
     let (mut harness, _) = full_harness();
     let first = create(&mut harness, claim("first", "gpu=1"), "deploy", 1);
-    harness.settle(5);
+    harness.settle_seconds(5);
     let second = deploy(&mut harness, "second", 1);
-    harness.settle(1);
+    harness.settle_seconds(1);
     assert_eq!(phase(&harness, &first), Some(ClaimPhase::Denied));
     let third = create(&mut harness, claim("third", "gpu=1"), "deploy", 1);
-    harness.settle(1);
+    harness.settle_seconds(1);
     assert!(has_failed(&harness, &second));
     assert_eq!(phase(&harness, &third), Some(ClaimPhase::Pending));
 }
@@ -105,7 +105,7 @@ fn claims_of_unknown_order_all_wait() {
     harness.server.put_pod(view);
     let controller = harness.start();
     harness.controllers.push(controller);
-    harness.settle(20);
+    harness.settle_seconds(20);
     for uid in [&older, &newer] {
         assert_eq!(phase(&harness, uid), Some(ClaimPhase::Pending));
     }
@@ -125,11 +125,11 @@ fn ungrantable_request_supersedes_nothing() {
     let mut gated = pod("gated", "gpu=1");
     gated.gates.others = true;
     create(&mut harness, gated, "deploy", 1);
-    harness.settle(20);
+    harness.settle_seconds(20);
     assert!(!has_failed(&harness, &old));
     // Now one of the newer requests can be granted.
     harness.server.create_limit(limit("nowhere"), limit_spec(1));
-    harness.settle(3);
+    harness.settle_seconds(3);
     assert!(has_failed(&harness, &old));
 }
 
@@ -137,15 +137,15 @@ fn ungrantable_request_supersedes_nothing() {
 fn holders_are_unaffected_and_superseding_is_permanent() {
     let mut harness = harness(&[("gpu", 1)]);
     let runs = deploy(&mut harness, "runs", 1);
-    harness.settle(1);
+    harness.settle_seconds(1);
     let waits = deploy(&mut harness, "waits", 1);
     let newest = deploy(&mut harness, "newest", 1);
-    harness.settle(1);
+    harness.settle_seconds(1);
     assert!(!has_terminated(&harness, &runs));
     assert!(has_failed(&harness, &waits));
     harness.server.delete_pod(&newest);
     terminate(&mut harness, &runs);
-    harness.settle(2);
+    harness.settle_seconds(2);
     assert!(has_failed(&harness, &waits) && !is_gate_open(&harness, &waits));
 }
 
@@ -153,14 +153,14 @@ fn holders_are_unaffected_and_superseding_is_permanent() {
 fn next_leader_fails_a_superseded_pod() {
     let (mut harness, _) = full_harness();
     let old = deploy(&mut harness, "old", 1);
-    harness.settle(1);
+    harness.settle_seconds(1);
     harness.denied.push(PatchKind::Fail);
     deploy(&mut harness, "new", 1);
-    harness.settle(1);
+    harness.settle_seconds(1);
     assert_eq!(harness.server.pods[&old].attempt, Some(Attempt::TimedOut));
     assert!(!has_failed(&harness, &old));
     harness.crash(0);
     harness.denied.clear();
-    harness.settle(1);
+    harness.settle_seconds(1);
     assert!(has_failed(&harness, &old));
 }

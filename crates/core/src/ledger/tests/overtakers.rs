@@ -8,7 +8,7 @@ use crate::*;
 
 fn start(harness: &mut Harness, name: &str, slots: &str) -> Uid {
     let uid = submit(harness, "ns", name, slots);
-    harness.settle(1);
+    harness.settle_seconds(1);
     uid
 }
 
@@ -22,7 +22,7 @@ fn blocked_by_a() -> (Harness, Uid, Uid) {
     let mut harness = harness(&[("a", 1), ("b", 1)]);
     let holder = start(&mut harness, "holder", "a");
     let both = start(&mut harness, "both", "a, b");
-    harness.settle(720);
+    harness.settle_seconds(720);
     (harness, holder, both)
 }
 
@@ -34,14 +34,14 @@ fn reservation_starts_after_overtaking_and_survives_a_failover() {
     let overtaker = start(&mut harness, "overtaker", "b");
     let late = start(&mut harness, "late", "a");
     terminate(&mut harness, &holder);
-    harness.settle(1);
+    harness.settle_seconds(1);
     harness.crash(0);
-    harness.settle(30);
+    harness.settle_seconds(30);
     assert!(message(&harness, &late).contains("is reserved for pod both"));
     let rule = "it was overtaken, so it reserves capacity in all its limits";
     assert!(message(&harness, &both).ends_with(rule));
     terminate(&mut harness, &overtaker);
-    harness.settle(1);
+    harness.settle_seconds(1);
     assert!(is_gate_open(&harness, &both));
 }
 
@@ -72,7 +72,7 @@ fn earlier_request_that_reserves_nothing_is_not_named_as_the_reserver() {
     start(&mut harness, "holder", "a, b");
     start(&mut harness, "both", "a, b");
     start(&mut harness, "large", "b=2");
-    harness.settle(60);
+    harness.settle_seconds(60);
     let small = start(&mut harness, "small", "b");
     assert!(message(&harness, &small).contains("is reserved for pod large"));
 }
@@ -82,7 +82,7 @@ fn overtaken_request_reserves_only_after_the_delay() {
     let mut harness = harness(&[("a", 1), ("b", 1)]);
     let holder = start(&mut harness, "holder", "a");
     let both = start(&mut harness, "both", "a, b");
-    harness.settle(40);
+    harness.settle_seconds(40);
     start(&mut harness, "overtaker", "b");
     terminate(&mut harness, &holder);
     let late = start(&mut harness, "late", "a");
@@ -100,7 +100,7 @@ fn overtaking_is_reported_only_in_the_limit_where_it_applies() {
     let mut harness = harness(&[("full", 1), ("free", 1)]);
     create(&mut harness, pod("holder", "full"));
     let both = create(&mut harness, pod("both", "full, free"));
-    harness.settle(1);
+    harness.settle_seconds(1);
 
     let ledger = &harness.controllers[0].ledger;
     let overtakers = |name| ledger.overtaking_in(&both, &limit(name)).map(|it| it.by);

@@ -31,7 +31,7 @@ fn recalled(harness: &Harness) -> Vec<String> {
 /// Advances time while clients release their recalled claims.
 fn run(harness: &mut Harness, milliseconds: u64) {
     for _ in 0..milliseconds / 20 {
-        harness.advance(20);
+        harness.advance_ms(20);
         harness.drain();
         let uids: Vec<Uid> = harness.server.pods.keys().cloned().collect();
         for uid in uids {
@@ -64,7 +64,7 @@ fn claims_are_recalled_only_for_waiting_requests() {
     for name in ["a1", "a2", "a3"] {
         create_reusable(&mut harness, "a", name, "api=1");
     }
-    harness.settle(1);
+    harness.settle_seconds(1);
     assert_eq!(recalled(&harness), [""; 0], "no request is waiting");
     let waits = create(&mut harness, pod("pod", "api=1"));
     harness.drain();
@@ -72,7 +72,7 @@ fn claims_are_recalled_only_for_waiting_requests() {
     assert!(!is_gate_open(&harness, &waits), "the claim is still in use");
     run(&mut harness, 100);
     assert!(is_gate_open(&harness, &waits));
-    harness.settle(10);
+    harness.settle_seconds(10);
     assert_eq!(recalled(&harness), [""; 0], "no request is still waiting");
     assert_eq!(shares(&harness), [("a".to_owned(), 2)]);
 }
@@ -83,7 +83,7 @@ fn request_without_slots_precedes_a_client_with_some() {
     for name in ["a1", "a2", "a3", "a4"] {
         create_reusable(&mut harness, "a", name, "api=1");
     }
-    harness.settle(1);
+    harness.settle_seconds(1);
     let waits = create(&mut harness, pod("pod", "api=1"));
     run(&mut harness, 100);
     assert!(is_gate_open(&harness, &waits));
@@ -117,7 +117,7 @@ fn client_shares_converge_and_stay_stable_for_a_quantum() {
 fn clients_alternate_on_a_single_slot() {
     let mut harness = harness(&[("api", 1)]);
     create_reusable(&mut harness, "a", "a1", "api=1");
-    harness.settle(1);
+    harness.settle_seconds(1);
     create_reusable(&mut harness, "b", "b1", "api=1");
     run(&mut harness, 60);
     assert_eq!(
@@ -152,7 +152,7 @@ fn any_change_to_a_limit_recalls_its_pooled_claims() {
         for name in ["a1", "a2", "b1"] {
             create_reusable(&mut harness, &name[..1], name, "api=1");
         }
-        harness.settle(1);
+        harness.settle_seconds(1);
         edit(&mut harness, "other", |spec| spec.capacity = 2);
         harness.drain();
         assert_eq!(recalled(&harness), [""; 0]);
@@ -168,12 +168,12 @@ fn request_blocked_for_a_quantum_recalls_all_pooled_claims() {
     for name in ["a1", "a2", "a3"] {
         create_reusable(&mut harness, "a", name, "api=1");
     }
-    harness.settle(3);
+    harness.settle_seconds(3);
     // No early recall takes slots from the client that is waiting.
     create_reusable(&mut harness, "a", "large", "api=2");
-    harness.settle(1);
+    harness.settle_seconds(1);
     assert_eq!(recalled(&harness), [""; 0]);
-    harness.settle(2);
+    harness.settle_seconds(2);
     assert_eq!(recalled(&harness), ["a1", "a2", "a3"]);
 }
 
@@ -183,7 +183,7 @@ fn each_acquisition_has_a_distinct_token() {
     let before = status(&harness, "api").last_token;
     let one = create_reusable(&mut harness, "a", "a1", "api=1");
     let two = create(&mut harness, claim("b1", "api=1"));
-    harness.settle(1);
+    harness.settle_seconds(1);
     let status = status(&harness, "api");
     let lease = |uid: &Uid| status.leases.iter().find(|it| it.uid == *uid).unwrap();
     let (one, two) = (lease(&one), lease(&two));
@@ -196,11 +196,11 @@ fn each_acquisition_has_a_distinct_token() {
 #[test]
 fn tokens_increase_after_another_controller_recounts_a_recreated_limit() {
     let mut harness = harness(&[("api", 1)]);
-    harness.settle(100);
+    harness.settle_seconds(100);
     // This pod keeps the limit in the controllers' memory.
     create(&mut harness, pod("waits", "api=1, missing=1"));
     let early = create(&mut harness, pod("early", "api=1"));
-    harness.settle(1);
+    harness.settle_seconds(1);
     let token = |harness: &Harness, uid: &Uid| {
         let mut entries = status(harness, "api").entries();
         entries.find(|it| it.uid == *uid).unwrap().token
@@ -214,13 +214,13 @@ fn tokens_increase_after_another_controller_recounts_a_recreated_limit() {
     // The new controller lists all requests for `db`. Later limits reuse that list and cost a
     // single write each.
     harness.server.create_limit(limit("db"), limit_spec(1));
-    harness.settle(1);
+    harness.settle_seconds(1);
     harness.server.create_limit(limit("api"), limit_spec(1));
-    harness.settle(1);
+    harness.settle_seconds(1);
     harness.controllers.clear();
     harness.wake(suspended);
     let late = create_reusable(&mut harness, "a", "a1", "api=1");
-    harness.settle(1);
+    harness.settle_seconds(1);
     assert!(token(&harness, &late) > before);
 }
 
@@ -229,9 +229,9 @@ fn slot_is_not_recalled_early_while_another_limit_is_full() {
     let mut harness = harness(&[("api", 1), ("db", 1)]);
     create_reusable(&mut harness, "a", "a1", "api=1");
     let other = create(&mut harness, claim("other", "db=1"));
-    harness.settle(1);
+    harness.settle_seconds(1);
     let both = create(&mut harness, pod("both", "api=1, db=1"));
-    harness.settle(1);
+    harness.settle_seconds(1);
     assert_eq!(recalled(&harness), [""; 0]);
     release(&mut harness, &other);
     run(&mut harness, 100);
@@ -250,7 +250,7 @@ fn zero_timeout_request_waits_briefly_for_a_pooled_slot() {
     ] {
         let mut harness = harness(&[("api", 1)]);
         create_reusable(&mut harness, "a", "a1", "api=1");
-        harness.settle(1);
+        harness.settle_seconds(1);
         let mut view = claim("once", "api=1");
         if let Ask::Wants(wants) = &mut view.ask {
             (wants.timeout, wants.fail_on_timeout) = (Some(Span(0)), true);
@@ -258,10 +258,10 @@ fn zero_timeout_request_waits_briefly_for_a_pooled_slot() {
         let once = create(&mut harness, view);
         assert!(harness.step(), "the controller observes the request");
         for _ in 0..recall / 20 {
-            harness.advance(20);
+            harness.advance_ms(20);
         }
         for _ in 0..delay.unwrap_or(3_600) / 20 {
-            harness.advance(20);
+            harness.advance_ms(20);
             harness.drain();
         }
         run(&mut harness, 100);
@@ -278,14 +278,14 @@ fn higher_priority_claim_is_recalled_unless_its_client_is_waiting() {
     for (has_more_to_do, expected) in [(false, &["a1"][..]), (true, &[])] {
         let mut harness = harness(&[("api", 1)]);
         create_reusable(&mut harness, "a", "a1", "api=1");
-        harness.settle(1);
+        harness.settle_seconds(1);
         if has_more_to_do {
             create_reusable(&mut harness, "a", "a2", "api=1");
         }
         let mut batch = pod("batch", "api=1");
         batch.priority = -10;
         create(&mut harness, batch);
-        harness.settle(1);
+        harness.settle_seconds(1);
         assert_eq!(recalled(&harness), expected);
     }
 }

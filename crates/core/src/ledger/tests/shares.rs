@@ -28,7 +28,7 @@ fn harness(order: Order, net: u64) -> Harness {
 
 fn submit_and_settle(harness: &mut Harness, namespace: &str, name: &str, slots: &str) -> Uid {
     let uid = submit(harness, namespace, name, slots);
-    harness.settle(1);
+    harness.settle_seconds(1);
     uid
 }
 
@@ -51,7 +51,7 @@ fn large_request_is_not_starved_within_its_share() {
         let Some(next) = next else { break };
         let next = holders.remove(next);
         terminate(&mut harness, &next);
-        harness.settle(1);
+        harness.settle_seconds(1);
     }
     assert!(is_gate_open(&harness, &large));
 }
@@ -62,7 +62,7 @@ fn request_waiting_for_its_share_does_not_block_others() {
         let mut harness = harness(order, 1);
         submit_and_settle(&mut harness, "team", "a", "gpu=2");
         let waits = submit_and_settle(&mut harness, "team", "waits", "gpu=2, net=1");
-        harness.settle(70);
+        harness.settle_seconds(70);
         let guest = submit_and_settle(&mut harness, "other", "guest", "gpu=2, net=1");
         assert!(is_gate_open(&harness, &guest), "{order:?}");
         assert!(!is_gate_open(&harness, &waits), "{order:?}");
@@ -77,7 +77,7 @@ fn strict_order_within_a_share_covers_all_requested_limits() {
     let later = submit_and_settle(&mut harness, "team", "later", "net=1");
     assert!(!is_gate_open(&harness, &later));
     terminate(&mut harness, &holder);
-    harness.settle(1);
+    harness.settle_seconds(1);
     assert!(is_gate_open(&harness, &head) && is_gate_open(&harness, &later));
 }
 
@@ -93,12 +93,12 @@ fn recall_frees_slots_within_the_same_namespace() {
     };
     let [own, second, other] = [("team", "own"), ("team", "second"), ("other", "other")]
         .map(|(namespace, name)| create_reusable(namespace, name));
-    harness.settle(1);
+    harness.settle_seconds(1);
     let mut waits = pod("waits", "gpu=1");
     waits.namespace = "team".into();
     let waits = create(&mut harness, waits);
     for _ in 0..20 {
-        harness.advance(20);
+        harness.advance_ms(20);
         harness.drain();
     }
     assert!(!is_gate_open(&harness, &waits));
@@ -123,7 +123,7 @@ fn claim_exceeding_its_share_is_denied_at_zero_capacity() {
         wants.deny_missing = true;
     }
     let uid = create(&mut harness, view);
-    harness.settle(1);
+    harness.settle_seconds(1);
     assert_eq!(phase(&harness, &uid), Some(ClaimPhase::Denied));
 }
 
@@ -136,16 +136,16 @@ fn take_is_granted_while_its_namespace_is_above_its_share() {
     });
     let mut harness = harness_with_specs([("api", spec), ("db", limit_spec(1))]);
     let holder = create(&mut harness, pod("holder", "api=2"));
-    harness.settle(1);
+    harness.settle_seconds(1);
     assert!(is_gate_open(&harness, &holder));
     edit(&mut harness, "api", |spec| spec.namespace_max = Some(1));
-    harness.settle(1);
+    harness.settle_seconds(1);
 
     let mut view = pod("take", "db=1");
     if let Ask::Wants(wants) = &mut view.ask {
         add_mention(wants, limit("api"), Amount::Rate(1));
     }
     let take = create(&mut harness, view);
-    harness.settle(1);
+    harness.settle_seconds(1);
     assert!(is_gate_open(&harness, &take));
 }

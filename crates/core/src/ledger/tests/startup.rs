@@ -37,7 +37,7 @@ fn set_ready(harness: &mut Harness, uid: &Uid, ready: bool) {
 }
 
 fn holders_after(harness: &mut Harness, seconds: u64) -> Vec<String> {
-    harness.settle(seconds);
+    harness.settle_seconds(seconds);
     holders(harness, "warmup")
 }
 
@@ -97,7 +97,7 @@ fn one_observation_of_ready_survives_a_conflict() {
 fn failover_releases_ready_pods_and_restarts_timeouts() {
     let mut harness = harness_with_specs([("warmup", startup(2, 60))]);
     let [a, b] = ["a", "b"].map(|name| start(&mut harness, name, "warmup"));
-    harness.settle(50);
+    harness.settle_seconds(50);
     // No controller observes that `b` was Ready.
     set_ready(&mut harness, &a, true);
     set_ready(&mut harness, &b, true);
@@ -177,7 +177,7 @@ fn recount_retains_leases_and_ignores_pods_that_started_without_one() {
     let mut bypassed = pod("c", "warmup");
     bypassed.gates.ours = None;
     let c = create(&mut harness, bypassed);
-    harness.settle(2);
+    harness.settle_seconds(2);
     assert!(is_gate_open(&harness, &b));
     edit(&mut harness, "warmup", |it| it.mode = Mode::Active);
     assert_eq!(holders_after(&mut harness, 10), ["a"]);
@@ -215,7 +215,7 @@ fn whole_job_waits_with_pods_only() {
     let mut job = pod("train", "warmup");
     job.job = Some(SUSPENDED);
     let job = create(&mut harness, job);
-    harness.settle(5);
+    harness.settle_seconds(5);
     let cause = Cause::StartupForPods(limit("warmup"));
     assert_eq!(cause.code(), Reason::PodsOnly);
     assert_eq!(
@@ -235,7 +235,7 @@ fn ready_replica_does_not_let_the_next_one_bypass_a_reservation() {
     let [first, second] = ["aaaaa", "bbbbb"].map(|suffix| replica(&mut harness, suffix));
     harness.drain();
     start(&mut harness, "large", "warmup=2");
-    harness.settle(70);
+    harness.settle_seconds(70);
     replica(&mut harness, "ccccc");
     set_ready(&mut harness, &first, true);
     assert_eq!(holders_after(&mut harness, 2), ["web-1-bbbbb"]);
@@ -255,7 +255,7 @@ fn pods_that_need_a_quorum_advance_by_timeouts() {
     };
     for expected in 1..=3 {
         assert_eq!(started(&harness), expected);
-        harness.settle(61);
+        harness.settle_seconds(61);
     }
 }
 

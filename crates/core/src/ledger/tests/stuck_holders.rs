@@ -25,14 +25,14 @@ fn causes(harness: &Harness) -> Vec<Stall> {
 fn delayed_stall_starts_without_an_update_and_counts_from_the_grant() {
     let mut harness = harness(&[("gpu", 1)]);
     let holder = create(&mut harness, pod("holder", "gpu"));
-    harness.settle(1);
+    harness.settle_seconds(1);
     let from = harness.server.clock.after(Span::seconds(60));
     change(&mut harness, &holder, |it| {
         (it.progress.stall, it.progress.stall_from) = (Some(Stall::Unschedulable), from);
     });
-    harness.settle(897);
+    harness.settle_seconds(897);
     assert_eq!(causes(&harness), []);
-    harness.settle(4);
+    harness.settle_seconds(4);
     assert_eq!(causes(&harness), [Stall::Unschedulable]);
 }
 
@@ -40,15 +40,15 @@ fn delayed_stall_starts_without_an_update_and_counts_from_the_grant() {
 fn only_a_long_recovery_resets_the_age_of_a_stall() {
     let mut harness = harness(&[("gpu", 1)]);
     let holder = create(&mut harness, pod("holder", "gpu"));
-    harness.settle(1);
+    harness.settle_seconds(1);
     let mut age_after = |recovery| {
         change(&mut harness, &holder, |it| it.progress.stall = None);
-        harness.settle(recovery);
+        harness.settle_seconds(recovery);
         assert_eq!(causes(&harness), []);
         change(&mut harness, &holder, |it| {
             it.progress.stall = Some(Stall::CrashLoopBackOff);
         });
-        harness.settle(100);
+        harness.settle_seconds(100);
         stuck(&harness)[0].1
     };
     assert!(age_after(1) <= 100);
@@ -61,12 +61,12 @@ fn unconfirmed_termination_is_a_stall_only_if_proof_is_required() {
     for (options, expected) in [(&["confirmed"][..], &[Stall::Unconfirmed][..]), (&[], &[])] {
         let mut harness = harness_with_specs([("gpu", spec("1", options))]);
         let holder = create(&mut harness, pod("holder", "gpu"));
-        harness.settle(1);
+        harness.settle_seconds(1);
         change(&mut harness, &holder, |it| {
             it.node = Some("node".into());
             it.progress.phase = PodPhase::Terminal;
         });
-        harness.settle(2);
+        harness.settle_seconds(2);
         assert_eq!(causes(&harness), expected);
     }
 }
@@ -77,7 +77,7 @@ fn pods_of_an_unready_job_are_inspected_only_while_it_blocks_a_request() {
     let mut view = pod("train", "gpu");
     view.job = Some(SUSPENDED);
     let job = create(&mut harness, view);
-    harness.settle(1);
+    harness.settle_seconds(1);
     let set_unready = |harness: &mut Harness, is_unready| {
         change(harness, &job, |it| {
             it.job.as_mut().unwrap().is_unready = is_unready
@@ -88,16 +88,16 @@ fn pods_of_an_unready_job_are_inspected_only_while_it_blocks_a_request() {
         .server
         .job_stalls
         .insert(job.clone(), Stall::ImagePull);
-    harness.settle(130);
+    harness.settle_seconds(130);
     assert_eq!(causes(&harness), []);
     create(&mut harness, pod("waiter", "gpu"));
-    harness.settle(80);
+    harness.settle_seconds(80);
     assert_eq!(causes(&harness), [Stall::ImagePull]);
     let event = named(&harness).pop().unwrap();
     assert!(event.starts_with("job/train (stuck: cannot pull its image)"));
     assert!(event.ends_with("`kubectl delete job train -n ns`"));
     set_unready(&mut harness, false);
-    harness.settle(1);
+    harness.settle_seconds(1);
     assert_eq!(causes(&harness), []);
 }
 
@@ -124,7 +124,7 @@ fn hold(harness: &mut Harness, seconds: u64) -> Uid {
     let until = harness.server.clock.after(Span::seconds(seconds));
     view.claim.as_mut().unwrap().until = Some(until);
     let uid = create(harness, view);
-    harness.settle(20);
+    harness.settle_seconds(20);
     uid
 }
 
@@ -133,9 +133,9 @@ fn deleted_hold_is_reported_with_its_expiry_and_a_command() {
     let mut harness = harness(&[("gpu", 1)]);
     let uid = hold(&mut harness, 7_200);
     harness.server.delete_pod(&uid);
-    harness.settle(5);
+    harness.settle_seconds(5);
     create(&mut harness, pod("waiter", "gpu"));
-    harness.settle(5);
+    harness.settle_seconds(5);
     assert_eq!(causes(&harness), [Stall::ClaimDeleted]);
     let event = named(&harness).pop().unwrap();
     let cause = "freeze (stuck: was deleted without a release, expires within 2h";
@@ -151,7 +151,7 @@ fn hold_that_ends_on_time_is_not_a_presumed_release() {
     let mut harness = harness(&[("gpu", 1)]);
     hold(&mut harness, 60);
     assert_eq!(causes(&harness), []);
-    harness.settle(120);
+    harness.settle_seconds(120);
     let stats = harness.controllers[0].ledger.take_stats();
     assert_eq!((stats.releases_expired, stats.releases_presumed), (1, 0));
 }
@@ -162,7 +162,7 @@ fn backoffs_of_a_retrying_job_are_separate_episodes() {
     let mut view = pod("train", "gpu");
     view.job = Some(SUSPENDED);
     let job = create(&mut harness, view);
-    harness.settle(1);
+    harness.settle_seconds(1);
     let no_pods = Some(Stall::NoPods);
     for (stall, seconds, expected) in [
         (no_pods, 600, 0),
@@ -173,7 +173,7 @@ fn backoffs_of_a_retrying_job_are_separate_episodes() {
         change(&mut harness, &job, |it| {
             (it.progress.stall, it.progress.stall_from) = (stall, Micros::NEVER)
         });
-        harness.settle(seconds);
+        harness.settle_seconds(seconds);
         assert_eq!(causes(&harness).len(), expected);
     }
 }
@@ -185,10 +185,10 @@ fn claim_is_stuck_if_its_pod_has_lost_its_node() {
     let mut view = claim("task", "gpu", 60);
     view.claim.as_mut().unwrap().pod = Some((holder.clone(), "worker".into()));
     create(&mut harness, view);
-    harness.settle(1);
+    harness.settle_seconds(1);
     change(&mut harness, &holder, |it| {
         it.progress.stall = Some(Stall::NodeLost)
     });
-    harness.settle(20);
+    harness.settle_seconds(20);
     assert_eq!(causes(&harness), [Stall::NodeLost; 2]);
 }

@@ -18,10 +18,10 @@ fn timed() -> LimitSpec {
 fn terminating() -> Harness {
     let mut harness = harness_with_specs([("gpu", timed()), ("db", limit_spec(1))]);
     let old = create(&mut harness, pod("old", "gpu, db"));
-    harness.settle(1);
+    harness.settle_seconds(1);
     create(&mut harness, pod("new", "gpu"));
     change(&mut harness, &old, |it| it.node = Some("lost".into()));
-    harness.settle(600);
+    harness.settle_seconds(600);
     change(&mut harness, &old, |it| {
         (it.deleting, it.progress.grace) = (true, Span::seconds(30));
     });
@@ -29,7 +29,7 @@ fn terminating() -> Harness {
 }
 
 fn holders_after(harness: &mut Harness, seconds: u64, key: &str) -> Vec<String> {
-    harness.settle(seconds);
+    harness.settle_seconds(seconds);
     let leases = entries(&harness.server.limits[&limit(key)]);
     let mut names: Vec<String> = leases.map(|it| it.name.to_string()).collect();
     names.sort();
@@ -56,7 +56,7 @@ fn only_the_limit_with_a_timeout_releases_the_pod_and_warns() {
 #[test]
 fn failover_restarts_the_wait_but_does_not_undo_the_release() {
     let mut harness = terminating();
-    harness.settle(80);
+    harness.settle_seconds(80);
     harness.crash(0);
     assert_eq!(holders_after(&mut harness, 88, "gpu"), ["old"]);
     assert_eq!(holders_after(&mut harness, 4, "gpu"), ["new"]);
@@ -67,7 +67,7 @@ fn failover_restarts_the_wait_but_does_not_undo_the_release() {
 #[test]
 fn recreated_limit_adopts_the_pod_until_its_timeout() {
     let mut harness = terminating();
-    harness.settle(10);
+    harness.settle_seconds(10);
     harness.server.delete_limit(&limit("gpu"));
     harness.server.create_limit(limit("gpu"), timed());
     assert_eq!(holders_after(&mut harness, 78, "gpu"), ["old"]);

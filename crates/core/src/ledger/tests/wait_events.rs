@@ -52,9 +52,9 @@ fn claim_is_named_by_its_escaped_and_truncated_description() {
         pod("waiter", "gpu"),
     ] {
         create(&mut harness, view);
-        harness.settle(1);
+        harness.settle_seconds(1);
     }
-    harness.settle(2);
+    harness.settle_seconds(2);
     let truncated = "é".repeat(bounds::DESCRIPTION_BYTES_MAX / 2);
     let expected =
         format!(r#""'run' \"7\"\n\u{{1b}}[2J\u{{202e}}" (2), "{truncated}...", claim-c"#);
@@ -71,7 +71,7 @@ fn reservation_names_its_claim_without_repeating_the_kind() {
         let mut harness = harness_with_specs([("gpu", spec("2", &["reserve=0"]))]);
         for view in [pod("holder", "gpu"), large, pod("small", "gpu")] {
             create(&mut harness, view);
-            harness.settle(3);
+            harness.settle_seconds(3);
         }
         let notes = events(&harness, "SlotsReserved");
         let expected = format!("is reserved for {expected}, which requested 2;");
@@ -86,13 +86,13 @@ fn nothing_is_reported_about_holders_in_other_namespaces() {
     let mut hold = described("hold", "gpu", "secret");
     hold.claim.as_mut().unwrap().until = Some(harness.server.clock.after(Span::seconds(600)));
     create(&mut harness, hold);
-    harness.settle(1);
+    harness.settle_seconds(1);
     submit(&mut harness, "other", "guest", "gpu");
-    harness.settle(3);
+    harness.settle_seconds(3);
     change(&mut harness, &stuck, |it| {
         it.progress.stall = Some(Stall::NodeLost)
     });
-    harness.settle(30);
+    harness.settle_seconds(30);
     let expected = "limit ns/gpu is full; 2 of 2 slots are held, 0 by this namespace; 0 ahead";
     assert_eq!(events(&harness, "WaitingForSlots"), [expected]);
 }
@@ -102,10 +102,10 @@ fn stuck_holder_is_listed_first_and_each_change_is_reported() {
     let mut harness = harness(&[("gpu", 4)]);
     let [.., last] = ["a", "b", "c", "d"].map(|name| create(&mut harness, pod(name, "gpu")));
     create(&mut harness, pod("waiter", "gpu"));
-    harness.settle(30);
+    harness.settle_seconds(30);
     for stall in [Some(Stall::ImagePull), Some(Stall::NodeLost), None] {
         change(&mut harness, &last, |it| it.progress.stall = stall);
-        harness.settle(30);
+        harness.settle_seconds(30);
     }
     let expected = [
         "a, b, c, 1 more",
@@ -125,14 +125,14 @@ fn events_about_a_crashing_holder_back_off() {
     for restart in 0..=60 {
         let stall = (restart % 2 == 0).then_some(Stall::CrashLoopBackOff);
         change(&mut harness, &holder, |it| it.progress.stall = stall);
-        harness.settle(10);
+        harness.settle_seconds(10);
     }
     assert!(
         (3..=8).contains(&named(&harness).len()),
         "{:?}",
         harness.events
     );
-    harness.settle(bounds::HOLDER_EVENT_BACKOFF_MAX.0 / 1000 + 10);
+    harness.settle_seconds(bounds::HOLDER_EVENT_BACKOFF_MAX.0 / 1000 + 10);
     let last = named(&harness).pop();
     assert!(
         last.unwrap()
@@ -146,10 +146,10 @@ fn suspended_job_filling_its_share_is_reported() {
     let mut view = pod("train", "gpu");
     view.job = Some(SUSPENDED);
     let job = create(&mut harness, view);
-    harness.settle(1);
+    harness.settle_seconds(1);
     change(&mut harness, &job, |it| it.job = Some(SUSPENDED));
     create(&mut harness, pod("waiter", "gpu"));
-    harness.settle(3);
+    harness.settle_seconds(3);
     let notes = events(&harness, "NamespaceFull");
     let expected = "; held in this namespace by job/train (stuck: suspended); \
                     train is stuck: resume it, or run `kubectl delete job train -n ns`";
@@ -167,14 +167,14 @@ fn wait_event_reports_the_end_and_extension_of_a_hold() {
     let terms = view.claim.as_mut().unwrap();
     (terms.lease, terms.until) = (Some(bounds::HOLD_LEASE_MAX), Some(morning.after(HOUR)));
     let hold = create(&mut harness, view);
-    harness.settle(1);
+    harness.settle_seconds(1);
     create(&mut harness, pod("waiter", "staging"));
-    harness.settle(3);
+    harness.settle_seconds(3);
     change(&mut harness, &hold, |view| {
         let claim = view.claim.as_mut().unwrap();
         (claim.seq, claim.until) = (1, Some(morning.after(HOUR).after(HOUR)));
     });
-    harness.settle(30);
+    harness.settle_seconds(30);
     let expected = [
         "\"demo\" (hold ends at 2027-01-15T09:00:00Z)",
         "\"demo\" (hold ends at 2027-01-15T10:00:00Z)",
@@ -193,7 +193,7 @@ fn timed_out_pod_or_job_gets_one_event_with_the_cause() {
     ] {
         let mut harness = harness(&[("gpu", 1)]);
         create(&mut harness, described("claim-a", "gpu", "nightly"));
-        harness.settle(1);
+        harness.settle_seconds(1);
         let view = failing_after(
             1,
             RequestView {
@@ -202,7 +202,7 @@ fn timed_out_pod_or_job_gets_one_event_with_the_cause() {
             },
         );
         let late = create(&mut harness, view);
-        harness.settle(30);
+        harness.settle_seconds(30);
         assert!(has_terminated(&harness, &late));
         let expected =
             format!("no slots within 1 s (sluice.dev/timeout); the {word} fails: {cause}");
@@ -215,7 +215,7 @@ fn failure_remains_the_latest_event_while_its_patch_is_pending() {
     let mut harness = harness(&[("gpu", 0)]);
     harness.denied = vec![PatchKind::Fail];
     create(&mut harness, failing_after(1, pod("late", "gpu")));
-    harness.settle(30);
+    harness.settle_seconds(30);
 
     let latest = events(&harness, "SlotTimeout").pop().unwrap();
     assert!(latest.starts_with("no slots within 1 s"), "{latest}");

@@ -30,14 +30,14 @@ fn submit(harness: &mut Harness, worker: &str, priority: i32) -> Uid {
     let mut view = pod(&format!("{worker}-{}", harness.server.version), "gpu");
     view.labels = Arc::new([("worker".into(), worker.into())].into());
     let uid = create(harness, RequestView { priority, ..view });
-    harness.settle(1);
+    harness.settle_seconds(1);
     uid
 }
 
 fn finish(harness: &mut Harness, uid: &Uid) {
     assert!(is_gate_open(harness, uid), "{uid}");
     terminate(harness, uid);
-    harness.settle(1);
+    harness.settle_seconds(1);
 }
 
 fn run(harness: &mut Harness, worker: &str) {
@@ -56,7 +56,7 @@ fn workers(harness: &Harness) -> Vec<&str> {
 /// Scales a limit, and returns the resulting slots of the worker `w`.
 fn scale(harness: &mut Harness, name: &str, slots: Units) -> Option<Units> {
     edit(harness, name, |spec| spec.capacity = slots);
-    harness.settle(6);
+    harness.settle_seconds(6);
     status(harness, "gpu--w").slots
 }
 
@@ -94,7 +94,7 @@ fn single_attempt_waits_for_an_eviction_but_not_for_an_active_worker() {
             wants.timeout = Some(Span(0));
         }
         let uid = create(&mut harness, view);
-        harness.settle(1);
+        harness.settle_seconds(1);
         assert_eq!(
             harness.server.pods[&uid].claim.as_ref().unwrap().phase,
             phase
@@ -121,10 +121,10 @@ fn worker_with_state_is_not_deleted() {
         set(&mut harness, true);
         let waiter = submit(&mut harness, "new", 0);
         finish(&mut harness, &holder);
-        harness.settle(700);
+        harness.settle_seconds(700);
         assert_eq!(workers(&harness), ["w"], "state {index}");
         set(&mut harness, false);
-        harness.settle(10);
+        harness.settle_seconds(10);
         assert!(is_gate_open(&harness, &waiter), "state {index}");
     }
 }
@@ -138,7 +138,7 @@ fn evicted_workers_leave_no_state() {
     for uid in harness.server.pods.clone().keys() {
         harness.server.delete_pod(uid);
     }
-    harness.settle(700);
+    harness.settle_seconds(700);
     let known = harness.controllers[0].ledger.context.limits.keys();
     assert_eq!(known.collect::<Vec<_>>(), [&limit("gpu")]);
 }
@@ -174,10 +174,10 @@ fn totals_are_written_at_a_bounded_rate() {
     let start = harness.server.log.len();
     for number in 0..200 {
         create(&mut harness, pod(&format!("p{number}"), "gpu:b"));
-        harness.advance(50);
+        harness.advance_ms(50);
         harness.drain();
     }
-    harness.settle(10);
+    harness.settle_seconds(10);
     let family = status(&harness, "gpu");
     assert_eq!((family.in_use, family.waiting), (6, 200));
     let changes = harness.server.log[start..].iter().map(|it| &it.change);
@@ -196,7 +196,7 @@ fn total_of_a_rate_follows_the_refill() {
     run(&mut harness, "a");
     run(&mut harness, "b");
     for (seconds, taken) in [(10, 2), (70, 0)] {
-        harness.settle(seconds);
+        harness.settle_seconds(seconds);
         assert_eq!(status(&harness, "gpu").taken, Some(taken));
     }
 }
@@ -205,7 +205,7 @@ fn total_of_a_rate_follows_the_refill() {
 fn claim_is_not_denied_if_its_family_is_observed_late() {
     for seed in 0..300 {
         let mut harness = Harness::new(seed, 0, 1);
-        harness.settle(1);
+        harness.settle_seconds(1);
         let spec = crate::testing::scenario::spec("1", &["family=worker"]);
         harness.server.create_limit(limit("gpu"), spec);
         let mut view = crate::testing::claim("c", "gpu:a=1");
@@ -213,7 +213,7 @@ fn claim_is_not_denied_if_its_family_is_observed_late() {
             wants.deny_missing = true;
         }
         let uid = harness.server.put_pod(view).uid;
-        harness.settle(2);
+        harness.settle_seconds(2);
         assert!(harness.server.pods[&uid].granted.is_some(), "seed {seed}");
     }
 }
@@ -222,7 +222,7 @@ fn claim_is_not_denied_if_its_family_is_observed_late() {
 fn delete_family(harness: &mut Harness) -> LimitSpec {
     let family = harness.server.delete_limit(&limit("gpu")).unwrap();
     harness.server.delete_limit(&limit("gpu--w"));
-    harness.settle(1);
+    harness.settle_seconds(1);
     family.spec.read().unwrap().clone()
 }
 
@@ -244,7 +244,7 @@ fn busy_worker_regains_its_deleted_limit() {
     let holder = submit(&mut harness, "w", 0);
     let other = submit(&mut harness, "other", 0);
     harness.server.delete_limit(&limit("gpu--w"));
-    harness.settle(6);
+    harness.settle_seconds(6);
     assert_eq!(status(&harness, "gpu--w").held(), 1);
 
     finish(&mut harness, &holder);
@@ -260,7 +260,7 @@ fn recreated_family_registers_busy_workers_beyond_its_maximum() {
     harness.server.delete_limit(&limit("gpu--v"));
     spec.family.as_mut().unwrap().workers_max = 1;
     harness.server.create_limit(limit("gpu"), spec);
-    harness.settle(6);
+    harness.settle_seconds(6);
 
     for worker in ["gpu--v", "gpu--w"] {
         assert_eq!(status(&harness, worker).held(), 1);
@@ -273,11 +273,11 @@ fn reactivated_family_counts_workers_whose_limits_were_idle() {
     edit(&mut harness, "gpu", |it| it.mode = Mode::Disabled);
     submit(&mut harness, "v", 0);
     submit(&mut harness, "w", 0);
-    harness.settle(610);
+    harness.settle_seconds(610);
     assert!(workers(&harness).is_empty());
 
     edit(&mut harness, "gpu", |it| it.mode = Mode::Active);
-    harness.settle(6);
+    harness.settle_seconds(6);
     assert_eq!(status(&harness, "gpu--v").held(), 1);
 }
 
@@ -292,7 +292,7 @@ fn any_change_of_an_override_ends_a_manual_scale() {
             let overrides = slots.map(|slots| ("w".into(), slots));
             spec.family.as_mut().unwrap().overrides = overrides.into_iter().collect();
         });
-        harness.settle(6);
+        harness.settle_seconds(6);
         assert_eq!(
             status(&harness, "gpu--w").slots,
             Some(slots.map_or(3, Units::from))
@@ -330,7 +330,7 @@ fn late_response_does_not_resurrect_a_deleted_worker() {
     harness.server.create_limit(limit("gpu"), spec);
 
     let next = submit(&mut harness, "w", 0);
-    harness.settle(15);
+    harness.settle_seconds(15);
     assert!(is_gate_open(&harness, &next));
 }
 
@@ -407,10 +407,10 @@ fn try_once_claim_is_granted_by_a_new_worker() {
         }
         let once = create(&mut harness, view);
         while harness.step() {
-            harness.advance(100);
+            harness.advance_ms(100);
         }
 
-        harness.settle(5);
+        harness.settle_seconds(5);
         assert!(harness.server.pods[&once].granted.is_some(), "seed {seed}");
     }
 }
@@ -421,10 +421,10 @@ fn rejected_worker_writes_back_off_and_delay_no_grant() {
     run(&mut harness, "w");
     harness.rejects_workers = true;
     let uncreated = submit(&mut harness, "new", 0);
-    harness.settle(700);
+    harness.settle_seconds(700);
 
     harness.traffic = Some(Vec::new());
-    harness.settle(120);
+    harness.settle_seconds(120);
     let traffic = harness.traffic.take().unwrap();
     assert!(
         !traffic
@@ -440,7 +440,7 @@ fn rejected_worker_writes_back_off_and_delay_no_grant() {
 
     run(&mut harness, "w");
     harness.rejects_workers = false;
-    harness.settle(45);
+    harness.settle_seconds(45);
     assert!(is_gate_open(&harness, &uncreated));
 }
 
@@ -452,7 +452,7 @@ fn requests_without_a_worker_limit_wait_for_the_family() {
     let unlabelled = ["a", "b"].map(|name| create(&mut harness, pod(name, "gpu")));
 
     let assert_waiting = |harness: &mut Harness, expected: usize| {
-        harness.settle(10);
+        harness.settle_seconds(10);
         assert_eq!(
             usize::try_from(status(harness, "gpu").waiting),
             Ok(expected)

@@ -116,7 +116,7 @@ fn takes_recall_only_what_they_cannot_refill_in_turn() {
 fn short_wait_marks_allotments() {
     let mut harness = harness(4, decay(20, 1));
     let one = create(&mut harness, allotment("one", "one", 3));
-    harness.settle(5);
+    harness.settle_seconds(5);
     for name in ["a", "b"] {
         submit(&mut harness, rate_pod(name, "api=1", ""));
     }
@@ -129,14 +129,14 @@ fn short_wait_marks_allotments() {
 fn allotments_are_marked_while_a_request_waits() {
     let mut harness = harness(100, decay(50, 1));
     let uids = ["one", "two"].map(|name| create(&mut harness, allotment(name, name, 50)));
-    harness.settle(5);
+    harness.settle_seconds(5);
     let allowed = |harness: &Harness| {
         uids.each_ref()
             .map(|it| reuse(harness, it).unwrap().allowed)
     };
     assert!(allowed(&harness).iter().all(|it| *it > 1));
     create(&mut harness, allotment("one", "more", 10));
-    harness.settle(3);
+    harness.settle_seconds(3);
     assert_eq!(allowed(&harness), [1, 1]);
 }
 

@@ -49,9 +49,9 @@ fn back_off_survives_a_failover_and_expires_without_renewals() {
     submit(&mut harness, back_off("pause"));
     submit(&mut harness, rate_pod("take", "api=1", ""));
     harness.crash(0);
-    harness.settle(10);
+    harness.settle_seconds(10);
     assert!(!harness.server.pods[&uid("take")].is_gate_open());
-    harness.settle(15);
+    harness.settle_seconds(15);
     assert_eq!(phase(&harness, &uid("pause")), Some(ClaimPhase::Revoked));
     assert!(harness.server.pods[&uid("take")].is_gate_open());
 }

@@ -149,7 +149,7 @@ fn drained_level_is_written_once() {
 fn status_reports_the_refill_in_a_few_writes() {
     let mut harness = harness(100, decay(1, 1));
     submit(&mut harness, rate_pod("a", "api=100", ""));
-    harness.settle(6);
+    harness.settle_seconds(6);
     let version = |harness: &Harness| harness.server.limits[&limit("api")].version;
     let (mut writes, mut last) = (0, version(&harness));
     for _ in 0..110 {
@@ -178,12 +178,12 @@ fn lost_response_neither_drops_nor_doubles_a_take() {
             let before = harness.server.log.len();
             harness.lose_next = writes == lost;
             if !harness.step() {
-                harness.advance(200);
+                harness.advance_ms(200);
             }
             writes += harness.server.log.len() - before;
         }
         harness.lose_next = false;
-        harness.settle(2);
+        harness.settle_seconds(2);
         assert_eq!(taken_and_used(&harness), (0, Some(3)), "lost {lost}");
         assert!(harness.server.pods[&uid("a")].is_gate_open());
     }

@@ -91,7 +91,7 @@ fn submit(harness: &mut Harness, view: RequestView) {
 /// Advances time in small steps, draining all work after each step.
 fn run_for(harness: &mut Harness, milliseconds: u64) {
     for _ in 0..milliseconds / 10 {
-        harness.advance(10);
+        harness.advance_ms(10);
         harness.drain();
     }
 }

@@ -106,7 +106,7 @@ fn assert_rate_under_faults(seeds: u64, minimum: usize) {
                 harness.crash(rng.roll(controllers as u64) as usize);
             }
             if rng.one_in(5) || !harness.step() {
-                harness.advance(1 + rng.roll(300));
+                harness.advance_ms(1 + rng.roll(300));
             }
             log.read(&harness);
         }
@@ -121,7 +121,7 @@ fn assert_rate_under_faults(seeds: u64, minimum: usize) {
             for view in running {
                 terminate(&mut harness, view.name.as_str());
             }
-            harness.settle(10);
+            harness.settle_seconds(10);
         }
         let waiting = harness.server.pods.values().filter(|it| !it.is_gate_open());
         let names: Vec<_> = waiting.map(|it| it.name.clone()).collect();

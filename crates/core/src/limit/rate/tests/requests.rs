@@ -17,7 +17,7 @@ fn recount_does_not_count_running_pods_for_a_rate() {
         for name in ["api", "gpu"] {
             harness.server.set_quarantine(&limit(name), quarantined);
         }
-        harness.settle(2);
+        harness.settle_seconds(2);
     }
     assert!(status(&harness).fenced);
     assert_eq!(
@@ -101,15 +101,15 @@ fn workers_inherit_the_decay_of_their_family() {
         view.labels = Arc::new([("worker".into(), "w1".into())].into());
         submit(&mut harness, view);
     }
-    harness.settle(1);
+    harness.settle_seconds(1);
     let pods = harness.server.pods.values();
     assert_eq!(pods.filter(|it| it.granted.is_some()).count(), 2);
     // The idle limit is not deleted while slots await refill, because a new limit would allow
     // another burst.
     harness.server.delete_pod(&uid("c"));
-    harness.settle(50);
+    harness.settle_seconds(50);
     assert!(harness.server.limits.contains_key(&limit("api--w1")));
-    harness.settle(15);
+    harness.settle_seconds(15);
     assert!(!harness.server.limits.contains_key(&limit("api--w1")));
 }
 
@@ -122,9 +122,9 @@ fn rate_claim_holds_nothing_after_its_take() {
     assert_eq!(taken_and_used(&harness), (0, Some(2)));
     // The claim is not deleted before its holder has had time to read it, even after its lease
     // duration.
-    harness.settle(295);
+    harness.settle_seconds(295);
     assert_eq!(phase(&harness, &uid("c")), Some(ClaimPhase::Granted));
-    harness.settle(10);
+    harness.settle_seconds(10);
     assert_eq!(phase(&harness, &uid("c")), None);
     assert_eq!(taken_and_used(&harness), (0, Some(2)));
 }
@@ -143,7 +143,7 @@ fn released_or_deleted_rate_claim_leaves_no_lease() {
     }
     assert_eq!(status(&harness).units(), 3);
     harness.server.delete_pod(&uid("vanishes"));
-    harness.settle(1);
+    harness.settle_seconds(1);
     assert_eq!(taken_and_used(&harness), (0, Some(5)));
 }
 
@@ -152,7 +152,7 @@ fn wait_event_reports_the_refill_rate() {
     let mut harness = harness(10, decay(2, 1));
     submit(&mut harness, pod("holds", "api=10"));
     submit(&mut harness, rate_pod("waits", "api=3", ""));
-    harness.settle(3);
+    harness.settle_seconds(3);
     let events = harness.events.join("\n");
     let expected =
         "limit ns/api has insufficient capacity for 3 more: 10 of 10 used, refilling 2 per second";
