@@ -27,12 +27,12 @@ async fn embedded_backend(_: &str) -> EmbeddedBackend {
 }
 
 impl Backend for EmbeddedBackend {
-    async fn limit(&self, key: &str, slots: i32) {
+    async fn create_limit(&self, key: &str, slots: i32) {
         let spec = ConcurrencyLimitSpec::with_slots(slots);
         self.0.create_limit(key, &spec).await.unwrap();
     }
 
-    async fn rate(&self, key: &str, slots: i32, per_seconds: i32) {
+    async fn create_rate_limit(&self, key: &str, slots: i32, per_seconds: i32) {
         let spec = ConcurrencyLimitSpec {
             decay: Some(Decay {
                 slots: 1,
@@ -43,7 +43,7 @@ impl Backend for EmbeddedBackend {
         self.0.create_limit(key, &spec).await.unwrap();
     }
 
-    async fn family(&self, key: &str, slots: i32) {
+    async fn create_family(&self, key: &str, slots: i32) {
         let spec = ConcurrencyLimitSpec {
             per_worker: Some(PerWorker::default()),
             ..ConcurrencyLimitSpec::with_slots(slots)
@@ -51,7 +51,7 @@ impl Backend for EmbeddedBackend {
         self.0.create_limit(key, &spec).await.unwrap();
     }
 
-    async fn limit_from(&self, key: &str, spec: &ConcurrencyLimitSpec) {
+    async fn create_limit_from(&self, key: &str, spec: &ConcurrencyLimitSpec) {
         self.0.create_limit(key, spec).await.unwrap();
     }
 
@@ -59,7 +59,7 @@ impl Backend for EmbeddedBackend {
         self.0.set_limit(key, spec.clone()).unwrap();
     }
 
-    async fn lock(&self, key: &str) {
+    async fn create_lock(&self, key: &str) {
         self.0.create_lock(key, &LockSpec::default()).await.unwrap();
     }
 
@@ -70,7 +70,7 @@ impl Backend for EmbeddedBackend {
     /// An in-process backend has no history to check.
     async fn close(self) {}
 
-    async fn usage(&self, limit: &str) -> (i64, i64) {
+    async fn get_usage(&self, limit: &str) -> (i64, i64) {
         let wanted = Wanted {
             lock: false,
             key: limit.to_owned(),

@@ -47,7 +47,7 @@ impl Metric {
         let resource = ApiResource::from_gvk_with_plural(&kind, METRIC);
         let api = Api::namespaced_with(fixture.client(), fixture.namespace(), &resource);
         fixture
-            .eventually("the metric to be served", async || {
+            .wait_for("the metric to be served", async || {
                 api.list(&Default::default()).await.is_ok()
             })
             .await;
@@ -75,20 +75,20 @@ async fn autoscaler_sets_slots_and_ignores_small_changes() {
         }
     }
     let slots = |count: i64| {
-        fixture.limit_is("warehouse", "resized", move |it| {
+        fixture.wait_for_limit("warehouse", "resized", move |it| {
             it.spec()["slots"] == count && it.status()["slots"] == count
         })
     };
     slots(50).await;
-    fixture.holder("busy", "warehouse=46").await;
+    fixture.create_granted_pod("busy", "warehouse=46").await;
     // 49 is within 10 % of both 50 (the slots) and 46 (the slots in use). The autoscaler therefore keeps the replica count that
     // it reads, which must be 50.
     metric.set(49).await;
     let share = || {
-        fixture.kubectl("get hpa/warehouse -o jsonpath={.status.currentMetrics[0].external.current.averageValue}")
+        fixture.run_kubectl("get hpa/warehouse -o jsonpath={.status.currentMetrics[0].external.current.averageValue}")
     };
     fixture
-        .eventually("the autoscaler to read the new value", async || {
+        .wait_for("the autoscaler to read the new value", async || {
             share() == "980m"
         })
         .await;
@@ -133,7 +133,7 @@ async fn cron_job_can_set_only_the_slots() {
     let done = kubectl(&arguments);
     assert!(done.status.success(), "{done:?}");
     fixture
-        .limit_is("warehouse", "50 slots", |it| it.spec()["slots"] == 50)
+        .wait_for_limit("warehouse", "50 slots", |it| it.spec()["slots"] == 50)
         .await;
     let pause = r#"{"spec":{"mode":"Paused"}}"#;
     let denied = kubectl(&["patch", "climit/warehouse", "--type=merge", "-p", pause]);

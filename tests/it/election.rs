@@ -32,7 +32,7 @@ async fn two_controllers(name: &str) -> Fixture {
         .controllers(2)
         .start()
         .await;
-    fixture.one_runs_one_waits().await;
+    fixture.create_holder_and_waiter().await;
     fixture
 }
 
@@ -47,7 +47,7 @@ fn epoch(lease: &Lease) -> i64 {
 
 /// Returns the epoch and leader from the limit's status.
 async fn term(fixture: &Fixture) -> (i64, String) {
-    let limit = fixture.limit_now("gpu").await;
+    let limit = fixture.get_limit("gpu").await;
     let leader = limit.status()["leader"].as_str().unwrap().to_owned();
     (limit.number("epoch"), leader)
 }
@@ -62,7 +62,9 @@ mod timed {
         let count: usize = std::env::var(WAITING_ENV).map_or(WAITING, |text| text.parse().unwrap());
         let fixture = two_controllers("elect-kill").await;
         // The pods below are newer than `b`, so `b` is granted next.
-        fixture.a_second_after(&fixture.get("b").await).await;
+        fixture
+            .wait_for_second_after(&fixture.get_pod("b").await)
+            .await;
         stream::iter(0..count)
             .for_each_concurrent(16, async |number| {
                 fixture
@@ -73,16 +75,18 @@ mod timed {
             })
             .await;
         let waiting = i64::try_from(count + 1).unwrap();
-        fixture.waiting("gpu", waiting).await;
+        fixture.wait_for_queue_length("gpu", waiting).await;
         let before = term(&fixture).await;
-        let leader = fixture.leader().await;
+        let leader = fixture.wait_for_leader().await;
         let killed = Instant::now();
         fixture.kill_nth(leader);
-        fixture.end("a").await;
+        fixture.terminate_pod("a").await;
         fixture
-            .within(TAKEOVER_SECONDS, "the next leader to grant", async || {
-                !fixture.get("b").await.is_gated()
-            })
+            .wait_at_most(
+                Duration::from_secs(TAKEOVER_SECONDS),
+                "the next leader to grant",
+                async || !fixture.get_pod("b").await.is_gated(),
+            )
             .await;
         let took = killed.elapsed();
         eprintln!(
@@ -103,23 +107,25 @@ mod timed {
     async fn stopped_leader_releases_its_lease() {
         let _machine = machine::share().await;
         let fixture = two_controllers("elect-stop").await;
-        fixture.event(LEASE, "LeaderElected").await;
+        fixture.wait_for_event(LEASE, "LeaderElected").await;
         let before = lease(&fixture).await;
-        let leader = fixture.leader().await;
+        let leader = fixture.wait_for_leader().await;
         let stopped = Instant::now();
         fixture.controllers()[leader].terminate();
-        fixture.end("a").await;
+        fixture.terminate_pod("a").await;
         fixture
-            .within(HANDOVER_SECONDS, "the next leader to grant", async || {
-                !fixture.get("b").await.is_gated()
-            })
+            .wait_at_most(
+                Duration::from_secs(HANDOVER_SECONDS),
+                "the next leader to grant",
+                async || !fixture.get_pod("b").await.is_gated(),
+            )
             .await;
         eprintln!(
             "takeover after SIGTERM: {:.1} s",
             stopped.elapsed().as_secs_f64()
         );
         fixture
-            .eventually("the old leader to exit", async || {
+            .wait_for("the old leader to exit", async || {
                 fixture.exit_codes()[leader].is_some()
             })
             .await;
@@ -135,26 +141,26 @@ mod timed {
         let _machine = machine::share().await;
         let fixture = two_controllers("elect-pause").await;
         let before = term(&fixture).await;
-        let leader = fixture.leader().await;
+        let leader = fixture.wait_for_leader().await;
         fixture.controllers()[leader].pause();
-        fixture.end("a").await;
-        fixture.granted("b").await;
+        fixture.terminate_pod("a").await;
+        fixture.wait_for_granted("b").await;
         fixture.pod("c").slots("gpu").create().await;
-        fixture.waiting("gpu", 1).await;
+        fixture.wait_for_queue_length("gpu", 1).await;
         let meanwhile = term(&fixture).await;
         assert!(meanwhile.0 > before.0 && meanwhile.1 != before.1);
         // The previous leader resumes, and observes changes that would make it write.
         fixture.controllers()[leader].resume();
         fixture
-            .eventually("the deposed leader to exit", async || {
+            .wait_for("the deposed leader to exit", async || {
                 fixture.exit_codes()[leader].is_some()
             })
             .await;
         assert_eq!(fixture.exit_codes()[leader], Some(1));
         let log = std::fs::read_to_string(fixture.controllers()[leader].log()).unwrap();
         assert!(log.contains("lost leadership"), "{log}");
-        fixture.end("b").await;
-        fixture.granted("c").await;
+        fixture.terminate_pod("b").await;
+        fixture.wait_for_granted("c").await;
         assert_eq!(
             term(&fixture).await,
             meanwhile,
@@ -169,25 +175,25 @@ mod timed {
         let _machine = machine::share().await;
         let fixture = two_controllers("elect-deleted").await;
         let before = lease(&fixture).await;
-        let leader = fixture.leader().await;
+        let leader = fixture.wait_for_leader().await;
         fixture
             .api::<Lease>()
             .delete(LEASE, &DeleteParams::default())
             .await
             .unwrap();
         fixture
-            .eventually("a new Lease", async || {
+            .wait_for("a new Lease", async || {
                 let found = fixture.api::<Lease>().get_opt(LEASE).await.unwrap();
                 found.is_some_and(|it| epoch(&it) > epoch(&before))
             })
             .await;
         let holder = |lease: &Lease| lease.spec.clone().unwrap().holder_identity;
         assert_eq!(holder(&lease(&fixture).await), holder(&before));
-        assert_eq!(fixture.leader().await, leader);
-        fixture.end("a").await;
-        fixture.granted("b").await;
+        assert_eq!(fixture.wait_for_leader().await, leader);
+        fixture.terminate_pod("a").await;
+        fixture.wait_for_granted("b").await;
         assert_eq!(term(&fixture).await.0, epoch(&before) + 1);
-        fixture.event(LEASE, "TermRaised").await;
+        fixture.wait_for_event(LEASE, "TermRaised").await;
         let metrics = fixture.controllers()[leader].metrics();
         let expected = format!("sluice_epoch {}", epoch(&before) + 1);
         assert!(metrics.contains(&expected), "{metrics}");
@@ -202,8 +208,8 @@ mod timed {
         // this one.
         let ahead = json!({"epoch": 70, "leader": "another"});
         fixture.patch_limit_status("gpu", ahead).await;
-        fixture.end("a").await;
-        fixture.granted("b").await;
+        fixture.terminate_pod("a").await;
+        fixture.wait_for_granted("b").await;
         assert_eq!(term(&fixture).await.0, 71);
         assert_eq!(epoch(&lease(&fixture).await), 71);
         fixture.finish().await;
@@ -213,19 +219,19 @@ mod timed {
     async fn unreachable_epoch_quarantines_only_that_limit() {
         let _machine = machine::share().await;
         let fixture = two_controllers("elect-absurd").await;
-        fixture.limit("db", 1).await;
-        fixture.fenced("db").await;
+        fixture.create_ready_limit("db", 1).await;
+        fixture.wait_for_recount("db").await;
         let unreachable = json!({"epoch": 4_000_000_000_000_000_i64, "leader": "another"});
         fixture.patch_limit_status("db", unreachable).await;
-        fixture.event("db", "Quarantined").await;
+        fixture.wait_for_event("db", "Quarantined").await;
         fixture.pod("stuck").slots("db").create().await;
-        fixture.end("a").await;
-        fixture.granted("b").await;
-        fixture.is_gated("stuck").await;
+        fixture.terminate_pod("a").await;
+        fixture.wait_for_granted("b").await;
+        fixture.assert_gated("stuck").await;
         // The event recommends this fix.
         fixture.delete_limit("db").await;
-        fixture.limit("db", 1).await;
-        fixture.granted("stuck").await;
+        fixture.create_ready_limit("db", 1).await;
+        fixture.wait_for_granted("stuck").await;
         fixture.finish().await;
     }
 
@@ -243,10 +249,10 @@ mod timed {
         assert!(u64::try_from(duration_seconds).unwrap() >= LEASE_SECONDS);
         assert!(spec.renew_time.unwrap() >= spec.acquire_time.unwrap());
         assert_eq!(spec.lease_transitions, Some(0));
-        let printed = fixture.kubectl(&format!("get lease {LEASE}"));
+        let printed = fixture.run_kubectl(&format!("get lease {LEASE}"));
         assert!(printed.contains(&holder), "{printed}");
         // A client-go elector releases the Lease like this: no holder, for one second. Our controller then takes it immediately.
-        let leader = fixture.leader().await;
+        let leader = fixture.wait_for_leader().await;
         fixture.kill_nth(leader);
         let released = json!({"spec": {"holderIdentity": "", "leaseDurationSeconds": 1}});
         fixture
@@ -255,8 +261,8 @@ mod timed {
             .await
             .unwrap();
         fixture
-            .within(
-                LEASE_SECONDS,
+            .wait_at_most(
+                Duration::from_secs(LEASE_SECONDS),
                 "the follower to acquire the Lease",
                 async || {
                     let spec = lease(&fixture).await.spec.unwrap();
@@ -271,12 +277,12 @@ mod timed {
     async fn followers_are_ready_and_write_nothing() {
         let _machine = machine::share().await;
         let fixture = two_controllers("elect-follow").await;
-        let leader = fixture.leader().await;
-        fixture.ready().await;
+        let leader = fixture.wait_for_leader().await;
+        fixture.wait_for_controllers().await;
         let follower = 1 - leader;
         let metrics = || fixture.controllers()[follower].metrics();
         fixture
-            .eventually("the follower's cache to be warm", async || {
+            .wait_for("the follower's cache to be warm", async || {
                 metrics().contains("sluice_requests 2")
             })
             .await;

@@ -41,21 +41,21 @@ fn series(text: &str) -> (String, BTreeSet<String>) {
 /// Creates a fixture in which the controller exports every series.
 async fn fixture_with_all_series(name: &str) -> Fixture {
     let fixture = Fixture::new(name).await;
-    fixture.limit("gpu", 1).await;
+    fixture.create_ready_limit("gpu", 1).await;
     let all = json!({"slots": 3, "allowedNamespaces": {"from": "All"}});
-    fixture.limit_with("shared", all).await;
+    fixture.create_limit("shared", all).await;
     fixture
-        .limit_with("still", json!({"slots": 1, "mode": "Paused"}))
+        .create_limit("still", json!({"slots": 1, "mode": "Paused"}))
         .await;
-    fixture.holder("a", "gpu, shared").await;
+    fixture.create_granted_pod("a", "gpu, shared").await;
     fixture.pod("b").slots("gpu, shared").create().await;
     fixture.pod("lost").slots("nowhere").create().await;
     fixture.pod("calm").slots("still").create().await;
-    fixture.lock("freeze").await;
-    fixture.sluice("hold lock/freeze --for 1h --id freeze");
-    fixture.kubectl("delete slotclaim freeze");
-    fixture.waiting("gpu", 1).await;
-    fixture.waiting("still", 1).await;
+    fixture.create_ready_lock("freeze").await;
+    fixture.run_sluice("hold lock/freeze --for 1h --id freeze");
+    fixture.run_kubectl("delete slotclaim freeze");
+    fixture.wait_for_queue_length("gpu", 1).await;
+    fixture.wait_for_queue_length("still", 1).await;
     let report =
         json!({"metadata": {"annotations": {"sluice.dev/outside": "1 2026-12-24T00:00:00Z"}}});
     fixture.patch_limit("shared", report).await;
@@ -64,7 +64,7 @@ async fn fixture_with_all_series(name: &str) -> Fixture {
 
 /// Finishes a test of [`fixture_with_all_series`], whose deleted hold would last for an hour.
 async fn finish(fixture: Fixture) {
-    fixture.sluice("release lock/freeze --holder freeze --force --reason test");
+    fixture.run_sluice("release lock/freeze --holder freeze --force --reason test");
     fixture.finish().await;
 }
 
@@ -140,7 +140,7 @@ async fn alert_tests_use_exported_series() {
         .map(|it| series(it["series"].as_str().unwrap()))
         .collect();
     fixture
-        .eventually(
+        .wait_for(
             "every series in the alert tests to be exported",
             async || {
                 let text = fixture.controllers()[0].metrics();
@@ -269,16 +269,16 @@ async fn every_dashboard_query_returns_data() {
     // The quantiles need a grant and a release between two scrapes.
     let holds = "sluice_limit_hold_seconds_count{name=\"gpu\"}";
     fixture
-        .eventually("the first scrape", async || {
+        .wait_for("the first scrape", async || {
             series_count(address, holds, unix_seconds()) == Ok(1)
         })
         .await;
     fixture.pod("c").slots("gpu").create().await;
-    fixture.end("a").await;
-    fixture.granted("b").await;
+    fixture.terminate_pod("a").await;
+    fixture.wait_for_granted("b").await;
 
     fixture
-        .eventually("every query to return data", async || {
+        .wait_for("every query to return data", async || {
             let left = empty_queries();
             if let Some(first) = left.first() {
                 eprintln!("{} queries have no data, such as {first}", left.len());

@@ -7,9 +7,9 @@ use sluice::client::{AcquireError, CancellationToken, Client, LeaseState, Loss, 
 use super::{Backend, TIMEOUT};
 
 pub(crate) async fn slots_are_held_until_they_are_released(backend: &impl Backend) {
-    backend.limit("gpu", 3).await;
-    backend.limit("db", 1).await;
-    backend.lock("deploy").await;
+    backend.create_limit("gpu", 3).await;
+    backend.create_limit("db", 1).await;
+    backend.create_lock("deploy").await;
     let client = backend.client().await;
     let request = client
         .request()
@@ -29,18 +29,18 @@ pub(crate) async fn slots_are_held_until_they_are_released(backend: &impl Backen
     assert_eq!(keys, expected.map(|(key, slots)| (key.to_owned(), slots)));
     backend.wait_for_usage("gpu", 2, 0).await;
     slots.release().await.unwrap();
-    backend.empty("gpu").await;
-    backend.empty("db").await;
+    backend.wait_for_empty("gpu").await;
+    backend.wait_for_empty("db").await;
 }
 
 pub(crate) async fn dropping_slots_releases_them(backend: &impl Backend) {
-    backend.limit("gpu", 1).await;
+    backend.create_limit("gpu", 1).await;
     let client = backend.client().await;
     for _ in 0..3 {
         let request = client.concurrency("gpu").timeout(TIMEOUT);
         drop(request.acquire().await.unwrap());
     }
-    backend.empty("gpu").await;
+    backend.wait_for_empty("gpu").await;
 }
 
 pub(crate) async fn request_for_no_limit_needs_no_claim(backend: &impl Backend) {
@@ -53,7 +53,7 @@ pub(crate) async fn request_for_no_limit_needs_no_claim(backend: &impl Backend) 
 }
 
 pub(crate) async fn first_waiting_request_is_granted_first(backend: &impl Backend) {
-    backend.limit("gpu", 1).await;
+    backend.create_limit("gpu", 1).await;
     let client = backend.client().await;
     let first = client.concurrency("gpu").acquire().await.unwrap();
     let second = tokio::spawn(client.concurrency("gpu").acquire());
@@ -68,11 +68,11 @@ pub(crate) async fn first_waiting_request_is_granted_first(backend: &impl Backen
     backend.wait_for_usage("gpu", 1, 1).await;
     second.release().await.unwrap();
     third.await.unwrap().unwrap().release().await.unwrap();
-    backend.empty("gpu").await;
+    backend.wait_for_empty("gpu").await;
 }
 
 pub(crate) async fn every_grant_has_a_higher_token(backend: &impl Backend) {
-    backend.limit("gpu", 2).await;
+    backend.create_limit("gpu", 2).await;
     let client = backend.client().await;
     let mut last = 0;
     for _ in 0..4 {
@@ -86,7 +86,7 @@ pub(crate) async fn every_grant_has_a_higher_token(backend: &impl Backend) {
 }
 
 pub(crate) async fn timeout_names_the_holders(backend: &impl Backend) {
-    backend.limit("gpu", 1).await;
+    backend.create_limit("gpu", 1).await;
     let client = backend.client().await;
     let held = client.concurrency("gpu").holder("run 7 of it");
     let held = held.acquire().await.unwrap();
@@ -102,11 +102,11 @@ pub(crate) async fn timeout_names_the_holders(backend: &impl Backend) {
     let named = format!("{claim} (run 7 of it)");
     assert!(text.contains(&named), "{text} names {named}");
     held.release().await.unwrap();
-    backend.empty("gpu").await;
+    backend.wait_for_empty("gpu").await;
 }
 
 pub(crate) async fn try_acquire_does_not_wait(backend: &impl Backend) {
-    backend.limit("gpu", 1).await;
+    backend.create_limit("gpu", 1).await;
     let client = backend.client().await;
     let held = client.concurrency("gpu").try_acquire().await.unwrap();
     let full = client.concurrency("gpu").try_acquire().await.unwrap_err();
@@ -118,10 +118,10 @@ pub(crate) async fn try_acquire_does_not_wait(backend: &impl Backend) {
         "{late:?}"
     );
     held.release().await.unwrap();
-    backend.empty("gpu").await;
+    backend.wait_for_empty("gpu").await;
     let retried = client.concurrency("gpu").max_retries(10).acquire().await;
     drop(retried.unwrap());
-    backend.empty("gpu").await;
+    backend.wait_for_empty("gpu").await;
 }
 
 pub(crate) async fn missing_limit_is_an_error_or_is_created(backend: &impl Backend) {
@@ -138,11 +138,11 @@ pub(crate) async fn missing_limit_is_an_error_or_is_created(backend: &impl Backe
         let slots = request.occupy(2).timeout(TIMEOUT).acquire().await.unwrap();
         slots.release().await.unwrap();
     }
-    backend.empty("none").await;
+    backend.wait_for_empty("none").await;
 }
 
 pub(crate) async fn request_that_can_never_fit_is_denied(backend: &impl Backend) {
-    backend.limit("gpu", 2).await;
+    backend.create_limit("gpu", 2).await;
     let client = backend.client().await;
     let error = client.request().slots("gpu", 3).acquire().await;
     let error = error.unwrap_err();
@@ -150,11 +150,11 @@ pub(crate) async fn request_that_can_never_fit_is_denied(backend: &impl Backend)
     let error = client.request().slots("gpu", 0).acquire().await;
     let error = error.unwrap_err();
     assert!(matches!(error, AcquireError::Invalid(_)), "{error:?}");
-    backend.empty("gpu").await;
+    backend.wait_for_empty("gpu").await;
 }
 
 pub(crate) async fn lock_can_be_shared(backend: &impl Backend) {
-    backend.lock("schema").await;
+    backend.create_lock("schema").await;
     let client = backend.client().await;
     let one = client.request().lock_shared("schema").acquire().await;
     let two = client.request().lock_shared("schema").acquire().await;
@@ -175,8 +175,8 @@ pub(crate) async fn lock_can_be_shared(backend: &impl Backend) {
 }
 
 pub(crate) async fn each_worker_has_its_own_limit(backend: &impl Backend) {
-    backend.limit("gpu:w1", 1).await;
-    backend.limit("gpu:w2", 1).await;
+    backend.create_limit("gpu:w1", 1).await;
+    backend.create_limit("gpu:w2", 1).await;
     let client = backend.client().await;
     let one = client.worker("w1").unwrap().concurrency("gpu");
     let two = client.worker("w2").unwrap().concurrency("gpu");
@@ -186,7 +186,7 @@ pub(crate) async fn each_worker_has_its_own_limit(backend: &impl Backend) {
 }
 
 pub(crate) async fn family_serves_many_workers(backend: &impl Backend) {
-    backend.family("disk", 1).await;
+    backend.create_family("disk", 1).await;
     let client = backend.client().await;
     let of = |worker: &str| {
         client
@@ -205,7 +205,7 @@ pub(crate) async fn family_serves_many_workers(backend: &impl Backend) {
 }
 
 pub(crate) async fn two_requests_with_one_id_share_one_claim(backend: &impl Backend) {
-    backend.limit("gpu", 2).await;
+    backend.create_limit("gpu", 2).await;
     let client = backend.client().await;
     let request = |client: &Client| client.concurrency("gpu").id("task-7").timeout(TIMEOUT);
     let first = request(&client).acquire().await.unwrap();
@@ -243,11 +243,11 @@ pub(crate) async fn two_requests_with_one_id_share_one_claim(backend: &impl Back
     assert!(second.token("gpu") > token, "{second:?}");
     backend.wait_for_usage("gpu", 1, 0).await;
     second.release().await.unwrap();
-    backend.empty("gpu").await;
+    backend.wait_for_empty("gpu").await;
 }
 
 pub(crate) async fn dropping_a_waiting_request_withdraws_it(backend: &impl Backend) {
-    backend.limit("gpu", 1).await;
+    backend.create_limit("gpu", 1).await;
     let client = backend.client().await;
     let held = client.concurrency("gpu").acquire().await.unwrap();
     let waiting = tokio::spawn(client.concurrency("gpu").acquire());
@@ -255,11 +255,11 @@ pub(crate) async fn dropping_a_waiting_request_withdraws_it(backend: &impl Backe
     waiting.abort();
     backend.wait_for_usage("gpu", 1, 0).await;
     held.release().await.unwrap();
-    backend.empty("gpu").await;
+    backend.wait_for_empty("gpu").await;
 }
 
 pub(crate) async fn cancellation_aborts_a_waiting_request(backend: &impl Backend) {
-    backend.limit("gpu", 1).await;
+    backend.create_limit("gpu", 1).await;
     let client = backend.client().await;
     let cancel = CancellationToken::new();
     let held = client.concurrency("gpu").cancel(&cancel).acquire().await;
@@ -277,5 +277,5 @@ pub(crate) async fn cancellation_aborts_a_waiting_request(backend: &impl Backend
         "{error:?}"
     );
     held.release().await.unwrap();
-    backend.empty("gpu").await;
+    backend.wait_for_empty("gpu").await;
 }

@@ -5,9 +5,9 @@ use sluice::client::Advice;
 use super::Backend;
 
 pub(crate) async fn advice_follows_from_the_cause(backend: &impl Backend) {
-    backend.limit("warehouse", 2).await;
-    backend.family("disk", 1).await;
-    backend.lock("nightly").await;
+    backend.create_limit("warehouse", 2).await;
+    backend.create_family("disk", 1).await;
+    backend.create_lock("nightly").await;
     let client = backend.client().await;
     let mut errors = Vec::new();
     for (request, advice) in [

@@ -38,15 +38,15 @@ fn exercise(client: &Client) {
 }
 
 pub(crate) async fn blocking_code_acquires_within_a_runtime(backend: &impl Backend) {
-    backend.limit("gpu", 1).await;
+    backend.create_limit("gpu", 1).await;
     // This is the only thread of its runtime, and it blocks.
     let client = backend.client().await;
     exercise(&client);
-    backend.empty("gpu").await;
+    backend.wait_for_empty("gpu").await;
 }
 
 pub(crate) async fn blocking_code_acquires_without_a_runtime(backend: &impl Backend) {
-    backend.limit("gpu", 1).await;
+    backend.create_limit("gpu", 1).await;
     let builder = backend.builder();
     off_runtime(move || {
         let client = builder.connect().wait().unwrap();
@@ -62,7 +62,7 @@ pub(crate) async fn blocking_code_acquires_without_a_runtime(backend: &impl Back
 }
 
 pub(crate) async fn blocking_bodies_and_scopes_release_their_slots(backend: &impl Backend) {
-    backend.limit("gpu", 1).await;
+    backend.create_limit("gpu", 1).await;
     let client = backend.client().await;
     off_runtime(move || {
         let request = || client.concurrency("gpu").timeout(TIMEOUT);
@@ -94,11 +94,11 @@ pub(crate) async fn blocking_bodies_and_scopes_release_their_slots(backend: &imp
             .unwrap();
     })
     .await;
-    backend.empty("gpu").await;
+    backend.wait_for_empty("gpu").await;
 }
 
 pub(crate) async fn callbacks_run_on_the_waiting_thread(backend: &impl Backend) {
-    backend.limit("gpu", 1).await;
+    backend.create_limit("gpu", 1).await;
     let client = backend.client().await;
     off_runtime(move || {
         let held = client.concurrency("gpu").acquire().wait().unwrap();
@@ -116,7 +116,7 @@ pub(crate) async fn callbacks_run_on_the_waiting_thread(backend: &impl Backend) 
         slots.release().wait().unwrap();
     })
     .await;
-    backend.empty("gpu").await;
+    backend.wait_for_empty("gpu").await;
 }
 
 /// Counts concurrent holders, and records the peak.
@@ -164,7 +164,7 @@ impl Overlap {
 }
 
 pub(crate) async fn threads_never_hold_more_slots_than_the_limit_has(backend: &impl Backend) {
-    backend.limit("gpu", 3).await;
+    backend.create_limit("gpu", 3).await;
     let client = backend.client().await;
     let overlap = Arc::new(Overlap::default());
     let counter = Arc::clone(&overlap);
@@ -187,18 +187,18 @@ pub(crate) async fn threads_never_hold_more_slots_than_the_limit_has(backend: &i
     })
     .await;
     overlap.assert_counts(3, 40);
-    backend.empty("gpu").await;
+    backend.wait_for_empty("gpu").await;
 }
 
 pub(crate) async fn async_guard_may_be_dropped_anywhere(backend: &impl Backend) {
-    backend.limit("gpu", 1).await;
+    backend.create_limit("gpu", 1).await;
     let client = backend.client().await;
     let held = client.concurrency("gpu").acquire().await.unwrap();
     off_runtime(move || drop(held)).await;
-    backend.empty("gpu").await;
+    backend.wait_for_empty("gpu").await;
     let held = client.concurrency("gpu").acquire().await.unwrap();
     drop(client);
     // The slots can be released even if their runtime and all clients are gone.
     off_runtime(move || drop(held)).await;
-    backend.empty("gpu").await;
+    backend.wait_for_empty("gpu").await;
 }

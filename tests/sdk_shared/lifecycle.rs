@@ -9,7 +9,7 @@ use sluice::client::{AcquireError, EventKind, LeaseState, Loss, ReleaseError, Ru
 use super::{Backend, EventLog, TIMEOUT};
 
 pub(crate) async fn slots_are_lost_after_max_hold(backend: &impl Backend) {
-    backend.limit("gpu", 1).await;
+    backend.create_limit("gpu", 1).await;
     let event_log = EventLog::default();
     let builder = backend.builder().on_event(event_log.listener());
     let client = builder.connect().await.unwrap();
@@ -34,13 +34,13 @@ pub(crate) async fn slots_are_lost_after_max_hold(backend: &impl Backend) {
     );
     let next = client.concurrency("gpu").timeout(TIMEOUT).acquire().await;
     next.unwrap().release().await.unwrap();
-    backend.empty("gpu").await;
+    backend.wait_for_empty("gpu").await;
     let is_loss = |it: &EventKind| matches!(it, EventKind::Lost { follows: 1, .. });
     event_log.wait_for(is_loss).await;
 }
 
 pub(crate) async fn detached_slots_are_resumed_only_once(backend: &impl Backend) {
-    backend.limit("gpu", 1).await;
+    backend.create_limit("gpu", 1).await;
     let (here, there) = (backend.client().await, backend.client().await);
     let shared = here.concurrency("gpu").acquire().await.unwrap();
     // Other acquisitions may use this claim, so it cannot be detached, and `detach` returns the guard.
@@ -60,11 +60,11 @@ pub(crate) async fn detached_slots_are_resumed_only_once(backend: &impl Backend)
     let message = again.to_string();
     assert!(message.contains("has already been resumed"), "{again:?}");
     resumed.release().await.unwrap();
-    backend.empty("gpu").await;
+    backend.wait_for_empty("gpu").await;
 }
 
 pub(crate) async fn slots_are_released_after_a_body_has_run(backend: &impl Backend) {
-    backend.limit("gpu", 1).await;
+    backend.create_limit("gpu", 1).await;
     let client = backend.client().await;
     let request = || client.concurrency("gpu").timeout(TIMEOUT);
     let value = request().run(async |slots| Ok::<_, String>(slots.tokens().len()));
@@ -83,7 +83,7 @@ pub(crate) async fn slots_are_released_after_a_body_has_run(backend: &impl Backe
         ),
         "{missing:?}"
     );
-    backend.empty("gpu").await;
+    backend.wait_for_empty("gpu").await;
 }
 
 struct Flag(Arc<AtomicBool>);
@@ -95,7 +95,7 @@ impl Drop for Flag {
 }
 
 pub(crate) async fn body_is_cancelled_when_its_slots_are_lost(backend: &impl Backend) {
-    backend.limit("gpu", 1).await;
+    backend.create_limit("gpu", 1).await;
     let client = backend.client().await;
     let cancelled = Arc::new(AtomicBool::new(false));
     let flag = Arc::clone(&cancelled);
@@ -111,11 +111,11 @@ pub(crate) async fn body_is_cancelled_when_its_slots_are_lost(backend: &impl Bac
         "{result:?}"
     );
     assert!(cancelled.load(Ordering::Relaxed));
-    backend.empty("gpu").await;
+    backend.wait_for_empty("gpu").await;
 }
 
 pub(crate) async fn scope_releases_all_its_slots(backend: &impl Backend) {
-    backend.limit("gpu", 3).await;
+    backend.create_limit("gpu", 3).await;
     let client = backend.client().await;
     let kept = client
         .scope(async |scope| {
@@ -133,11 +133,11 @@ pub(crate) async fn scope_releases_all_its_slots(backend: &impl Backend) {
         .timeout(TIMEOUT)
         .acquire();
     drop((all.await.unwrap(), kept));
-    backend.empty("gpu").await;
+    backend.wait_for_empty("gpu").await;
 }
 
 pub(crate) async fn closing_a_client_cancels_its_waiting_requests(backend: &impl Backend) {
-    backend.limit("gpu", 1).await;
+    backend.create_limit("gpu", 1).await;
     let (client, other) = (backend.client().await, backend.client().await);
     let held = other.concurrency("gpu").acquire().await.unwrap();
     let waiting = tokio::spawn(client.concurrency("gpu").acquire());
@@ -148,11 +148,11 @@ pub(crate) async fn closing_a_client_cancels_its_waiting_requests(backend: &impl
     let late = client.concurrency("gpu").acquire().await;
     assert!(matches!(late, Err(AcquireError::Closed)), "{late:?}");
     held.release().await.unwrap();
-    backend.empty("gpu").await;
+    backend.wait_for_empty("gpu").await;
 }
 
 pub(crate) async fn closing_a_client_reports_slots_that_are_still_held(backend: &impl Backend) {
-    backend.limit("gpu", 2).await;
+    backend.create_limit("gpu", 2).await;
     let client = backend.client().await;
     let kept = client.concurrency("gpu").acquire().await.unwrap();
     let released = client.concurrency("gpu").acquire().await.unwrap();

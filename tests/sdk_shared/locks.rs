@@ -17,7 +17,7 @@ async fn locks(backend: &impl Backend) -> Box<dyn LockManager> {
 }
 
 pub(crate) async fn eight_threads_never_share_a_lock(backend: &impl Backend) {
-    backend.lock("report").await;
+    backend.create_lock("report").await;
     let locks = backend.client().await.lock_manager();
     let overlap = Arc::new(Overlap::default());
     let counter = Arc::clone(&overlap);
@@ -44,7 +44,7 @@ pub(crate) async fn eight_threads_never_share_a_lock(backend: &impl Backend) {
 }
 
 pub(crate) async fn timeout_of_zero_tries_once(backend: &impl Backend) {
-    backend.lock("report").await;
+    backend.create_lock("report").await;
     let locks = locks(backend).await;
     assert_eq!(locks.acquire("report", "a", NO_WAIT, None).await, Ok(true));
     let started = Instant::now();
@@ -61,7 +61,7 @@ pub(crate) async fn timeout_of_zero_tries_once(backend: &impl Backend) {
 }
 
 pub(crate) async fn waiting_for_a_lock_does_not_acquire_it(backend: &impl Backend) {
-    backend.lock("report").await;
+    backend.create_lock("report").await;
     let client = backend.client().await;
     let locks = client.lock_manager();
     assert_eq!(locks.wait_for("report", NO_WAIT).await, Ok(true));
@@ -85,7 +85,7 @@ pub(crate) async fn waiting_for_a_lock_does_not_acquire_it(backend: &impl Backen
 }
 
 pub(crate) async fn lock_timeout_returns_false_and_acquires_nothing(backend: &impl Backend) {
-    backend.lock("report").await;
+    backend.create_lock("report").await;
     let locks = locks(backend).await;
     assert!(locks.acquire("report", "a", None, None).await.unwrap());
     let (started, short) = (Instant::now(), Duration::from_secs(1));
@@ -102,7 +102,7 @@ pub(crate) async fn lock_timeout_returns_false_and_acquires_nothing(backend: &im
 }
 
 pub(crate) async fn release_after_the_hold_time_is_an_error(backend: &impl Backend) {
-    backend.lock("report").await;
+    backend.create_lock("report").await;
     let locks = locks(backend).await;
     let hold = Some(Duration::from_secs(1));
     assert!(locks.acquire("report", "a", None, hold).await.unwrap());
@@ -125,7 +125,7 @@ pub(crate) async fn release_after_the_hold_time_is_an_error(backend: &impl Backe
 
 pub(crate) async fn keys_with_dots_are_separate_locks(backend: &impl Backend) {
     for key in ["a.b", "a.c"] {
-        backend.lock(key).await;
+        backend.create_lock(key).await;
     }
     let locks = locks(backend).await;
     for key in ["a.b", "a.c"] {
@@ -142,7 +142,7 @@ pub(crate) async fn keys_with_dots_are_separate_locks(backend: &impl Backend) {
 }
 
 pub(crate) async fn blocking_code_releases_a_lock_of_async_code(backend: &impl Backend) {
-    backend.lock("report").await;
+    backend.create_lock("report").await;
     let locks = backend.client().await.lock_manager();
     assert!(locks.acquire("report", "a", None, None).await.unwrap());
     let there = locks.clone();
@@ -157,7 +157,7 @@ pub(crate) async fn blocking_code_releases_a_lock_of_async_code(backend: &impl B
 }
 
 pub(crate) async fn only_the_holder_can_release_a_lock(backend: &impl Backend) {
-    backend.lock("report").await;
+    backend.create_lock("report").await;
     let locks = locks(backend).await;
     let unheld = locks.release("report", "a").await.unwrap_err();
     let is_free = |error: &LockError| matches!(error, LockError::NotHolder { held_by: None, .. });
@@ -179,7 +179,7 @@ pub(crate) async fn only_the_holder_can_release_a_lock(backend: &impl Backend) {
 }
 
 pub(crate) async fn acquiring_a_lock_again_does_not_extend_the_hold(backend: &impl Backend) {
-    backend.lock("report").await;
+    backend.create_lock("report").await;
     let (here, there) = (locks(backend).await, locks(backend).await);
     let hold = Some(Duration::from_secs(2));
     assert!(here.acquire("report", "a", None, hold).await.unwrap());
@@ -246,7 +246,7 @@ pub(crate) async fn lock_is_held_until_the_last_process_of_its_holder_exits(
 }
 
 pub(crate) async fn any_process_of_a_holder_releases_its_lock(backend: &impl Backend) {
-    backend.lock("report").await;
+    backend.create_lock("report").await;
     let processes = [locks(backend).await, locks(backend).await];
     for releasing in [0, 1, 0, 1] {
         for locks in &processes {
@@ -264,7 +264,7 @@ pub(crate) async fn any_process_of_a_holder_releases_its_lock(backend: &impl Bac
 }
 
 pub(crate) async fn released_lock_goes_to_the_waiting_request(backend: &impl Backend) {
-    backend.lock("report").await;
+    backend.create_lock("report").await;
     let locks = backend.client().await.lock_manager();
     assert!(locks.acquire("report", "a", None, None).await.unwrap());
     let waiting = locks.clone();

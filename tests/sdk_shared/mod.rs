@@ -57,21 +57,21 @@ impl EventLog {
 /// A store of limits and locks that the test bodies run against.
 pub(crate) trait Backend: Sized {
     /// Creates a limit, ready to grant.
-    async fn limit(&self, key: &str, slots: i32);
+    async fn create_limit(&self, key: &str, slots: i32);
     /// Creates a limit that refills one slot every `per_seconds` seconds, ready to grant.
-    async fn rate(&self, key: &str, slots: i32, per_seconds: i32);
+    async fn create_rate_limit(&self, key: &str, slots: i32, per_seconds: i32);
     /// Creates a family, ready to grant.
-    async fn family(&self, key: &str, slots: i32);
+    async fn create_family(&self, key: &str, slots: i32);
     /// Creates a limit with this spec.
-    async fn limit_from(&self, key: &str, spec: &ConcurrencyLimitSpec);
+    async fn create_limit_from(&self, key: &str, spec: &ConcurrencyLimitSpec);
     /// Changes the slots, names and paused names of a limit to those of this spec.
     async fn set_spec(&self, key: &str, spec: &ConcurrencyLimitSpec);
     /// Creates a lock, ready to grant.
-    async fn lock(&self, key: &str);
+    async fn create_lock(&self, key: &str);
     /// Returns a builder for an independent client, like that of a separate process.
     fn builder(&self) -> ClientBuilder;
     /// Returns the number of held slots and of waiting requests for a limit.
-    async fn usage(&self, limit: &str) -> (i64, i64);
+    async fn get_usage(&self, limit: &str) -> (i64, i64);
 
     /// Shuts down the backend, and checks its history if there is one.
     async fn close(self);
@@ -84,12 +84,12 @@ pub(crate) trait Backend: Sized {
     /// Waits until `held` slots are held and `waiting` requests are waiting.
     async fn wait_for_usage(&self, limit: &str, held: i64, waiting: i64) {
         let reached = async {
-            while self.usage(limit).await != (held, waiting) {
+            while self.get_usage(limit).await != (held, waiting) {
                 tokio::time::sleep(Duration::from_millis(20)).await;
             }
         };
         if tokio::time::timeout(TIMEOUT, reached).await.is_err() {
-            let now = self.usage(limit).await;
+            let now = self.get_usage(limit).await;
             panic!(
                 "{limit}: timed out waiting for {held} held and {waiting} waiting; found {now:?}"
             );
@@ -97,7 +97,7 @@ pub(crate) trait Backend: Sized {
     }
 
     /// Waits until nothing is held, and no request is waiting.
-    async fn empty(&self, limit: &str) {
+    async fn wait_for_empty(&self, limit: &str) {
         self.wait_for_usage(limit, 0, 0).await;
     }
 }

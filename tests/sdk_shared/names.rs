@@ -33,7 +33,7 @@ async fn use_once(client: &Client) -> String {
 }
 
 pub(crate) async fn name_belongs_to_one_holder_until_it_is_released(backend: &impl Backend) {
-    backend.limit_from("staging", &staging()).await;
+    backend.create_limit_from("staging", &staging()).await;
     let (here, there) = (backend.client().await, backend.client().await);
     let first = acquire(here.concurrency("staging").own_claim()).await;
     let by_id = || there.concurrency("staging").id("job");
@@ -56,7 +56,7 @@ pub(crate) async fn name_belongs_to_one_holder_until_it_is_released(backend: &im
     });
     assert_eq!(waiter.name("staging").unwrap(), "birch");
     drop((waiter, resumed));
-    backend.empty("staging").await;
+    backend.wait_for_empty("staging").await;
 }
 
 pub(crate) async fn names_are_found_by_key_or_first_segment(backend: &impl Backend) {
@@ -64,15 +64,15 @@ pub(crate) async fn names_are_found_by_key_or_first_segment(backend: &impl Backe
         per_worker: Some(PerWorker::default()),
         ..ConcurrencyLimitSpec::with_names(["0..3"])
     };
-    backend.limit_from("gpu", &family).await;
+    backend.create_limit_from("gpu", &family).await;
     let client = backend.client().await;
     let worker = client.worker("b").unwrap();
     let two = acquire(worker.concurrency("gpu").occupy(2)).await;
     assert_eq!(two.names("gpu").unwrap(), ["0", "1"]);
     assert_eq!(two.names("gpu:b"), two.names("gpu"));
 
-    backend.limit("db", 1).await;
-    backend.lock("deploy").await;
+    backend.create_limit("db", 1).await;
+    backend.create_lock("deploy").await;
     let request = client.concurrency(["gpu:b", "gpu:a", "db", "absent"]);
     let all = acquire(request.lock("deploy").if_missing(ClaimIfMissing::Ignore)).await;
     assert_eq!(all.name("gpu:b").unwrap(), "2");
@@ -92,7 +92,7 @@ pub(crate) async fn names_are_found_by_key_or_first_segment(backend: &impl Backe
     let nothing = acquire(client.request()).await.names("gpu");
     assert!(matches!(nothing, Err(NameError::NotRequested { .. })));
     drop((two, all));
-    backend.empty("gpu:b").await;
+    backend.wait_for_empty("gpu:b").await;
 }
 
 pub(crate) async fn template_creates_a_named_limit(backend: &impl Backend) {
@@ -109,12 +109,12 @@ pub(crate) async fn template_creates_a_named_limit(backend: &impl Backend) {
     let slots = acquire(request(["amber", "birch"])).await;
     assert_eq!(slots.names("staging").unwrap(), ["amber", "birch"]);
     slots.release().await.unwrap();
-    backend.empty("staging").await;
+    backend.wait_for_empty("staging").await;
 }
 
 pub(crate) async fn loop_stops_using_a_paused_or_retired_name(backend: &impl Backend) {
     backend
-        .limit_from("staging", &with_paused(&["birch"]))
+        .create_limit_from("staging", &with_paused(&["birch"]))
         .await;
     let client = backend.client().await;
     let retired = ConcurrencyLimitSpec {
@@ -138,15 +138,15 @@ pub(crate) async fn loop_stops_using_a_paused_or_retired_name(backend: &impl Bac
         tokio::time::timeout(timeout, switched).await.unwrap();
     }
     drop(client);
-    backend.empty("staging").await;
+    backend.wait_for_empty("staging").await;
 }
 
 pub(crate) async fn wait_for_paused_names_reports_them(backend: &impl Backend) {
-    backend.limit_from("staging", &staging()).await;
+    backend.create_limit_from("staging", &staging()).await;
     let client = backend.client().await;
     let both = || client.concurrency("staging").occupy(2).own_claim();
     acquire(both()).await.release().await.unwrap();
-    backend.empty("staging").await;
+    backend.wait_for_empty("staging").await;
     for paused in [&["amber", "birch"][..], &["birch"]] {
         backend.set_spec("staging", &with_paused(paused)).await;
         let timed_out = both().timeout(Duration::from_millis(300)).acquire().await;
@@ -165,5 +165,5 @@ pub(crate) async fn wait_for_paused_names_reports_them(backend: &impl Backend) {
     });
     assert_eq!(slots.names("staging").unwrap(), ["amber", "birch"]);
     slots.release().await.unwrap();
-    backend.empty("staging").await;
+    backend.wait_for_empty("staging").await;
 }

@@ -12,7 +12,7 @@ use super::{Backend, TIMEOUT};
 const NEVER: i32 = 3_600;
 
 pub(crate) async fn rate_limit_slots_refill(backend: &impl Backend) {
-    backend.rate("api", 2, 1).await;
+    backend.create_rate_limit("api", 2, 1).await;
     let client = backend.client().await;
     let started = Instant::now();
     client.rate_limit("api").occupy(2).acquire().await.unwrap();
@@ -24,11 +24,11 @@ pub(crate) async fn rate_limit_slots_refill(backend: &impl Backend) {
         "{:?}",
         started.elapsed()
     );
-    backend.empty("api").await;
+    backend.wait_for_empty("api").await;
 }
 
 pub(crate) async fn exhausted_rate_limit_is_full(backend: &impl Backend) {
-    backend.rate("api", 2, NEVER).await;
+    backend.create_rate_limit("api", 2, NEVER).await;
     let client = backend.client().await;
     client.rate_limit("api").occupy(2).acquire().await.unwrap();
     let full = client.rate_limit("api").try_acquire().await.unwrap_err();
@@ -51,12 +51,12 @@ pub(crate) async fn exhausted_rate_limit_is_full(backend: &impl Backend) {
         matches!(result, Err(AcquireError::Cancelled { .. })),
         "{result:?}"
     );
-    backend.empty("api").await;
+    backend.wait_for_empty("api").await;
 }
 
 pub(crate) async fn rate_request_without_decay_is_denied(backend: &impl Backend) {
-    backend.limit("gpu", 2).await;
-    backend.rate("api", 2, 1).await;
+    backend.create_limit("gpu", 2).await;
+    backend.create_rate_limit("api", 2, 1).await;
     let client = backend.client().await;
     let denied = client.rate_limit(["api", "gpu"]).acquire().await;
     let denied = denied.unwrap_err();
@@ -71,7 +71,7 @@ pub(crate) async fn rate_request_without_decay_is_denied(backend: &impl Backend)
         .unwrap();
     let all = client.concurrency("gpu").occupy(2).try_acquire().await;
     drop(all.unwrap());
-    backend.empty("gpu").await;
+    backend.wait_for_empty("gpu").await;
 }
 
 pub(crate) async fn missing_rate_limit_fails_or_is_ignored(backend: &impl Backend) {
@@ -89,7 +89,7 @@ pub(crate) async fn missing_rate_limit_fails_or_is_ignored(backend: &impl Backen
 }
 
 pub(crate) async fn released_rate_limit_slots_refill_gradually(backend: &impl Backend) {
-    backend.rate("api", 2, NEVER).await;
+    backend.create_rate_limit("api", 2, NEVER).await;
     let client = backend.client().await;
     let held = client.concurrency("api").occupy(2).acquire().await.unwrap();
     backend.wait_for_usage("api", 2, 0).await;
@@ -100,11 +100,11 @@ pub(crate) async fn released_rate_limit_slots_refill_gradually(backend: &impl Ba
         matches!(full, Err(TryAcquireError::Full { .. })),
         "{full:?}"
     );
-    backend.empty("api").await;
+    backend.wait_for_empty("api").await;
 }
 
 pub(crate) async fn blocking_code_uses_rate_limits(backend: &impl Backend) {
-    backend.rate("api", 3, NEVER).await;
+    backend.create_rate_limit("api", 3, NEVER).await;
     let client = backend.client().await;
     let taken = tokio::task::spawn_blocking(move || {
         client.rate_limit("api").occupy(2).acquire().wait().unwrap();
@@ -113,11 +113,11 @@ pub(crate) async fn blocking_code_uses_rate_limits(backend: &impl Backend) {
     });
     let full = taken.await.unwrap();
     assert!(matches!(full, TryAcquireError::Full { .. }), "{full:?}");
-    backend.empty("api").await;
+    backend.wait_for_empty("api").await;
 }
 
 pub(crate) async fn next_request_settles_spent_slots(backend: &impl Backend) {
-    backend.rate("llm", 10, NEVER).await;
+    backend.create_rate_limit("llm", 10, NEVER).await;
     let client = backend.client().await;
     let request = |slots| client.rate_limit("llm").occupy(slots);
     request(3).acquire().await.unwrap();
@@ -136,11 +136,11 @@ pub(crate) async fn next_request_settles_spent_slots(backend: &impl Backend) {
     request(2).acquire().await.unwrap();
     let full = request(1).try_acquire().await.unwrap_err();
     assert!(matches!(full, TryAcquireError::Full { .. }), "{full:?}");
-    backend.empty("llm").await;
+    backend.wait_for_empty("llm").await;
 }
 
 pub(crate) async fn debt_above_capacity_is_settled_over_several_requests(backend: &impl Backend) {
-    backend.rate("llm", 2, 1).await;
+    backend.create_rate_limit("llm", 2, 1).await;
     let client = backend.client().await;
     client.spent("llm", 3);
     let started = Instant::now();
@@ -157,11 +157,11 @@ pub(crate) async fn debt_above_capacity_is_settled_over_several_requests(backend
         .await
         .unwrap();
     assert!(started.elapsed() < TIMEOUT);
-    backend.empty("llm").await;
+    backend.wait_for_empty("llm").await;
 }
 
 pub(crate) async fn debt_does_not_wait_for_holders(backend: &impl Backend) {
-    backend.rate("llm", 10, NEVER).await;
+    backend.create_rate_limit("llm", 10, NEVER).await;
     let client = backend.client().await;
     let holder = client.concurrency("llm").occupy(4).own_claim();
     let holder = holder.acquire().await.unwrap();
@@ -183,7 +183,7 @@ pub(crate) async fn debt_does_not_wait_for_holders(backend: &impl Backend) {
     assert!(!take.is_finished(), "most of the debt is unpaid");
     take.abort();
     holder.release().await.unwrap();
-    backend.empty("llm").await;
+    backend.wait_for_empty("llm").await;
 }
 
 pub(crate) async fn back_off_suspends_every_client_until_its_own_closes(backend: &impl Backend) {
@@ -192,7 +192,7 @@ pub(crate) async fn back_off_suspends_every_client_until_its_own_closes(backend:
         slots: 1_000,
         per_seconds: 1,
     });
-    backend.limit_from("llm", &spec).await;
+    backend.create_limit_from("llm", &spec).await;
     let (client, other) = (backend.client().await, backend.client().await);
     client.back_off("llm", Duration::from_secs(3_600));
     let own = client.rate_limit("llm").try_acquire().await.unwrap_err();
@@ -210,5 +210,5 @@ pub(crate) async fn back_off_suspends_every_client_until_its_own_closes(backend:
     client.close(TIMEOUT).await;
     waiting.await.unwrap().unwrap();
     other.close(TIMEOUT).await;
-    backend.empty("llm").await;
+    backend.wait_for_empty("llm").await;
 }

@@ -9,40 +9,40 @@ use super::scenarios::TestNamespace;
 
 /// Claims share a queue with a pod. One is renewed and all are released; another is denied, and its user deletes it.
 pub(super) async fn claims_share_a_queue_with_pods(ns: &TestNamespace) {
-    ns.limit("cpu", 1).await;
-    ns.lock("disk").await;
+    ns.create_ready_limit("cpu", 1).await;
+    ns.create_ready_lock("disk").await;
     let both = json!({"slots": [{"limit": "cpu"}], "locks": [{"lock": "disk"}]});
     create(ns, "first", both).await;
-    ns.claim_granted("first").await;
-    ns.holders("cpu", ["first"]).await;
+    ns.wait_for_claim_granted("first").await;
+    ns.wait_for_holders("cpu", ["first"]).await;
     create(ns, "second", json!({"slots": [{"limit": "cpu"}]})).await;
-    ns.waiting("cpu", 1).await;
+    ns.wait_for_queue_length("cpu", 1).await;
     // Creation times have a resolution of one second, so a lower priority puts the pod last.
     let third = ns.pod("third").ungated().slots("cpu");
     third.annotation(names::PRIORITY, "-1").create().await;
-    ns.waiting("cpu", 2).await;
+    ns.wait_for_queue_length("cpu", 2).await;
     write(ns, "first", "/spec/renew", json!({"seq": 1})).await;
     write(ns, "first", "/spec/release", json!(true)).await;
-    ns.claim_granted("second").await;
+    ns.wait_for_claim_granted("second").await;
     create(
         ns,
         "late",
         json!({"slots": [{"limit": "cpu"}], "timeoutSeconds": 0}),
     )
     .await;
-    ns.claim_is("late", ClaimPhase::TimedOut).await;
+    ns.wait_for_claim_phase("late", ClaimPhase::TimedOut).await;
     write(ns, "late", "/spec/release", json!(true)).await;
-    ns.claim_gone("late").await;
-    ns.claim_gone("first").await;
-    ns.is_gated("third").await;
+    ns.wait_for_claim_deleted("late").await;
+    ns.wait_for_claim_deleted("first").await;
+    ns.assert_gated("third").await;
     write(ns, "second", "/spec/release", json!(true)).await;
-    ns.granted("third").await;
-    ns.claim_gone("second").await;
-    ns.end("third").await;
-    ns.holders("cpu", []).await;
+    ns.wait_for_granted("third").await;
+    ns.wait_for_claim_deleted("second").await;
+    ns.terminate_pod("third").await;
+    ns.wait_for_holders("cpu", []).await;
 
     create(ns, "denied", json!({"slots": [{"limit": "missing"}]})).await;
-    let denied = ns.claim_is("denied", ClaimPhase::Denied).await;
+    let denied = ns.wait_for_claim_phase("denied", ClaimPhase::Denied).await;
     let message = denied.status.unwrap().message;
     assert!(message.contains("missing"), "{message}");
     ns.delete_claim("denied").await;

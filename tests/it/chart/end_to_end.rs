@@ -15,7 +15,7 @@ use serde_json::json;
 use sluice::api::names;
 
 use super::audit::Permissions;
-use super::helm::{RELEASE, eventually};
+use super::helm::{RELEASE, wait_for};
 use super::helm_cluster::{api, requesting_pod};
 use super::rbac;
 use super::running_release::{HIGH_UNGATE_LIMIT, RunningRelease};
@@ -34,9 +34,9 @@ const CREATE_INTERVAL: Duration = Duration::from_millis(50);
 /// Starts a pod before the install, so that its slot is not counted.
 async fn start_pod_before_install(fixture: &Fixture) {
     let ns = fixture.nth_namespace(scenarios::NAMESPACES);
-    ns.limit_with("old", json!({"slots": 1})).await;
+    ns.create_limit("old", json!({"slots": 1})).await;
     ns.pod("old").ungated().slots("old").create().await;
-    ns.running("old").await;
+    ns.wait_for_running("old").await;
 }
 
 impl RunningRelease {
@@ -47,9 +47,9 @@ impl RunningRelease {
 
     async fn preexisting_pod_is_counted(&self) {
         let user_ns = self.user_ns();
-        user_ns.holders("old", ["old"]).await;
+        user_ns.wait_for_holders("old", ["old"]).await;
         user_ns
-            .pod_is("old", "labelled", |it| {
+            .wait_for_pod("old", "labelled", |it| {
                 it.labels().contains_key(names::MANAGED)
             })
             .await;
@@ -58,9 +58,9 @@ impl RunningRelease {
     /// Afterwards `first` and `second` hold slots, `third` and `fourth` are waiting, and `licensed` holds a `Confirmed` limit.
     async fn create_holders_and_waiters(&self) {
         let user_ns = self.user_ns();
-        user_ns.limit("gpu", 2).await;
+        user_ns.create_ready_limit("gpu", 2).await;
         let confirmed = json!({"slots": 1, "releasePolicy": "Confirmed"});
-        user_ns.limit_with("licence", confirmed).await;
+        user_ns.create_limit("licence", confirmed).await;
         for (name, slots) in [
             ("first", "gpu"),
             ("second", "gpu"),
@@ -72,7 +72,7 @@ impl RunningRelease {
             let pod = user_ns.pod(name).ungated().slots(slots).create().await;
             assert!(pod.is_gated(), "{name}: {:?}", pod.spec);
             if ["first", "second", "licensed"].contains(&name) {
-                user_ns.granted(name).await;
+                user_ns.wait_for_granted(name).await;
             }
         }
     }
@@ -95,23 +95,25 @@ impl RunningRelease {
         assert!(passed);
         let user_ns = self.user_ns();
         let namespace = user_ns.namespace();
-        user_ns.sluice("quarantine climit/gpu");
+        user_ns.run_sluice("quarantine climit/gpu");
         user_ns
-            .limit_is("gpu", "quarantined", |it| it.holds("Quarantined").is_some())
+            .wait_for_limit("gpu", "quarantined", |it| {
+                it.true_condition_reason("Quarantined").is_some()
+            })
             .await;
         let (passed, results) = findings(&self.fixture, "check");
         assert!(
             results.contains(&"limits failed".to_owned()) && !passed,
             "{results:?}"
         );
-        let output = self.fixture.sluice_command("check").output().unwrap();
+        let output = self.fixture.bare_sluice_command("check").output().unwrap();
         let output = String::from_utf8(output.stdout).unwrap();
         let named = format!("quarantined and not granting: {namespace}/gpu");
         assert!(output.contains(&named), "{output}");
-        user_ns.sluice("quarantine climit/gpu --end");
+        user_ns.run_sluice("quarantine climit/gpu --end");
         user_ns
-            .limit_is("gpu", "no longer quarantined", |it| {
-                it.holds("Quarantined").is_none()
+            .wait_for_limit("gpu", "no longer quarantined", |it| {
+                it.true_condition_reason("Quarantined").is_none()
             })
             .await;
     }
@@ -158,7 +160,7 @@ impl RunningRelease {
 
     async fn wait_for_unguarded(&self, expected: [&str; 2], message: &str) {
         self.user_ns()
-            .limit_is("gpu", &format!("Unguarded={expected:?}"), |it| {
+            .wait_for_limit("gpu", &format!("Unguarded={expected:?}"), |it| {
                 it.has_condition("Unguarded", expected, message)
             })
             .await;
@@ -167,42 +169,42 @@ impl RunningRelease {
     /// While no controller is running, one holder finishes, a `Confirmed` holder is deleted, a waiting pod is deleted, and a new
     /// pod arrives with a priority that only the new values allow. All other holders keep their slots.
     async fn upgrade_preserves_holders_and_waiters(&mut self) {
-        let before = self.user_ns().limit_now("gpu").await;
+        let before = self.user_ns().get_limit("gpu").await;
         let user_ns = self.user_ns();
         let confirmed = json!({"releasePolicy": "Confirmed"});
-        user_ns.lock_with("database", confirmed).await;
+        user_ns.create_lock("database", confirmed).await;
         for name in ["primary", "standby"] {
             user_ns.pod(name).ungated().locks("database").create().await;
         }
-        user_ns.running("primary").await;
+        user_ns.wait_for_running("primary").await;
         let values = ["controller.maxPriority=5", HIGH_UNGATE_LIMIT];
         self.upgrade(&values, async |fixture| {
             let user_ns = fixture.nth_namespace(scenarios::NAMESPACES);
             tenant_sees_controller_outage(user_ns);
-            user_ns.end("first").await;
-            user_ns.succeeded("first").await;
-            user_ns.delete("third").await;
-            user_ns.gone("third").await;
+            user_ns.terminate_pod("first").await;
+            user_ns.wait_for_succeeded("first").await;
+            user_ns.delete_pod("third").await;
+            user_ns.wait_for_pod_deleted("third").await;
             // Its termination must be confirmed, which its kubelet does.
-            user_ns.delete("primary").await;
-            user_ns.gone("primary").await;
+            user_ns.delete_pod("primary").await;
+            user_ns.wait_for_pod_deleted("primary").await;
             let urgent = user_ns.pod("urgent").ungated().slots("gpu");
             let urgent = urgent.annotation(names::PRIORITY, "5").create().await;
             assert!(urgent.is_gated(), "{:?}", urgent.spec);
         })
         .await;
         let user_ns = self.user_ns();
-        user_ns.granted("urgent").await;
-        user_ns.granted("standby").await;
-        user_ns.holders("gpu", ["second", "urgent"]).await;
-        user_ns.is_gated("fourth").await;
-        user_ns.is_gated("unlicensed").await;
-        let after = user_ns.limit_now("gpu").await;
+        user_ns.wait_for_granted("urgent").await;
+        user_ns.wait_for_granted("standby").await;
+        user_ns.wait_for_holders("gpu", ["second", "urgent"]).await;
+        user_ns.assert_gated("fourth").await;
+        user_ns.assert_gated("unlicensed").await;
+        let after = user_ns.get_limit("gpu").await;
         assert_eq!(after.lease("second"), before.lease("second"));
         self.wait_for_unguarded(["False", "PoliciesPresent"], "")
             .await;
-        self.user_ns().end("second").await;
-        self.user_ns().granted("fourth").await;
+        self.user_ns().terminate_pod("second").await;
+        self.user_ns().wait_for_granted("fourth").await;
         let fifth = self.user_ns().pod("fifth").ungated().slots("gpu");
         fifth.create().await;
     }
@@ -212,7 +214,7 @@ impl RunningRelease {
         let granted = without_resource_names(granted);
         let rarely_used = without_resource_names(&[&rbac::RARELY_USED]);
         // A new controller polls the policies until their watches have started, which can take half a minute.
-        eventually("every permission to be used", async || {
+        wait_for("every permission to be used", async || {
             self.audit.assert_nothing_denied(RELEASE);
             let mut used = self.audit.used_by(RELEASE);
             used.extend(rarely_used.intersection(&granted).cloned());
@@ -233,7 +235,7 @@ impl RunningRelease {
             "metadata": {"name": "queued", "annotations": {(names::SLOTS): "licence"}},
             "spec": {"template": self.user_ns().pod("unused").ungated().template()}});
         self.user_ns().apply_json(queued).await;
-        let before = self.fixture.history().await.revision();
+        let before = self.fixture.get_history().await.revision();
         let creator = create_pods_forever(self.user_ns().pods());
         let printed = tokio::select! {
             printed = self.uninstall(true) => printed.unwrap(),
@@ -243,7 +245,7 @@ impl RunningRelease {
 
         for index in 0..NAMESPACES {
             let ns = self.fixture.nth_namespace(index);
-            for pod in ns.all_pods().await {
+            for pod in ns.list_pods().await {
                 let pod_name = format!("{}/{}", ns.namespace(), pod.name_any());
                 assert!(!pod.is_gated(), "{pod_name} is still gated");
                 // Kubernetes adds its own finalizer to Job pods.
@@ -253,11 +255,11 @@ impl RunningRelease {
             }
         }
         let user_ns = self.user_ns();
-        let queued = user_ns.kubectl("get job/queued -o jsonpath={.spec.suspend}");
+        let queued = user_ns.run_kubectl("get job/queued -o jsonpath={.spec.suspend}");
         assert_eq!(queued, "false");
-        user_ns.delete("licensed").await;
-        user_ns.gone("licensed").await;
-        user_ns.running("unlicensed").await;
+        user_ns.delete_pod("licensed").await;
+        user_ns.wait_for_pod_deleted("licensed").await;
+        user_ns.wait_for_running("unlicensed").await;
         self.check_invariants(before).await;
 
         let requests = self.audit.requests_by(CLEANUP);
@@ -276,9 +278,9 @@ impl RunningRelease {
 
 /// The tenant has only the built-in `view` role in one namespace.
 fn tenant_sees_controller_outage(user_ns: &TestNamespace) {
-    user_ns.kubectl("create rolebinding tenant --clusterrole=view --user=tenant");
+    user_ns.run_kubectl("create rolebinding tenant --clusterrole=view --user=tenant");
     let tenant = user_ns.plane().kubeconfig_as("tenant", &[]).unwrap();
-    let mut why = user_ns.sluice_here("why fourth");
+    let mut why = user_ns.sluice_command("why fourth");
     let (code, stdout, stderr) = run_to_exit(why.env("KUBECONFIG", tenant));
     assert_eq!(code, Some(0), "{stderr}");
     assert!(
@@ -323,7 +325,7 @@ mod long {
         release.check_reports_health_and_quarantine().await;
         release.missing_policy_is_reported().await;
         release.upgrade_preserves_holders_and_waiters().await;
-        release.fixture.quiescent().await;
+        release.fixture.wait_for_quiescence().await;
         release
             .assert_all_permissions_used(&[
                 &rbac::SERVED,
@@ -342,7 +344,7 @@ mod long {
         release.preexisting_pod_is_counted().await;
         scenarios::all(&release.fixture, &release.audit).await;
         release.create_holders_and_waiters().await;
-        release.fixture.quiescent().await;
+        release.fixture.wait_for_quiescence().await;
         release
             .assert_all_permissions_used(&[
                 &rbac::SERVED,

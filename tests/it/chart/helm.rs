@@ -180,7 +180,7 @@ pub(crate) fn chart() -> String {
 }
 
 /// Polls until `condition` succeeds. Panics with its last error on timeout.
-pub(crate) async fn eventually<T>(
+pub(crate) async fn wait_for<T>(
     what: &str,
     condition: impl AsyncFnMut() -> Result<T, String>,
 ) -> T {

@@ -7,7 +7,7 @@ use kube::core::GroupVersionKind;
 use serde_json::json;
 use sluice_testenv::{ControlPlane, FakeNodes, NodeOptions, Options};
 
-use super::helm::{Helm, NAMESPACE, RELEASE, eventually};
+use super::helm::{Helm, NAMESPACE, RELEASE, wait_for};
 use crate::support::tools::{run_to_exit, words};
 use crate::support::{PodFacts, dry_run};
 
@@ -83,7 +83,7 @@ impl HelmCluster {
     pub(crate) async fn wait_for_controller_pods(&self) {
         let pods: Api<Pod> = Api::namespaced(self.plane.client(), NAMESPACE);
         let selector = ListParams::default().labels("app.kubernetes.io/component=controller");
-        eventually("the controller's pods to run", async || {
+        wait_for("the controller's pods to run", async || {
             let pods = pods
                 .list(&selector)
                 .await
@@ -115,8 +115,8 @@ impl HelmCluster {
     }
 
     /// Waits until a pod is running.
-    pub(crate) async fn running(&self, name: &str) {
-        eventually("the pod to run", async || {
+    pub(crate) async fn wait_for_running(&self, name: &str) {
+        wait_for("the pod to run", async || {
             let pod = self.pods().get(name).await;
             match pod.map_err(|error| error.to_string())?.phase() {
                 "Running" => Ok(()),
@@ -177,7 +177,7 @@ pub(super) fn requesting_pod(name: &str, slots: &str) -> Pod {
 /// Waits until a pod that requests slots would be gated. The API server loads policies shortly after their install.
 pub(super) async fn wait_until_gating(pods: &Api<Pod>) {
     let probe = requesting_pod("probe", "probe");
-    eventually("pods to be gated", async || {
+    wait_for("pods to be gated", async || {
         match pods.create(&dry_run(), &probe).await {
             Ok(pod) if pod.is_gated() => Ok(()),
             other => Err(format!("{other:?}")),

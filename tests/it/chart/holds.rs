@@ -8,7 +8,7 @@ use super::scenarios::TestNamespace;
 
 /// Runs `sluice` with this kubeconfig. Returns its exit code and all of its output.
 async fn sluice(ns: &TestNamespace, kubeconfig: &Path, line: &str) -> (Option<i32>, String) {
-    let mut command = tokio::process::Command::from(ns.sluice_here(line));
+    let mut command = tokio::process::Command::from(ns.sluice_command(line));
     let output = command
         .env("KUBECONFIG", kubeconfig)
         .output()
@@ -20,14 +20,14 @@ async fn sluice(ns: &TestNamespace, kubeconfig: &Path, line: &str) -> (Option<i3
 
 /// The two users are two logins of one role on EKS, where the session is part of the user name.
 pub(super) async fn hold_belongs_to_its_user(ns: &TestNamespace) {
-    ns.limit("staging", 1).await;
-    ns.kubectl(&format!(
+    ns.create_ready_limit("staging", 1).await;
+    ns.run_kubectl(&format!(
         "create rolebinding developers --clusterrole={RELEASE}-claimer --group=developers"
     ));
     let login = |name| ns.plane().kubeconfig_as(name, &["developers"]).unwrap();
     let (first, second) = (login("dev-session-1"), login("dev-session-2"));
     let is_bound = async || sluice(ns, &first, "get staging").await.0 == Some(0);
-    ns.eventually("the role to be bound", is_bound).await;
+    ns.wait_for("the role to be bound", is_bound).await;
     let hold = "hold staging --for 1h --id demo";
     for (user, line, code, text) in [
         (&first, hold, 0, "claim/demo holds staging until"),
@@ -60,5 +60,5 @@ pub(super) async fn hold_belongs_to_its_user(ns: &TestNamespace) {
             "{line}: {found:?}: {output}"
         );
     }
-    ns.holders("staging", []).await;
+    ns.wait_for_holders("staging", []).await;
 }

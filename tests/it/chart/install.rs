@@ -9,7 +9,7 @@ use kube::api::Api;
 use serde_json::{Value, json};
 use sluice_testenv::{ControlPlane, Options};
 
-use super::helm::{Helm, NAMESPACE, eventually, rendered};
+use super::helm::{Helm, NAMESPACE, rendered, wait_for};
 use super::helm_cluster::wait_until_gating;
 use super::render::{NEWEST, find};
 use crate::support::tools::run_to_exit;
@@ -76,7 +76,7 @@ async fn policies_replace_the_webhook_without_pruning() {
             .await;
     };
     let prints = async |command: &str, expected: &str| {
-        eventually(expected, async || {
+        wait_for(expected, async || {
             let output = shell.run(&format!("{command} 2>&1; true")).await;
             output.contains(expected).then_some(()).ok_or(output)
         })

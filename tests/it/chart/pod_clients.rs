@@ -17,18 +17,21 @@ const ACQUIRE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Runs clients in two pods.
 pub(super) async fn pod_bound_claim_lasts_until_pod_terminates(ns: &TestNamespace) {
-    ns.limit("card", 1).await;
+    ns.create_ready_limit("card", 1).await;
     ns
         .apply_json(json!({"apiVersion": "rbac.authorization.k8s.io/v1", "kind": "RoleBinding",
             "metadata": {"name": "programs"},
             "roleRef": {"apiGroup": "rbac.authorization.k8s.io", "kind": "ClusterRole", "name": format!("{RELEASE}-claimer")},
             "subjects": [{"kind": "ServiceAccount", "name": "default", "namespace": ns.namespace()}]}))
         .await;
-    let (one, other) = (ns.client_pod("one").await, ns.client_pod("other").await);
+    let (one, other) = (
+        ns.create_client_pod("one").await,
+        ns.create_client_pod("other").await,
+    );
     let inside = config_in(ns, &one).await;
 
     // A caller outside the pod gets an error with advice. Its container name differs, so its claim names do too.
-    let uid = ns.get(one.name()).await.uid().unwrap();
+    let uid = ns.get_pod(one.name()).await.uid().unwrap();
     let impostor = Pod::new(one.name(), uid, "impostor");
     let outside = ns
         .plane()
@@ -59,7 +62,7 @@ pub(super) async fn pod_bound_claim_lasts_until_pod_terminates(ns: &TestNamespac
     let previous = client(ns, inside.clone(), &one).await;
     let slots = previous.concurrency("card").acquire().await.unwrap();
     let (claim, uid) = (slots.claim().unwrap(), slots.uid());
-    ns.holders("card", [claim.as_str()]).await;
+    ns.wait_for_holders("card", [claim.as_str()]).await;
     // The process dies. The restarted container reacquires the same claim immediately.
     previous.close(Duration::ZERO).await;
     drop(slots);
@@ -71,13 +74,13 @@ pub(super) async fn pod_bound_claim_lasts_until_pod_terminates(ns: &TestNamespac
     let waiter = client(ns, config_in(ns, &other).await, &other).await;
     let next = waiter.concurrency("card").timeout(ACQUIRE_TIMEOUT);
     let next = tokio::spawn(next.acquire());
-    ns.waiting("card", 1).await;
-    ns.end("one").await;
+    ns.wait_for_queue_length("card", 1).await;
+    ns.terminate_pod("one").await;
     let next = next.await.unwrap().unwrap();
     assert!(slots.check().is_err());
     next.release().await.unwrap();
-    ns.holders("card", []).await;
-    ns.end("other").await;
+    ns.wait_for_holders("card", []).await;
+    ns.terminate_pod("other").await;
 }
 
 async fn client(ns: &TestNamespace, config: Config, pod: &Pod) -> Client {
@@ -92,7 +95,7 @@ async fn connect(ns: &TestNamespace, builder: ClientBuilder, pod: &Pod) -> Clien
 
 /// Returns the in-cluster config of a pod, with a token that is bound to that pod.
 async fn config_in(ns: &TestNamespace, pod: &Pod) -> Config {
-    let pod = ns.get(pod.name()).await;
+    let pod = ns.get_pod(pod.name()).await;
     let config = ns.plane().config_in_pod(ns.namespace(), "default", &pod);
     config.await.unwrap()
 }

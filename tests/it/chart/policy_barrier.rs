@@ -10,7 +10,7 @@ use kube::Client;
 use kube::api::{DeleteParams, DynamicObject, PostParams};
 use serde_json::{Value, json};
 
-use super::helm::eventually;
+use super::helm::wait_for;
 use super::helm_cluster::api;
 use crate::support::dry_run;
 
@@ -42,7 +42,7 @@ pub(super) async fn wait_for_validating_policies(client: &Client) {
 
     let namespaces = api(client.clone(), ("", "v1", "Namespace"), None);
     let probe = object(&name, &json!({}));
-    eventually(
+    wait_for(
         "validating policies to be enforced",
         async || match namespaces.create(&dry_run(), &probe).await {
             Err(kube::Error::Api(status)) if status.code == 422 => Ok(()),

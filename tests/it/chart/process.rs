@@ -17,7 +17,7 @@ use k8s_openapi::api::core::v1::Pod;
 use sluice_testenv::{Addresses, ControlPlane, ControllerProcess};
 use tokio::io::{AsyncBufReadExt as _, BufReader};
 
-use super::helm::{NAMESPACE, RELEASE, eventually};
+use super::helm::{NAMESPACE, RELEASE, wait_for};
 use crate::support::SLUICE;
 
 /// The timeout for a process to exit after SIGTERM, in seconds. It is shorter than the pod's grace period.
@@ -116,7 +116,7 @@ impl Program {
     }
 
     /// Runs the command until a line on stderr contains `of`, then kills it and returns that line.
-    pub(super) async fn complains(&self, of: &str) -> String {
+    pub(super) async fn wait_for_error(&self, of: &str) -> String {
         let mut child = self.piped_command().spawn().unwrap();
         let mut lines = BufReader::new(child.stderr.take().unwrap()).lines();
         let timeout = Duration::from_secs(ERROR_MESSAGE_SECONDS);
@@ -181,9 +181,9 @@ impl Program {
 
 impl Process {
     /// Waits until the readiness probe passes.
-    pub(crate) async fn ready(&mut self) {
+    pub(crate) async fn wait_for_ready(&mut self) {
         let what = format!("{} to be ready", self.controller.log().display());
-        eventually(&what, async || {
+        wait_for(&what, async || {
             if let Some(status) = self.controller.exit_status() {
                 return Err(format!("the process exited: {status}"));
             }

@@ -20,7 +20,7 @@ pub(super) async fn run_documented_commands(ns: &TestNamespace) {
         check_documented_state(ns, &shell, &line, &printed).await;
     }
     shell.run("kubectl delete job simulate compile").await;
-    ns.holders("matlab", []).await;
+    ns.wait_for_holders("matlab", []).await;
 }
 
 /// Checks the documented state after a command.
@@ -33,19 +33,19 @@ async fn check_documented_state(ns: &TestNamespace, shell: &Shell, line: &str, p
         if line.starts_with("sluice why") {
             assert!(printed.contains("is full"), "{line}: {printed}");
         } else if line.ends_with("examples/workers.yaml") {
-            ns.used("build--worker-1", 2, 1).await;
+            ns.wait_for_held_and_waiting("build--worker-1", 2, 1).await;
         } else if line.starts_with("sluice lock") {
             assert!(printed.contains("only one of us"), "{line}: {printed}");
         } else if line.starts_with("kubectl get events") {
             let has_event = async || shell.run(line).await.contains("is full");
-            ns.eventually("events to report why pods are waiting", has_event)
+            ns.wait_for("events to report why pods are waiting", has_event)
                 .await;
         }
         return;
     };
     let what = format!("{running} pods to run and {waiting} to wait after {line}");
-    ns.eventually(&what, async || {
-        let pods = ns.all_pods().await;
+    ns.wait_for(&what, async || {
+        let pods = ns.list_pods().await;
         let gated = pods.iter().filter(|it| it.is_gated()).count();
         let runs = pods.iter().filter(|it| it.phase() == "Running").count();
         (runs, gated) == (running, waiting)

@@ -10,7 +10,7 @@ use kube::api::{Api, DynamicObject, Patch, PatchParams, PostParams};
 use kube::client::Body;
 use serde_json::json;
 
-use super::helm::{NAMESPACE, RELEASE, eventually};
+use super::helm::{NAMESPACE, RELEASE, wait_for};
 use super::helm_cluster::{HelmCluster, api};
 
 impl HelmCluster {
@@ -32,7 +32,7 @@ impl HelmCluster {
             let api = api(self.plane.client(), kind, Some(&self.team));
             api.create(&PostParams::default(), &object).await.unwrap();
         }
-        self.running("old").await;
+        self.wait_for_running("old").await;
     }
 
     async fn preexisting_workloads_are_unaffected(&self) {
@@ -89,7 +89,7 @@ impl HelmCluster {
         for role in ["view", "edit", "admin"] {
             let user = format!("--clusterrole={role} --user={role}");
             self.kubectl(&format!("create rolebinding {role} {user}"));
-            eventually("the role binding to take effect", async || {
+            wait_for("the role binding to take effect", async || {
                 let reads = can(role, "get", "locks").await;
                 reads
                     .then_some(())
@@ -97,7 +97,7 @@ impl HelmCluster {
             })
             .await;
         }
-        eventually("the admin role to be aggregated", async || {
+        wait_for("the admin role to be aggregated", async || {
             let creates = can("admin", "create", "locks").await;
             creates
                 .then_some(())
@@ -155,7 +155,7 @@ impl HelmCluster {
             flow_schema.to_str().unwrap().to_owned()
         };
         let pod = format!("/api/v1/namespaces/{}/pods/first", self.team);
-        eventually("the FlowSchema to take effect", async || {
+        wait_for("the FlowSchema to take effect", async || {
             let is_ours = flow_schema("GET", &pod).await == ours;
             is_ours
                 .then_some(())

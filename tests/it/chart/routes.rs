@@ -4,7 +4,9 @@ use sluice_testenv::assets;
 
 use super::helm::{Helm, NAMESPACE};
 use super::policy_barrier::wait_for_validating_policies;
-use super::running_release::{RunningRelease, fixture, run_hook, running_pod, start_cluster};
+use super::running_release::{
+    RunningRelease, fixture, run_hook, start_cluster, wait_for_running_pod,
+};
 use crate::support::{PodFacts as _, Shell, read_repository_file};
 
 const HELM_4: &str = "4.2.0";
@@ -71,7 +73,7 @@ async fn assert_enforces_limits(route: Route) {
         format!("kubectl get jobs -n {NAMESPACE} -o 'jsonpath={{.items[*].metadata.name}}'");
     let jobs = shell.run(&list_jobs).await;
     for job in jobs.split_whitespace() {
-        let pod = running_pod(&plane.client(), &format!("job-name={job}")).await;
+        let pod = wait_for_running_pod(&plane.client(), &format!("job-name={job}")).await;
         run_hook(&plane, &pod).await;
     }
     assert_nothing_configured(&shell.run(&reapply).await);
@@ -80,16 +82,16 @@ async fn assert_enforces_limits(route: Route) {
     let release =
         RunningRelease::with_controller(fixture(1, plane, nodes).await, helm, audit).await;
     let team = &release.fixture;
-    team.limit("gpu", 1).await;
+    team.create_ready_limit("gpu", 1).await;
     team.pod("first").ungated().slots("gpu").create().await;
-    team.granted("first").await;
+    team.wait_for_granted("first").await;
     let second = team.pod("second").ungated().slots("gpu").create().await;
     assert!(second.is_gated());
-    team.used("gpu", 1, 1).await;
+    team.wait_for_held_and_waiting("gpu", 1, 1).await;
     shell.run("sluice check").await;
 
     shell.run("sluice switch-off").await;
-    team.running("second").await;
+    team.wait_for_running("second").await;
     let third = team.pod("third").ungated().slots("gpu").create().await;
     assert!(!third.is_gated());
 }

@@ -16,7 +16,7 @@ use sluice_testenv::{ControlPlane, EXIT_CODE, FakeNodes, NodeOptions, RUN_FOR};
 
 use super::audit::Audit;
 use super::claims::claim;
-use super::helm::{Helm, NAMESPACE, RELEASE, eventually};
+use super::helm::{Helm, NAMESPACE, RELEASE, wait_for};
 use super::helm_cluster::{requesting_pod, wait_until_gating};
 use super::process::{Process, Program};
 use crate::support::{Fixture, PodFacts as _, dry_run};
@@ -93,7 +93,7 @@ impl RunningRelease {
         pods.create(&PostParams::default(), &probe).await.unwrap();
         let edit = json!({"metadata": {"annotations": {(names::SLOTS): "edited"}}});
         let dry = PatchParams::default().dry_run();
-        eventually("edits to increment the attempt", async || {
+        wait_for("edits to increment the attempt", async || {
             let pod = pods.patch("probe", &dry, &Patch::Merge(&edit)).await;
             match pod.map_err(|error| error.to_string())? {
                 pod if pod.annotation(names::ATTEMPT) == Some("1") => Ok(()),
@@ -111,7 +111,7 @@ impl RunningRelease {
     async fn wait_for_claim_admission(&self) {
         let claims = self.fixture.claims();
         let probe = claim("probe", json!({"slots": [{"limit": "probe"}]}));
-        eventually("admission to set spec.user of claims", async || {
+        wait_for("admission to set spec.user of claims", async || {
             let created = claims.create(&dry_run(), &probe).await;
             match created.map_err(|error| error.to_string())?.spec.user {
                 user if user.is_empty() => Err("spec.user is empty".to_owned()),
@@ -126,21 +126,21 @@ impl RunningRelease {
         assert!(self.controller.is_none(), "a controller is already running");
         let (program, pod) = self.program().await;
         let mut process = program.start(self.fixture.plane().directory());
-        process.ready().await;
+        process.wait_for_ready().await;
         self.controller = Some((process, pod.uid().unwrap()));
     }
 
     /// Returns the program of the Deployment's newest template, and one of its pods.
     pub(super) async fn program(&self) -> (Program, Pod) {
         self.wait_for_rollout().await;
-        let pod = running_pod(&self.fixture.client(), CONTROLLER_SELECTOR).await;
+        let pod = wait_for_running_pod(&self.fixture.client(), CONTROLLER_SELECTOR).await;
         (Program::of(self.fixture.plane(), &pod).await, pod)
     }
 
     /// Waits until all replicas use the newest template and no old replica is left.
     async fn wait_for_rollout(&self) {
         let deployments: Api<Deployment> = Api::namespaced(self.fixture.client(), NAMESPACE);
-        eventually("the rollout to finish", async || {
+        wait_for("the rollout to finish", async || {
             let found = deployments.get(RELEASE).await;
             let found = found.map_err(|error| error.to_string())?;
             let wanted = found.spec.and_then(|spec| spec.replicas);
@@ -191,7 +191,7 @@ impl RunningRelease {
         let mut uninstall = self.helm.start(&command);
         let mut printed = None;
         if hook {
-            let pod = hook_pod(&self.fixture.client()).await;
+            let pod = wait_for_hook_pod(&self.fixture.client()).await;
             printed = Some(run_hook(self.fixture.plane(), &pod).await);
         }
         let status = uninstall.wait().await.unwrap();
@@ -205,7 +205,7 @@ impl RunningRelease {
     async fn wait_for_controller_pod_termination(&self) {
         let (_, uid) = self.controller.as_ref().unwrap();
         let client = self.fixture.client();
-        eventually("the controller's pod to terminate", async || {
+        wait_for("the controller's pod to terminate", async || {
             let live = list(&client, CONTROLLER_SELECTOR)
                 .await?
                 .into_iter()
@@ -228,7 +228,7 @@ impl RunningRelease {
 
     /// Checks all invariants against the etcd history, ignoring gates that were removed from this revision on.
     pub(crate) async fn check_invariants(&self, gates_opened_from: i64) {
-        let history = self.fixture.history().await;
+        let history = self.fixture.get_history().await;
         let assumptions = Assumptions::none().gates_opened_from(gates_opened_from);
         let violations = check(&history, &assumptions);
         if let Some(first) = violations.first() {
@@ -293,13 +293,13 @@ async fn terminate_pod(plane: &ControlPlane, pod: &Pod, code: i32) {
 }
 
 /// Waits until the hook's pod is running, and returns it.
-pub(super) async fn hook_pod(client: &Client) -> Pod {
-    running_pod(client, HOOK_SELECTOR).await
+pub(super) async fn wait_for_hook_pod(client: &Client) -> Pod {
+    wait_for_running_pod(client, HOOK_SELECTOR).await
 }
 
 /// Waits until a pod of the release with these labels is running, and returns it.
-pub(super) async fn running_pod(client: &Client, labels: &str) -> Pod {
-    eventually(&format!("a running pod with {labels}"), async || {
+pub(super) async fn wait_for_running_pod(client: &Client, labels: &str) -> Pod {
+    wait_for(&format!("a running pod with {labels}"), async || {
         let pods = list(client, labels).await?;
         let seen = format!("{} pods", pods.len());
         pods.into_iter()

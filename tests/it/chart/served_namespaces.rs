@@ -14,10 +14,10 @@ async fn deleted_namespace_does_not_stop_the_others() {
     let guest_name = guest.namespace().to_owned();
     let owner = release.fixture.nth_namespace(1);
     let shared = json!({"slots": 1, "settleSeconds": 1, "allowedNamespaces": {"from": "All"}});
-    owner.limit_with("shared", shared).await;
+    owner.create_limit("shared", shared).await;
     let key = format!("{}/shared", owner.namespace());
     guest.pod("guest").ungated().slots(&key).create().await;
-    guest.running("guest").await;
+    guest.wait_for_running("guest").await;
     owner.pod("first").ungated().slots("shared").create().await;
 
     // Without its Role, the controller misses the deletion of the holder.
@@ -27,15 +27,15 @@ async fn deleted_namespace_does_not_stop_the_others() {
     release.restart_controller().await;
     let owner = release.fixture.nth_namespace(1);
     owner.edit_limit("shared", json!({"slots": 2})).await;
-    owner.limit("private", 1).await;
+    owner.create_ready_limit("private", 1).await;
     owner
         .pod("private")
         .ungated()
         .slots("private")
         .create()
         .await;
-    owner.granted("private").await;
-    owner.is_gated("first").await;
+    owner.wait_for_granted("private").await;
+    owner.assert_gated("first").await;
 
     let findings = shell.run("! sluice check").await;
     for report in [findings, release.controller_log()] {
@@ -47,7 +47,7 @@ async fn deleted_namespace_does_not_stop_the_others() {
     shell
         .run(&format!("kubectl delete namespace {guest_name}"))
         .await;
-    owner.holders("shared", ["first"]).await;
+    owner.wait_for_holders("shared", ["first"]).await;
     let findings = shell.run("sluice check").await;
     assert!(
         findings.contains(&format!("{guest_name} does not exist")),
@@ -57,10 +57,14 @@ async fn deleted_namespace_does_not_stop_the_others() {
     release.restart_controller().await;
     let owner = release.fixture.nth_namespace(1);
     owner.pod("second").ungated().slots("shared").create().await;
-    owner.granted("second").await;
+    owner.wait_for_granted("second").await;
     owner.pod("third").ungated().slots("shared").create().await;
     release.uninstall(true).await;
-    release.fixture.nth_namespace(1).running("third").await;
+    release
+        .fixture
+        .nth_namespace(1)
+        .wait_for_running("third")
+        .await;
 }
 
 mod long {
@@ -72,19 +76,19 @@ mod long {
         let shell = Shell::open(release.fixture.plane(), "default").await;
         let team = &release.fixture;
         let name = team.namespace();
-        team.limit("gpu", 5).await;
+        team.create_ready_limit("gpu", 5).await;
         shell.run(&format!("kubectl delete namespace {name}")).await;
         let has_logged = |text| release.controller_log().contains(text);
-        team.eventually("the deletion", async || has_logged("treating it as empty"))
+        team.wait_for("the deletion", async || has_logged("treating it as empty"))
             .await;
 
         team.plane().namespace_named(name).await.unwrap();
-        team.limit_with("gpu", json!({"slots": 1})).await;
+        team.create_limit("gpu", json!({"slots": 1})).await;
         team.pod("unlabelled").ungated().create().await;
-        team.annotate("unlabelled", "sluice.dev/slots", Some("gpu"))
+        team.annotate_pod("unlabelled", "sluice.dev/slots", Some("gpu"))
             .await;
         team.pod("waiting").ungated().slots("gpu").create().await;
-        team.eventually("the denial", async || has_logged("restore its Role"))
+        team.wait_for("the denial", async || has_logged("restore its Role"))
             .await;
 
         let repair = [
@@ -96,7 +100,7 @@ mod long {
             "--reset-then-reuse-values",
         ];
         release.helm.run(&repair).await.unwrap();
-        team.used("gpu", 1, 1).await;
-        team.holders("gpu", ["unlabelled"]).await;
+        team.wait_for_held_and_waiting("gpu", 1, 1).await;
+        team.wait_for_holders("gpu", ["unlabelled"]).await;
     }
 }

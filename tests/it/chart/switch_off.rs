@@ -2,7 +2,7 @@
 
 use kube::api::PostParams;
 
-use super::helm::{NAMESPACE, RELEASE, eventually};
+use super::helm::{NAMESPACE, RELEASE, wait_for};
 use super::helm_cluster::{HelmCluster, requesting_pod, wait_until_gating};
 use crate::support::tools::run_to_exit;
 use crate::support::{PodFacts as _, SLUICE, dry_run};
@@ -43,7 +43,7 @@ async fn switch_off_starts_waiting_and_new_pods() {
     cluster
         .switch_off("MutatingAdmissionPolicyBinding", "second")
         .await;
-    cluster.running("first").await;
+    cluster.wait_for_running("first").await;
 }
 
 mod long {
@@ -74,7 +74,7 @@ mod long {
         cluster
             .switch_off("MutatingAdmissionPolicyBinding", "second")
             .await;
-        cluster.running("first").await;
+        cluster.wait_for_running("first").await;
 
         cluster.helm.upgrade(&[]).await.unwrap();
         wait_until_gating(&cluster.pods()).await;
@@ -83,7 +83,7 @@ mod long {
             .upgrade(&[r#"admission.policy="webhook""#])
             .await
             .unwrap();
-        eventually("the webhook to deny pods", async || {
+        wait_for("the webhook to deny pods", async || {
             let created = cluster
                 .pods()
                 .create(&dry_run(), &requesting_pod("probe", "gpu"))

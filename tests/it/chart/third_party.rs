@@ -10,23 +10,23 @@ use super::scenarios::TestNamespace;
 /// A platform team's policy labels every pod and Job that lacks the label. Like Kyverno and Gatekeeper by default, it also
 /// applies to updates, so the label is added to the controller's own writes.
 pub(super) async fn third_party_policy_labels_controller_writes(ns: &TestNamespace) {
-    ns.limit("gpu", 1).await;
-    ns.limit("jobs", 1).await;
+    ns.create_ready_limit("gpu", 1).await;
+    ns.create_ready_limit("jobs", 1).await;
     ns.pod("first").ungated().slots("gpu").create().await;
     ns.pod("busy").ungated().slots("jobs").create().await;
-    ns.granted("first").await;
-    ns.granted("busy").await;
+    ns.wait_for_granted("first").await;
+    ns.wait_for_granted("busy").await;
     ns.pod("next").ungated().slots("gpu").create().await;
     let pod = ns.pod("unused").ungated().run_for("20ms");
     let job = json!({"apiVersion": "batch/v1", "kind": "Job",
         "metadata": {"name": "next", "annotations": {"sluice.dev/slots": "jobs"}}, "spec": {"template": pod.template()}});
     ns.apply_json(job).await;
-    ns.waiting("gpu", 1).await;
-    ns.waiting("jobs", 1).await;
+    ns.wait_for_queue_length("gpu", 1).await;
+    ns.wait_for_queue_length("jobs", 1).await;
     for object in label_policy(ns.namespace()) {
         ns.apply_json(object).await;
     }
-    ns.eventually("the policy to be active", async || {
+    ns.wait_for("the policy to be active", async || {
         let (dry, nothing) = (PatchParams::default().dry_run(), Patch::Merge(json!({})));
         let first = ns.pods().patch("first", &dry, &nothing).await.unwrap();
         first
@@ -35,19 +35,19 @@ pub(super) async fn third_party_policy_labels_controller_writes(ns: &TestNamespa
             .is_some_and(|it| it.contains_key(LABEL))
     })
     .await;
-    ns.end("first").await;
-    ns.end("busy").await;
-    let next = ns.granted("next").await;
+    ns.terminate_pod("first").await;
+    ns.terminate_pod("busy").await;
+    let next = ns.wait_for_granted("next").await;
     assert_eq!(next.metadata.labels.unwrap()[LABEL], "none");
     let jobs = ns.api::<Job>();
-    ns.eventually("the Job to start, with the label", async || {
+    ns.wait_for("the Job to start, with the label", async || {
         let job = jobs.get("next").await.unwrap();
         job.spec.unwrap().suspend == Some(false) && job.metadata.labels.unwrap().contains_key(LABEL)
     })
     .await;
-    ns.end("next").await;
-    ns.holders("gpu", []).await;
-    ns.holders("jobs", []).await;
+    ns.terminate_pod("next").await;
+    ns.wait_for_holders("gpu", []).await;
+    ns.wait_for_holders("jobs", []).await;
 }
 
 const LABEL: &str = "cost-center";

@@ -17,9 +17,9 @@ impl RunningRelease {
     /// In both namespaces, `holder` holds a slot, `next` and `last` are waiting, and `licensed` holds a `Confirmed` limit.
     async fn set_up_both_namespaces(&self) {
         for ns in [self.fixture.nth_namespace(0), self.fixture.nth_namespace(1)] {
-            ns.limit("gpu", 1).await;
+            ns.create_ready_limit("gpu", 1).await;
             let confirmed = json!({"slots": 1, "releasePolicy": "Confirmed"});
-            ns.limit_with("licence", confirmed).await;
+            ns.create_limit("licence", confirmed).await;
             for (name, slots) in [
                 ("holder", "gpu"),
                 ("licensed", "licence"),
@@ -29,12 +29,12 @@ impl RunningRelease {
                 let pod = ns.pod(name).ungated().slots(slots);
                 assert!(pod.create().await.is_gated(), "{name}");
                 if slots == "licence" || name == "holder" {
-                    ns.granted(name).await;
+                    ns.wait_for_granted(name).await;
                 }
             }
         }
         let permissions = "--verb=get,list,patch --resource=pods";
-        self.fixture.kubectl(&format!(
+        self.fixture.run_kubectl(&format!(
             "create clusterrole {POD_PATCHER_ROLE} {permissions}"
         ));
         for (user, role) in [
@@ -45,7 +45,7 @@ impl RunningRelease {
             let name = format!("{user}-{role}");
             let (role, user) = (format!("--clusterrole={role}"), format!("--user={user}"));
             self.fixture
-                .kubectl(&format!("create clusterrolebinding {name} {role} {user}"));
+                .run_kubectl(&format!("create clusterrolebinding {name} {role} {user}"));
         }
     }
 
@@ -59,13 +59,13 @@ impl RunningRelease {
     async fn user_without_bypass_is_denied(&self) {
         let message = self
             .ungate_first_namespace("dev")
-            .complains("failed to update")
+            .wait_for_error("failed to update")
             .await;
         assert!(
             message.contains("sluice-guard") && message.contains("\"bypass\""),
             "{message}"
         );
-        self.fixture.is_gated("next").await;
+        self.fixture.assert_gated("next").await;
     }
 
     /// The controller is still running: it counts the ungated pods as holders, and grants nothing else.
@@ -73,29 +73,41 @@ impl RunningRelease {
         let printed = self.ungate_first_namespace("operator").succeed().await;
         assert_eq!(printed, "removed Sluice's gate and finalizer from 3 pods\n");
         let (first, second) = (self.fixture.nth_namespace(0), self.fixture.nth_namespace(1));
-        first.holders("gpu", ["holder", "next", "last"]).await;
-        let over = first.limit_now("gpu").await;
-        assert_eq!(over.holds("OverCommitted"), Some("HoldersKept"));
+        first
+            .wait_for_holders("gpu", ["holder", "next", "last"])
+            .await;
+        let over = first.get_limit("gpu").await;
+        assert_eq!(
+            over.true_condition_reason("OverCommitted"),
+            Some("HoldersKept")
+        );
         for name in ["next", "last"] {
-            first.running(name).await;
-            second.is_gated(name).await;
+            first.wait_for_running(name).await;
+            second.assert_gated(name).await;
         }
-        assert_eq!(first.get("licensed").await.metadata.finalizers, None);
-        assert!(second.get("licensed").await.metadata.finalizers.is_some());
+        assert_eq!(first.get_pod("licensed").await.metadata.finalizers, None);
+        assert!(
+            second
+                .get_pod("licensed")
+                .await
+                .metadata
+                .finalizers
+                .is_some()
+        );
     }
 
     /// An uninstall without the hook ungates no pod. Deleted pods are removed, except those that need confirmed termination.
     async fn remaining_pods_stay_gated_and_deletable(&self) {
         let second = self.fixture.nth_namespace(1);
-        second.is_gated("next").await;
-        second.is_gated("last").await;
+        second.assert_gated("next").await;
+        second.assert_gated("last").await;
         for name in ["holder", "last"] {
-            second.delete(name).await;
-            second.gone(name).await;
+            second.delete_pod(name).await;
+            second.wait_for_pod_deleted(name).await;
         }
-        second.delete("licensed").await;
+        second.delete_pod("licensed").await;
         second
-            .pod_is("licensed", "terminated, with its finalizer", |it| {
+            .wait_for_pod("licensed", "terminated, with its finalizer", |it| {
                 it.is_terminal() && it.finalizers() == [names::FINALIZER]
             })
             .await;
@@ -112,8 +124,8 @@ impl RunningRelease {
             assert_eq!(printed, expected);
         }
         let second = self.fixture.nth_namespace(1);
-        second.running("next").await;
-        second.gone("licensed").await;
+        second.wait_for_running("next").await;
+        second.wait_for_pod_deleted("licensed").await;
     }
 }
 
@@ -125,7 +137,7 @@ mod long {
         let mut release =
             RunningRelease::cluster_wide(2, &["cleanup.ungateOnUninstall=false"]).await;
         release.set_up_both_namespaces().await;
-        let before = release.fixture.history().await.revision();
+        let before = release.fixture.get_history().await.revision();
         release.user_without_bypass_is_denied().await;
         release.operator_ungates_one_namespace().await;
         release.uninstall(false).await;

@@ -5,10 +5,10 @@ use k8s_openapi::api::core::v1::Pod;
 use kube::api::{Api, DeleteParams, ListParams, Patch, PatchParams, PostParams};
 use serde_json::json;
 
-use super::helm::{NAMESPACE, RELEASE, eventually};
+use super::helm::{NAMESPACE, RELEASE, wait_for};
 use super::helm_cluster::{HelmCluster, requesting_pod};
 use super::render::PLATFORM;
-use super::running_release::{hook_pod, run_failing_hook, run_hook};
+use super::running_release::{run_failing_hook, run_hook, wait_for_hook_pod};
 use crate::support::{PodFacts as _, Shell, commands, dry_run};
 
 impl HelmCluster {
@@ -20,7 +20,8 @@ impl HelmCluster {
         let mut uninstall = self
             .helm
             .start(&[&["uninstall", RELEASE][..], &flags].concat());
-        let message = run_failing_hook(&self.plane, &hook_pod(&self.plane.client()).await).await;
+        let message =
+            run_failing_hook(&self.plane, &wait_for_hook_pod(&self.plane.client()).await).await;
         assert!(message.contains("too many waiting pods (1):"), "{message}");
         assert!(!uninstall.wait().await.unwrap().success());
         assert!(self.pods().get("first").await.unwrap().is_gated());
@@ -51,7 +52,7 @@ impl HelmCluster {
         let mut uninstall =
             self.helm
                 .start(&["uninstall", RELEASE, "-n", NAMESPACE, "--timeout", "120s"]);
-        let hook = hook_pod(&self.plane.client()).await;
+        let hook = wait_for_hook_pod(&self.plane.client()).await;
         self.hook_account_is_restricted().await;
         let printed = run_hook(&self.plane, &hook).await;
         assert!(printed.contains("finalizer from 1 pod\n"), "{printed}");
@@ -99,12 +100,12 @@ impl HelmCluster {
             "{left:?}"
         );
         self.kubectl("get climit/gpu");
-        self.running("first").await;
+        self.wait_for_running("first").await;
         self.pods()
             .delete("first", &DeleteParams::default())
             .await
             .unwrap();
-        eventually("the first pod to be deleted", async || {
+        wait_for("the first pod to be deleted", async || {
             match self.pods().get_opt("first").await {
                 Ok(None) => Ok(()),
                 other => Err(format!("{other:?}")),

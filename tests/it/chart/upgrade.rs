@@ -27,7 +27,7 @@ use super::helm::{Helm, NAMESPACE, RELEASE, chart};
 use super::policy_barrier::wait_for_validating_policies;
 use super::process::{Process, Program};
 use super::running_release::{RunningRelease, fixture, start_cluster};
-use crate::support::{Fixture, SLUICE, crds_are_served};
+use crate::support::{Fixture, SLUICE, wait_for_crds};
 
 /// Environment variable: the directory with the earlier version's `sluice` binary and `chart`.
 const EARLIER: &str = "SLUICE_TESTENV_EARLIER";
@@ -91,7 +91,11 @@ async fn from_an_earlier_version_and_back() {
     fleet.replace(&earlier).await;
     if !supports_whole_jobs(&folder) {
         // That version quarantines only the limit that a Job holds. The event uses that version's wording.
-        let message = fleet.release.fixture.event("whole", "Quarantined").await;
+        let message = fleet
+            .release
+            .fixture
+            .wait_for_event("whole", "Quarantined")
+            .await;
         assert!(message.contains("its status cannot be read"), "{message}");
     }
     fleet
@@ -111,16 +115,16 @@ async fn from_an_earlier_version_and_back() {
     fleet.replace(&current).await;
     fleet.check_healthy("after the second upgrade").await;
     let fixture = fleet.release.fixture;
-    fixture.holders("whole", ["simulate"]).await;
-    fixture.kubectl("delete job simulate");
-    fixture.holders("whole", ["next"]).await;
+    fixture.wait_for_holders("whole", ["simulate"]).await;
+    fixture.run_kubectl("delete job simulate");
+    fixture.wait_for_holders("whole", ["next"]).await;
     let end = json!({"metadata": {"annotations": {(names::QUARANTINE): null}}});
     fixture.patch_limit("aside", end).await;
     fixture
-        .limit_is("aside", "recounted", |it| it.is_fenced())
+        .wait_for_limit("aside", "recounted", |it| it.is_fenced())
         .await;
-    fixture.end("render").await;
-    fixture.granted("waiter").await;
+    fixture.terminate_pod("render").await;
+    fixture.wait_for_granted("waiter").await;
     fixture.finish().await;
 }
 
@@ -142,7 +146,7 @@ impl Fleet {
         let (audit, plane, nodes) = start_cluster().await;
         let helm = Helm::on(&plane).await;
         let fixture = fixture(1, plane, nodes).await;
-        fixture.kubectl(&format!("delete crd {}", CRDS.join(" ")));
+        fixture.run_kubectl(&format!("delete crd {}", CRDS.join(" ")));
         let chart = folder.join("chart").display().to_string();
         let values = std::fs::read_to_string(folder.join("chart/values.yaml")).unwrap();
         let image = if values.contains("\n  registry:") {
@@ -153,7 +157,7 @@ impl Fleet {
         let install = ["install", RELEASE, &chart, "--create-namespace"];
         let flags = ["--namespace", NAMESPACE, "--set", image];
         helm.run(&[&install[..], &flags].concat()).await.unwrap();
-        crds_are_served(&fixture.client()).await;
+        wait_for_crds(&fixture.client()).await;
         wait_for_validating_policies(&fixture.client()).await;
         Self {
             release: RunningRelease::without_controller(fixture, helm, audit).await,
@@ -167,14 +171,14 @@ impl Fleet {
         let all = [arguments, &["--namespace", NAMESPACE]].concat();
         self.release.helm.run(&all).await.unwrap();
         wait_for_validating_policies(&self.release.fixture.client()).await;
-        crds_are_served(&self.release.fixture.client()).await;
+        wait_for_crds(&self.release.fixture.client()).await;
     }
 
     /// Starts an additional controller.
     async fn start(&mut self, program: &Program) {
         let directory = self.release.fixture.plane().directory();
         let mut process = program.clone().start(directory);
-        process.ready().await;
+        process.wait_for_ready().await;
         self.controllers.push(process);
     }
 
@@ -196,29 +200,29 @@ impl Fleet {
         let (last, next) = (self.turns, self.turns + 1);
         if last == 0 {
             create_turn_pod(fixture, 0).await;
-            fixture.granted("turn-0").await;
+            fixture.wait_for_granted("turn-0").await;
         }
         create_turn_pod(fixture, next).await;
-        fixture.waiting("turns", 1).await;
-        fixture.is_gated(&format!("turn-{next}")).await;
-        fixture.end(&format!("turn-{last}")).await;
-        fixture.granted(&format!("turn-{next}")).await;
+        fixture.wait_for_queue_length("turns", 1).await;
+        fixture.assert_gated(&format!("turn-{next}")).await;
+        fixture.terminate_pod(&format!("turn-{last}")).await;
+        fixture.wait_for_granted(&format!("turn-{next}")).await;
         self.turns = next;
-        fixture.is_gated("waiter").await;
+        fixture.assert_gated("waiter").await;
         for (key, holders) in HOLDERS {
             let expected: BTreeSet<String> = holders.iter().map(|&it| it.to_owned()).collect();
             for binary in [&self.earlier, &*SLUICE] {
                 let what = format!("{key} held by {holders:?} {when}, by {}", binary.display());
                 fixture
-                    .eventually(&what, async || self.holders(binary, key) == expected)
+                    .wait_for(&what, async || self.holders(binary, key) == expected)
                     .await;
             }
         }
-        for limit in fixture.all_limits().await {
+        for limit in fixture.list_limits().await {
             let name = limit.object().metadata.name.clone().unwrap();
             let quarantine_reason = (name == "aside").then_some("SetAside");
             assert_eq!(
-                limit.holds("Quarantined"),
+                limit.true_condition_reason("Quarantined"),
                 quarantine_reason,
                 "{name} {when}"
             );
@@ -253,15 +257,15 @@ async fn create_turn_pod(fixture: &Fixture, number: usize) {
 
 /// Creates a whole Job that holds a limit, and another that waits for it.
 async fn create_whole_jobs(fixture: &Fixture) {
-    fixture.limit("whole", 1).await;
+    fixture.create_ready_limit("whole", 1).await;
     for name in ["simulate", "next"] {
         let template = fixture.pod(name).ungated().template();
         let job = json!({"apiVersion": "batch/v1", "kind": "Job",
             "metadata": {"name": name, "annotations": {(names::SLOTS): "whole"}}, "spec": {"template": template}});
         fixture.apply_json(job).await;
-        fixture.holders("whole", ["simulate"]).await;
+        fixture.wait_for_holders("whole", ["simulate"]).await;
     }
-    fixture.waiting("whole", 1).await;
+    fixture.wait_for_queue_length("whole", 1).await;
 }
 
 /// Creates limits, locks, pods and claims of every kind.
@@ -280,13 +284,15 @@ async fn use_every_feature(fixture: &Fixture) {
         ("shrunk", json!({"slots": 2})),
         ("turns", json!({"slots": 1})),
     ] {
-        fixture.limit_with(name, spec).await;
+        fixture.create_limit(name, spec).await;
         fixture
-            .limit_is(name, "ready", |it| it.holds("Ready").is_some())
+            .wait_for_limit(name, "ready", |it| {
+                it.true_condition_reason("Ready").is_some()
+            })
             .await;
     }
-    fixture.lock("schema").await;
-    fixture.lock("deploy").await;
+    fixture.create_ready_lock("schema").await;
+    fixture.create_ready_lock("deploy").await;
     for (name, slots, locks) in [
         ("render", "gpu=2, db=3", "schema:shared"),
         ("report", "gpu", "schema:shared"),
@@ -312,7 +318,7 @@ async fn use_every_feature(fixture: &Fixture) {
             pod
         };
         pod.create().await;
-        fixture.running(name).await;
+        fixture.wait_for_running(name).await;
     }
     for (name, spec) in [
         ("import", json!({"slots": [{"limit": "db", "slots": 2}]})),
@@ -336,19 +342,21 @@ async fn use_every_feature(fixture: &Fixture) {
             .create(&PostParams::default(), &claim)
             .await;
         created.unwrap();
-        fixture.claim_is(name, ClaimPhase::Granted).await;
+        fixture
+            .wait_for_claim_phase(name, ClaimPhase::Granted)
+            .await;
     }
     // This pod waits, because its namespace has reached `maxSlotsPerNamespace`.
     fixture.pod("waiter").ungated().slots("gpu").create().await;
     // Both holders keep running, although they no longer fit.
     fixture.delete_limit("shrunk").await;
-    fixture.limit_with("shrunk", json!({"slots": 1})).await;
-    fixture.holders("shrunk", ["one", "two"]).await;
+    fixture.create_limit("shrunk", json!({"slots": 1})).await;
+    fixture.wait_for_holders("shrunk", ["one", "two"]).await;
     let quarantine = json!({"metadata": {"annotations": {(names::QUARANTINE): "a test"}}});
     fixture.patch_limit("aside", quarantine).await;
     fixture
-        .limit_is("aside", "quarantined", |it| {
-            it.holds("Quarantined").is_some()
+        .wait_for_limit("aside", "quarantined", |it| {
+            it.true_condition_reason("Quarantined").is_some()
         })
         .await;
 }
@@ -357,7 +365,7 @@ async fn use_every_feature(fixture: &Fixture) {
 fn stored(fixture: &Fixture) -> String {
     let mut text = String::new();
     for kinds in ["climit,locks.sluice.dev,sclaim", "pods"] {
-        let list = fixture.kubectl(&format!("get {kinds} -o json"));
+        let list = fixture.run_kubectl(&format!("get {kinds} -o json"));
         let list: Value = serde_json::from_str(&list).unwrap();
         for mut object in list["items"].as_array().unwrap().clone() {
             let metadata = object["metadata"].as_object_mut().unwrap();

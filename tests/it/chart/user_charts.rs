@@ -58,18 +58,18 @@ pub(super) async fn documented_helm_examples_work(ns: &TestNamespace) {
         ),
     );
 
-    ns.limit("db", 2).await;
+    ns.create_ready_limit("db", 2).await;
     shell.run(&install).await;
     shell.run("helm install other ./shop -f values.yaml").await;
-    ns.holders("db", ["other", "shop"]).await;
+    ns.wait_for_holders("db", ["other", "shop"]).await;
 
-    ns.lock("schema").await;
+    ns.create_ready_lock("schema").await;
     ns.pod("backup").ungated().locks("schema").create().await;
-    ns.granted("backup").await;
+    ns.wait_for_granted("backup").await;
     let output = shell.run(&format!("! {install} --atomic 2>&1")).await;
     assert!(output.contains("rolled back"), "{output}");
-    ns.end("backup").await;
-    ns.lock_holders("schema", []).await;
+    ns.terminate_pod("backup").await;
+    ns.wait_for_lock_holders("schema", []).await;
     let status = ns
         .api::<Job>()
         .get("migrate")
@@ -84,10 +84,10 @@ pub(super) async fn documented_helm_examples_work(ns: &TestNamespace) {
             .iter()
             .any(|it| it.type_ == "Failed")
     );
-    assert_eq!(ns.all_pods().await.len(), 3, "the migration has a pod");
+    assert_eq!(ns.list_pods().await.len(), 3, "the migration has a pod");
 
     for pod in ["other", "shop"] {
-        ns.end(pod).await;
+        ns.terminate_pod(pod).await;
     }
-    ns.holders("db", []).await;
+    ns.wait_for_holders("db", []).await;
 }

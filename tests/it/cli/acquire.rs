@@ -4,7 +4,7 @@ use std::os::unix::process::ExitStatusExt as _;
 use std::process::{Command, Stdio};
 
 use super::holder_of;
-use super::run::{is_alive, send};
+use super::run::{is_alive, send_signal};
 use crate::support::tools::{require_pid_namespaces, run_to_exit, search_path};
 use crate::support::{Fixture, SLUICE};
 
@@ -26,7 +26,7 @@ pub(super) fn script(fixture: &Fixture, text: &str) -> Command {
 #[tokio::test]
 async fn script_acquires_and_releases() {
     let fixture = Fixture::with_limit("cli-acquire", "gpu", 1).await;
-    fixture.lock("door").await;
+    fixture.create_ready_lock("door").await;
     let (code, out, stderr) = run_to_exit(&mut script(
         &fixture,
         r#"
@@ -46,8 +46,8 @@ async fn script_acquires_and_releases() {
     assert_eq!((lines[1], lines[2]), ("1", "124"), "{out}{stderr}");
     assert!(lines[3].contains("slots are free"), "{out}");
     assert!(lines[4].starts_with("door="), "{out}");
-    fixture.holders("gpu", []).await;
-    fixture.lock_holders("door", []).await;
+    fixture.wait_for_holders("gpu", []).await;
+    fixture.wait_for_lock_holders("door", []).await;
     let (code, _, stderr) = run_to_exit(&mut script(
         &fixture,
         "sluice acquire -n $NS --parent $$ --slots nowhere",
@@ -65,7 +65,7 @@ async fn script_acquires_and_releases() {
 #[tokio::test]
 async fn script_stops_when_acquiring_fails() {
     let fixture = Fixture::new("cli-acquire-fails").await;
-    let help = fixture.sluice("acquire --help");
+    let help = fixture.run_sluice("acquire --help");
     let example =
         "vars=$(sluice acquire --parent $$ --lock deploy-db --export) || exit\n  eval \"$vars\"\n";
     assert!(help.contains(example), "{help}");
@@ -101,20 +101,20 @@ async fn script_exit_releases_slots_and_loss_terminates_script() {
     let mut waiting_script = script(&fixture, &format!("{acquire}; read line"));
     let mut child = waiting_script.spawn().unwrap();
     fixture
-        .limit_is("gpu", "held", |it| it.holders().len() == 1)
+        .wait_for_limit("gpu", "held", |it| it.holders().len() == 1)
         .await;
-    send("-KILL", child.id());
+    send_signal("-KILL", child.id());
     child.wait().unwrap();
-    fixture.holders("gpu", []).await;
+    fixture.wait_for_holders("gpu", []).await;
 
     // When an operator releases the slots, the script gets SIGTERM.
     let mut busy_script = script(&fixture, &format!("{acquire}; while :; do sleep 0.1; done"));
     let child = busy_script.spawn().unwrap();
     fixture
-        .limit_is("gpu", "held", |it| it.holders().len() == 1)
+        .wait_for_limit("gpu", "held", |it| it.holders().len() == 1)
         .await;
     let claim = holder_of(&fixture, "gpu");
-    fixture.sluice(&format!(
+    fixture.run_sluice(&format!(
         "release gpu --holder {claim} --reason drill --force"
     ));
     let pid = child.id().to_string();

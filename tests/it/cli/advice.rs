@@ -14,7 +14,7 @@ use crate::support::{Fixture, PodFacts as _, Shell};
 async fn follow(fixture: &Fixture, subject: &str, prefix: &str) {
     let commands = || -> Vec<String> {
         let (_, stdout, _) =
-            run_to_exit(&mut fixture.sluice_here(&format!("why {subject} -o json")));
+            run_to_exit(&mut fixture.sluice_command(&format!("why {subject} -o json")));
         let explanation: Value = serde_json::from_str(&stdout).unwrap_or_default();
         let message = explanation["message"].as_str().unwrap_or_default();
         let quoted = message.split('`').skip(1).step_by(2);
@@ -24,7 +24,7 @@ async fn follow(fixture: &Fixture, subject: &str, prefix: &str) {
             .collect()
     };
     fixture
-        .eventually(prefix, async || !commands().is_empty())
+        .wait_for(prefix, async || !commands().is_empty())
         .await;
     let shell = Shell::open(fixture.plane(), fixture.namespace()).await;
     for command in commands() {
@@ -33,17 +33,17 @@ async fn follow(fixture: &Fixture, subject: &str, prefix: &str) {
 }
 
 /// Waits until the workload has this many pods, and all are running.
-async fn recovers(fixture: &Fixture, count: usize) {
+async fn wait_for_recovery(fixture: &Fixture, count: usize) {
     let has_recovered = async || {
-        let pods = fixture.all_pods().await;
+        let pods = fixture.list_pods().await;
         pods.len() == count && pods.iter().all(|it| it.phase() == "Running")
     };
-    fixture.eventually("all pods to run", has_recovered).await;
+    fixture.wait_for("all pods to run", has_recovered).await;
 }
 
 async fn delete(fixture: Fixture, workload: &str) {
-    fixture.kubectl(&format!("delete {workload}"));
-    fixture.holders("db", []).await;
+    fixture.run_kubectl(&format!("delete {workload}"));
+    fixture.wait_for_holders("db", []).await;
     fixture.finish().await;
 }
 
@@ -56,12 +56,12 @@ async fn stateful_set_recovers_after_a_later_pod_took_the_slot_of_the_first() {
         json!({"replicas": 3, "selector": {"matchLabels": {"app": "db"}}, "template": template});
     let set = json!({"apiVersion": "apps/v1", "kind": "StatefulSet", "metadata": {"name": "db"}, "spec": spec});
     fixture.apply_json(set).await;
-    fixture.used("db", 2, 1).await;
-    fixture.kubectl("delete pod db-0");
-    fixture.holders("db", ["db-1", "db-2"]).await;
+    fixture.wait_for_held_and_waiting("db", 2, 1).await;
+    fixture.run_kubectl("delete pod db-0");
+    fixture.wait_for_holders("db", ["db-1", "db-2"]).await;
     follow(&fixture, "sts/db", "kubectl").await;
-    recovers(&fixture, 2).await;
-    fixture.holders("db", ["db-0", "db-1"]).await;
+    wait_for_recovery(&fixture, 2).await;
+    fixture.wait_for_holders("db", ["db-0", "db-1"]).await;
     delete(fixture, "statefulset/db").await;
 }
 
@@ -69,13 +69,13 @@ async fn stateful_set_recovers_after_a_later_pod_took_the_slot_of_the_first() {
 async fn deployment_with_too_many_replicas_recovers_either_way() {
     let fixture = Fixture::with_limit("advice-replicas", "db", 1).await;
     fixture
-        .deployment("web", 2, fixture.pod("").slots("db"))
+        .create_deployment("web", 2, fixture.pod("").slots("db"))
         .await;
     follow(&fixture, "deploy/web", "sluice set slots").await;
-    recovers(&fixture, 2).await;
-    fixture.kubectl("scale deployment/web --replicas=3");
+    wait_for_recovery(&fixture, 2).await;
+    fixture.run_kubectl("scale deployment/web --replicas=3");
     follow(&fixture, "deploy/web", "kubectl scale").await;
-    recovers(&fixture, 2).await;
+    wait_for_recovery(&fixture, 2).await;
     delete(fixture, "deployment/web").await;
 }
 
@@ -84,29 +84,29 @@ async fn rollout_on_a_shared_limit_recovers_either_way() {
     let fixture = Fixture::with_limit("advice-shared", "db", 2).await;
     for name in ["web", "worker"] {
         fixture
-            .deployment(name, 1, fixture.pod("").slots("db"))
+            .create_deployment(name, 1, fixture.pod("").slots("db"))
             .await;
     }
-    recovers(&fixture, 2).await;
+    wait_for_recovery(&fixture, 2).await;
 
-    fixture.kubectl("set env deployment/web VERSION=2");
+    fixture.run_kubectl("set env deployment/web VERSION=2");
     let problem = format!("the rollout of pod {}/web-", fixture.namespace());
     let is_reported = async || {
         // The command reads the whole cluster, which other tests share.
         tokio::time::sleep(Duration::from_secs(5)).await;
-        run_to_exit(&mut fixture.sluice_command("check"))
+        run_to_exit(&mut fixture.bare_sluice_command("check"))
             .1
             .contains(&problem)
     };
     fixture
-        .eventually("the deadlock in the check", is_reported)
+        .wait_for("the deadlock in the check", is_reported)
         .await;
     follow(&fixture, "deploy/web", "kubectl patch").await;
-    recovers(&fixture, 2).await;
+    wait_for_recovery(&fixture, 2).await;
 
-    fixture.kubectl("set env deployment/worker VERSION=2");
+    fixture.run_kubectl("set env deployment/worker VERSION=2");
     follow(&fixture, "deploy/worker", "sluice set slots db 3 ").await;
-    recovers(&fixture, 2).await;
+    wait_for_recovery(&fixture, 2).await;
     delete(fixture, "deployment --all").await;
 }
 
@@ -135,36 +135,36 @@ async fn annotation_of_a_job_that_has_no_effect_is_named() {
         fixture.apply_json(json!({"apiVersion": "batch/v1", "kind": "Job", "metadata": metadata, "spec": spec})).await;
         let why = format!("why job/{name}");
         let is_named = async || {
-            run_to_exit(&mut fixture.sluice_here(&why))
+            run_to_exit(&mut fixture.sluice_command(&why))
                 .1
                 .contains(expected)
         };
-        fixture.eventually(expected, is_named).await;
+        fixture.wait_for(expected, is_named).await;
     }
-    fixture.kubectl("delete jobs --all");
+    fixture.run_kubectl("delete jobs --all");
 }
 
 #[tokio::test]
 async fn paused_deployment_with_a_corrected_template_recovers_step_by_step() {
     let fixture = Fixture::with_limit("advice-paused", "db", 1).await;
     fixture
-        .deployment("web", 1, fixture.pod("").slots("typo"))
+        .create_deployment("web", 1, fixture.pod("").slots("typo"))
         .await;
-    let has_pod = async || !fixture.all_pods().await.is_empty();
-    fixture.eventually("the first pod", has_pod).await;
+    let has_pod = async || !fixture.list_pods().await.is_empty();
+    fixture.wait_for("the first pod", has_pod).await;
     let patch = json!({"spec": {"paused": true, "template": {"metadata": {"annotations": {"sluice.dev/slots": "db"}}}}});
-    fixture.kubectl(&format!("patch deployment/web -p {patch}"));
+    fixture.run_kubectl(&format!("patch deployment/web -p {patch}"));
     follow(&fixture, "deploy/web", "kubectl rollout resume").await;
-    recovers(&fixture, 1).await;
-    fixture.kubectl("set env deployment/web VERSION=2");
+    wait_for_recovery(&fixture, 1).await;
+    fixture.run_kubectl("set env deployment/web VERSION=2");
     follow(&fixture, "deploy/web", "kubectl patch").await;
     let is_updated = async || {
-        let pods = fixture.all_pods().await;
+        let pods = fixture.list_pods().await;
         pods.iter()
             .all(|it| it.spec.as_ref().unwrap().containers[0].env.is_some())
     };
-    fixture.eventually("the update", is_updated).await;
-    recovers(&fixture, 1).await;
+    fixture.wait_for("the update", is_updated).await;
+    wait_for_recovery(&fixture, 1).await;
     delete(fixture, "deployment/web").await;
 }
 
@@ -175,12 +175,12 @@ async fn unfinished_manual_run_of_a_cron_job_is_explained() {
     let cron = json!({"schedule": "0 0 1 1 *", "suspend": true, "jobTemplate": {"spec": spec}});
     let cron = json!({"apiVersion": "batch/v1", "kind": "CronJob", "metadata": {"name": "load"}, "spec": cron});
     fixture.apply_json(cron).await;
-    let uid = fixture.kubectl("get cronjob/load -o jsonpath={.metadata.uid}");
+    let uid = fixture.run_kubectl("get cronjob/load -o jsonpath={.metadata.uid}");
     let owner = json!({"apiVersion": "batch/v1", "kind": "CronJob", "name": "load", "uid": uid});
     let metadata = json!({"name": "manual", "ownerReferences": [owner]});
     let job = json!({"apiVersion": "batch/v1", "kind": "Job", "metadata": metadata, "spec": spec});
     fixture.apply_json(job).await;
-    fixture.used("db", 0, 1).await;
+    fixture.wait_for_held_and_waiting("db", 0, 1).await;
     let explanation = output_json(&fixture, "why cronjob/load").to_string();
     assert!(explanation.contains("Job manual"), "{explanation}");
     delete(fixture, "cronjob/load").await;

@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use sluice::client::{AcquireError, Client, LockError, LockManager as _, configuration_of};
 
 use super::hold::outcome;
-use super::run::send;
+use super::run::send_signal;
 use crate::support::tools::{Process, run_to_exit};
 use crate::support::{Fixture, Link, Proxy, Shell};
 
@@ -104,7 +104,7 @@ async fn check_commands(fixture: &Fixture, row: &Row, path: &Path, namespace: &s
     };
     let check = async |(_, line): &(&str, String)| {
         let line = line.replace("OPTIONS", &options);
-        let (code, stderr) = outcome(fixture.sluice_command(&line)).await;
+        let (code, stderr) = outcome(fixture.bare_sluice_command(&line)).await;
         let last = stderr.lines().last().unwrap_or_default();
         let is_right = code == Some(row.exit) && row.is_named_by(last);
         (!is_right).then(|| format!("{}: {line}: {code:?} {stderr}", row.cause))
@@ -244,7 +244,7 @@ async fn create_limits(fixture: &Fixture) -> String {
             "disabled --slots 1 --decay 100/1s --mode Disabled",
             "lock/a",
         ] {
-            fixture.sluice(&format!("create {options} -n {namespace}"));
+            fixture.run_sluice(&format!("create {options} -n {namespace}"));
         }
     }
     unserved
@@ -263,8 +263,9 @@ async fn one_cause_gives_one_error() {
 
     let mut mismatches = check_rows(&fixture, &with_crds, &unserved).await;
     fixture.kill_controllers();
-    fixture
-        .kubectl("delete crd slotclaims.sluice.dev concurrencylimits.sluice.dev locks.sluice.dev");
+    fixture.run_kubectl(
+        "delete crd slotclaims.sluice.dev concurrencylimits.sluice.dev locks.sluice.dev",
+    );
     mismatches.extend(check_rows(&fixture, &without_crds, &unserved).await);
     assert!(mismatches.is_empty(), "{}", mismatches.join("\n"));
 }
@@ -273,7 +274,7 @@ async fn one_cause_gives_one_error() {
 async fn suggested_commands_help() {
     let fixture = Fixture::with_limit("cli-suggested", "db--primary", 1).await;
     let shell = Shell::open(fixture.plane(), fixture.namespace()).await;
-    let stderr = |line: &str| run_to_exit(&mut fixture.sluice_here(line)).2;
+    let stderr = |line: &str| run_to_exit(&mut fixture.sluice_command(line)).2;
     let follow = async |line: &str| {
         let message = stderr(line);
         let commands: Vec<&str> = message.split('`').skip(1).step_by(2).collect();
@@ -287,12 +288,12 @@ async fn suggested_commands_help() {
 
     for line in ["run --slots absent -- true", "lock nightly -- true"] {
         follow(line).await;
-        fixture.sluice(line);
+        fixture.run_sluice(line);
     }
     let message = stderr("run --slots db:Primary -- true");
     let (_, key) = message.split_once("did you mean ").unwrap();
     let (key, _) = key.split_once('?').unwrap();
-    fixture.sluice(&format!("run --slots {key} -- true"));
+    fixture.run_sluice(&format!("run --slots {key} -- true"));
 
     // Prefect's `create_if_missing` leaves such limits.
     for key in ["queue", "gpu:worker-1"] {
@@ -302,7 +303,7 @@ async fn suggested_commands_help() {
     follow("create queue --slots 1").await;
     follow("create gpu --slots 1 --per-worker").await;
     for key in ["queue", "gpu:worker-1"] {
-        fixture.eventually(key, async || is_enforced(key)).await;
+        fixture.wait_for(key, async || is_enforced(key)).await;
     }
 }
 
@@ -328,7 +329,7 @@ mod timed {
     async fn second_interrupt_exits_while_the_server_is_frozen() {
         let _machine = machine::share().await;
         let fixture = Fixture::new("cli-interrupt").await;
-        fixture.sluice("create db --slots 0 --decay 1/1h");
+        fixture.run_sluice("create db --slots 0 --decay 1/1h");
         let proxy = Proxy::to_server(&fixture);
         let options = format!("--kubeconfig {}", proxy.kubeconfig(&fixture).display());
         let lines = [
@@ -340,18 +341,19 @@ mod timed {
             format!("hold db --for 1h {options}"),
             format!("rate-limit db {options}"),
         ];
-        let start = |line: &String| Process::start(fixture.sluice_here(line).stderr(Stdio::null()));
+        let start =
+            |line: &String| Process::start(fixture.sluice_command(line).stderr(Stdio::null()));
         let mut processes: Vec<Process> = lines.iter().map(start).collect();
-        let all_wait = async || fixture.all_claims().await.len() == lines.len();
-        fixture.eventually("all claims", all_wait).await;
+        let all_wait = async || fixture.list_claims().await.len() == lines.len();
+        fixture.wait_for("all claims", all_wait).await;
 
         proxy.set(Link::Blackholed);
         for (line, process) in lines.iter().zip(&mut processes) {
-            send("-INT", process.child().id());
+            send_signal("-INT", process.child().id());
             // The interval between two key presses.
             tokio::time::sleep(Duration::from_millis(300)).await;
             let interrupted = Instant::now();
-            send("-INT", process.child().id());
+            send_signal("-INT", process.child().id());
             assert_eq!(process.child().wait().unwrap().signal(), Some(2), "{line}");
             let elapsed = interrupted.elapsed();
             assert!(elapsed < Duration::from_secs(2), "{line}: {elapsed:?}");

@@ -18,7 +18,7 @@ async fn claim(fixture: &Fixture, name: &str, limit: &str) {
 async fn why(fixture: &Fixture, subject: &str, reason: &str) -> Value {
     let last = std::cell::RefCell::new(Value::Null);
     fixture
-        .eventually(&format!("{subject}: {reason}"), async || {
+        .wait_for(&format!("{subject}: {reason}"), async || {
             let explanation = output_json(fixture, &format!("why {subject}"));
             let matches = explanation["reason"] == reason;
             last.replace(explanation);
@@ -32,10 +32,10 @@ async fn why(fixture: &Fixture, subject: &str, reason: &str) -> Value {
 async fn claim_waits_holds_and_is_released_by_an_operator() {
     let fixture = Fixture::new("cli-claims").await;
     let ns = fixture.namespace().to_owned();
-    fixture.limit("gpu", 1).await;
+    fixture.create_ready_limit("gpu", 1).await;
     let pod = fixture.pod("pod").slots("gpu").create().await;
-    fixture.running("pod").await;
-    fixture.a_second_after(&pod).await;
+    fixture.wait_for_running("pod").await;
+    fixture.wait_for_second_after(&pod).await;
     claim(&fixture, "c", "gpu").await;
     claim(&fixture, "lost", "nowhere").await;
 
@@ -54,15 +54,15 @@ async fn claim_waits_holds_and_is_released_by_an_operator() {
     let list = output_json(&fixture, "queue gpu");
     assert_eq!(column(&list, "name"), ["c"]);
     assert_eq!(column(&list, "kind"), ["SlotClaim"]);
-    let text = fixture.sluice("queue gpu");
+    let text = fixture.run_sluice("queue gpu");
     assert!(
         text.contains("claim/c") && text.contains("host-1: import"),
         "{text}"
     );
-    fixture.waiting("gpu", 1).await;
+    fixture.wait_for_queue_length("gpu", 1).await;
     assert_eq!(output_json(&fixture, "get gpu")["waiting"], 1);
 
-    fixture.end("pod").await;
+    fixture.terminate_pod("pod").await;
     let explanation = why(&fixture, "sclaim/c", "SlotsGranted").await;
     assert_eq!(explanation["state"], "Held");
     let list = output_json(&fixture, "holders gpu");
@@ -71,27 +71,28 @@ async fn claim_waits_holds_and_is_released_by_an_operator() {
     assert_eq!(column(&list, "holder"), ["host-1: import"]);
     assert_eq!(output_json(&fixture, "get gpu")["inUse"], 1);
 
-    let stdout = fixture.sluice("release gpu --holder claim/c --reason 'its host is gone' --force");
+    let stdout =
+        fixture.run_sluice("release gpu --holder claim/c --reason 'its host is gone' --force");
     assert!(
         stdout.contains(&format!("the slots of claim {ns}/c")) && stdout.contains("are free"),
         "{stdout}"
     );
     assert!(stdout.contains("the claim has not terminated"), "{stdout}");
-    let note = fixture.event("gpu", "ReleaseRequested").await;
+    let note = fixture.wait_for_event("gpu", "ReleaseRequested").await;
     assert!(note.contains("its host is gone"), "{note}");
-    fixture.holders("gpu", []).await;
+    fixture.wait_for_holders("gpu", []).await;
     let explanation = why(&fixture, "claim/c", "ReleasedByOperator").await;
     assert_eq!(explanation["state"], "Ended");
 
     claim(&fixture, "d", "gpu").await;
     why(&fixture, "d", "SlotsGranted").await;
-    let stdout = fixture.sluice("release --claim d");
+    let stdout = fixture.run_sluice("release --claim d");
     assert!(
         stdout.contains("released, and its slots are free"),
         "{stdout}"
     );
-    fixture.holders("gpu", []).await;
-    let stderr = fixture.sluice_fails("release --claim claim/d");
+    fixture.wait_for_holders("gpu", []).await;
+    let stderr = fixture.assert_sluice_fails("release --claim claim/d");
     assert!(stderr.contains("does not exist"), "{stderr}");
     fixture.finish().await;
 }

@@ -68,28 +68,28 @@ fn history(kubeconfig: &Path, line: &str) -> (Option<i32>, String, String) {
 }
 
 /// Waits until the current controller has logged `count` leases or releases, and returns its log.
-async fn log_with(fixture: &Fixture, count: usize) -> String {
+async fn wait_for_log(fixture: &Fixture, count: usize) -> String {
     let read = || std::fs::read_to_string(fixture.controllers().last().unwrap().log()).unwrap();
     let has_all = async || read().matches("granted_at").count() >= count;
-    fixture.eventually("the history lines", has_all).await;
+    fixture.wait_for("the history lines", has_all).await;
     read()
 }
 
 #[tokio::test]
 async fn history_spans_a_controller_crash() {
     let fixture = Fixture::with_limit("cli-history", "db", 1).await;
-    fixture.holder("first", "db").await;
+    fixture.create_granted_pod("first", "db").await;
     fixture.pod("second").slots("db").create().await;
-    fixture.waiting("db", 1).await;
-    let previous = log_with(&fixture, 1).await;
+    fixture.wait_for_queue_length("db", 1).await;
+    let previous = wait_for_log(&fixture, 1).await;
     // A new controller's clock starts at a `Date` header, in whole seconds. Within the same second, the two terms would overlap.
     let second = jiff::Timestamp::now().as_second();
     let has_passed = async || jiff::Timestamp::now().as_second() > second;
-    fixture.eventually("the next second", has_passed).await;
+    fixture.wait_for("the next second", has_passed).await;
     fixture.restart_controller().await;
-    fixture.end("first").await;
-    fixture.running("second").await;
-    let current = log_with(&fixture, 3).await;
+    fixture.terminate_pod("first").await;
+    fixture.wait_for_running("second").await;
+    let current = wait_for_log(&fixture, 3).await;
 
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("current.log");
@@ -166,20 +166,22 @@ async fn examples_work_as_documented() {
         .flag("--log-format=json")
         .start()
         .await;
-    fixture.limit("warehouse", 2).await;
-    fixture.holder("finance-export", "warehouse=2").await;
+    fixture.create_ready_limit("warehouse", 2).await;
+    fixture
+        .create_granted_pod("finance-export", "warehouse=2")
+        .await;
     let second: Timestamp = format!("{:.0}", Timestamp::now() + 2.seconds())
         .parse()
         .unwrap();
     let has_passed = async || Timestamp::now() > second + 2.seconds();
     fixture
-        .eventually("the lease to span a whole second", has_passed)
+        .wait_for("the lease to span a whole second", has_passed)
         .await;
-    fixture.end("finance-export").await;
-    fixture.sluice("create lock/deploy");
+    fixture.terminate_pod("finance-export").await;
+    fixture.run_sluice("create lock/deploy");
     let namespace = fixture.namespace();
-    fixture.sluice("lock deploy --holder demo -- true");
-    let log = log_with(&fixture, 4).await;
+    fixture.run_sluice("lock deploy --holder demo -- true");
+    let log = wait_for_log(&fixture, 4).await;
 
     let page = read_repository_file(PAGE);
     let lines = log

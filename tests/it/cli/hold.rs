@@ -9,7 +9,7 @@ use serde_json::json;
 use sluice::api::{ClaimPhase, SlotClaim};
 
 use super::acquire::script;
-use super::run::{send, wait_for_line_in};
+use super::run::{send_signal, wait_for_line_in};
 use super::{column, output_json};
 use crate::support::tools::{Process, run_to_exit};
 use crate::support::{Fixture, Shell, TestNamespace, three_names, tokens_of};
@@ -26,7 +26,7 @@ pub(super) async fn outcome(command: Command) -> (Option<i32>, String) {
 
 /// Runs `sluice hold`, and checks its exit code and a part of its stderr.
 pub(super) async fn expect(namespace: &TestNamespace, line: &str, code: i32, message: &str) {
-    let (found, stderr) = outcome(namespace.sluice_here(&format!("hold {line}"))).await;
+    let (found, stderr) = outcome(namespace.sluice_command(&format!("hold {line}"))).await;
     assert!(
         found == Some(code) && stderr.contains(message),
         "hold {line}: {found:?}: {stderr}"
@@ -35,11 +35,11 @@ pub(super) async fn expect(namespace: &TestNamespace, line: &str, code: i32, mes
 
 /// Returns the stored end time of a hold.
 pub(super) async fn until(namespace: &TestNamespace, name: &str) -> Timestamp {
-    namespace.claim_now(name).await.spec.hold_until().unwrap()
+    namespace.get_claim(name).await.spec.hold_until().unwrap()
 }
 
 /// Fails unless the hold ends this many hours from now, give or take the duration of a test.
-pub(crate) async fn ends_in_hours(namespace: &TestNamespace, name: &str, hours: i64) {
+pub(crate) async fn assert_ends_in_hours(namespace: &TestNamespace, name: &str, hours: i64) {
     let expected = Timestamp::now() + SignedDuration::from_hours(hours);
     let early = expected
         .duration_since(until(namespace, name).await)
@@ -51,7 +51,7 @@ pub(crate) async fn ends_in_hours(namespace: &TestNamespace, name: &str, hours: 
 /// server, the claim may not exist yet.
 pub(super) async fn waiter(fixture: &Fixture, line: &str) -> (Process, String) {
     let log = tempfile::NamedTempFile::new().unwrap();
-    let mut command = fixture.sluice_here(&format!("hold {line}"));
+    let mut command = fixture.sluice_command(&format!("hold {line}"));
     let process = Process::start(command.stdout(Stdio::null()).stderr(log.reopen().unwrap()));
     (process, wait_for_line_in(fixture, log.path()).await)
 }
@@ -63,8 +63,10 @@ fn uid(claim: SlotClaim) -> String {
 #[tokio::test]
 async fn hold_outlives_its_command_and_is_extended_and_released() {
     let fixture = Fixture::new("cli-hold").await;
-    fixture.granting("staging", three_names()).await;
-    let printed = fixture.sluice("hold staging --for 4h --reason demo");
+    fixture
+        .create_ready_limit_with("staging", three_names())
+        .await;
+    let printed = fixture.run_sluice("hold staging --for 4h --reason demo");
     let (claim, rest) = printed.split_once(' ').unwrap();
     let name = claim.strip_prefix("claim/").unwrap();
     assert!(name.starts_with("hold-"), "{printed}");
@@ -72,14 +74,14 @@ async fn hold_outlives_its_command_and_is_extended_and_released() {
         rest.starts_with("holds staging (amber) until "),
         "{printed}"
     );
-    assert_eq!(fixture.claim_now(name).await.spec.holder, "demo");
-    ends_in_hours(&fixture, name, 4).await;
+    assert_eq!(fixture.get_claim(name).await.spec.holder, "demo");
+    assert_ends_in_hours(&fixture, name, 4).await;
 
     // Concurrent extensions cannot shorten each other.
     let lines = ["1h", "6h", "5h", "2h"].map(|time| format!("{claim} --for {time}"));
     futures::future::join_all(lines.iter().map(|line| expect(&fixture, line, 0, ""))).await;
-    ends_in_hours(&fixture, name, 6).await;
-    let token = tokens_of(&fixture.claim_now(name).await)[0].1;
+    assert_ends_in_hours(&fixture, name, 6).await;
+    let token = tokens_of(&fixture.get_claim(name).await)[0].1;
     let expected = json!({
         "claim": name, "namespace": fixture.namespace(), "until": until(&fixture, name).await.to_string(),
         "tokens": format!("staging={token}"), "lockTokens": "", "slotNames": {"staging": ["amber"]},
@@ -101,9 +103,9 @@ async fn hold_outlives_its_command_and_is_extended_and_released() {
         format!("{name} staging={token} amber\n{claim}\n:4\n")
     );
     assert_eq!(code, Some(122), "{stderr}");
-    fixture.holders("staging", []).await;
+    fixture.wait_for_holders("staging", []).await;
 
-    let printed = fixture.sluice("hold staging=2 --for 24h");
+    let printed = fixture.run_sluice("hold staging=2 --for 24h");
     assert!(printed.contains("staging=2 (birch,cedar)"), "{printed}");
     assert!(!printed.contains(name), "{printed}");
     fixture.finish().await;
@@ -112,17 +114,19 @@ async fn hold_outlives_its_command_and_is_extended_and_released() {
 #[tokio::test]
 async fn same_id_resumes_extends_or_queues_again() {
     let fixture = Fixture::with_limit("cli-hold-id", "staging", 1).await;
-    fixture.holder("first", "staging").await;
+    fixture.create_granted_pod("first", "staging").await;
     let line = "staging --for 1h --id ci-7";
     let (mut killed, _) = waiter(&fixture, line).await;
-    let queued = uid(fixture.claim_is("ci-7", ClaimPhase::Pending).await);
+    let queued = uid(fixture
+        .wait_for_claim_phase("ci-7", ClaimPhase::Pending)
+        .await);
     killed.kill();
     expect(&fixture, "claim/ci-7 --for 1h", 123, "is still waiting").await;
     let (mut resumed, _) = waiter(&fixture, line).await;
-    fixture.end("first").await;
+    fixture.terminate_pod("first").await;
     assert!(resumed.child().wait().unwrap().success());
-    assert_eq!(uid(fixture.claim_now("ci-7").await), queued);
-    ends_in_hours(&fixture, "ci-7", 1).await;
+    assert_eq!(uid(fixture.get_claim("ci-7").await), queued);
+    assert_ends_in_hours(&fixture, "ci-7", 1).await;
 
     let again = format!(
         "{}/staging --for 2h --id ci-7 --reason b",
@@ -131,75 +135,81 @@ async fn same_id_resumes_extends_or_queues_again() {
     expect(&fixture, &again, 0, "--reason has no effect").await;
     expect(&fixture, "staging=2 --for 3h --id ci-7", 123, "other slots").await;
     let rules = json!([{"apiGroups": ["sluice.dev"], "resources": ["*"], "verbs": ["*"]}]);
-    let other = fixture.user_with_rules(rules).await;
+    let other = fixture.create_user_with_rules(rules).await;
     let as_other = format!(
         "staging --for 3h --id ci-7 --kubeconfig {}",
         other.display()
     );
     expect(&fixture, &as_other, 123, "already exists and belongs to").await;
-    fixture.claim_granted("ci-7").await;
-    ends_in_hours(&fixture, "ci-7", 2).await;
+    fixture.wait_for_claim_granted("ci-7").await;
+    assert_ends_in_hours(&fixture, "ci-7", 2).await;
 
-    fixture.sluice("release staging --holder claim/ci-7 --force --reason test");
-    fixture.claim_is("ci-7", ClaimPhase::Revoked).await;
+    fixture.run_sluice("release staging --holder claim/ci-7 --force --reason test");
+    fixture
+        .wait_for_claim_phase("ci-7", ClaimPhase::Revoked)
+        .await;
     expect(&fixture, "claim/ci-7 --for 1h", 122, "has ended").await;
-    fixture.holders("staging", []).await;
+    fixture.wait_for_holders("staging", []).await;
     expect(&fixture, line, 0, "").await;
-    assert_ne!(uid(fixture.claim_granted("ci-7").await), queued);
+    assert_ne!(uid(fixture.wait_for_claim_granted("ci-7").await), queued);
     fixture.finish().await;
 }
 
 #[tokio::test]
 async fn retry_keeps_waiting_if_the_earlier_command_is_cancelled() {
     let fixture = Fixture::with_limit("cli-hold-retry", "staging", 1).await;
-    fixture.holder("first", "staging").await;
+    fixture.create_granted_pod("first", "staging").await;
     let line = "staging --for 1h --id ci-7";
     let (mut cancelled, _) = waiter(&fixture, line).await;
-    fixture.claim_is("ci-7", ClaimPhase::Pending).await;
+    fixture
+        .wait_for_claim_phase("ci-7", ClaimPhase::Pending)
+        .await;
     let (mut retry, _) = waiter(&fixture, line).await;
     // The retry misses the release, and finds the claim deleted.
-    send("-STOP", retry.child().id());
-    send("-TERM", cancelled.child().id());
+    send_signal("-STOP", retry.child().id());
+    send_signal("-TERM", cancelled.child().id());
     cancelled.child().wait().unwrap();
-    let is_deleted = async || fixture.all_claims().await.is_empty();
-    fixture.eventually("the claim's deletion", is_deleted).await;
-    send("-CONT", retry.child().id());
-    fixture.claim_is("ci-7", ClaimPhase::Pending).await;
-    fixture.end("first").await;
+    let is_deleted = async || fixture.list_claims().await.is_empty();
+    fixture.wait_for("the claim's deletion", is_deleted).await;
+    send_signal("-CONT", retry.child().id());
+    fixture
+        .wait_for_claim_phase("ci-7", ClaimPhase::Pending)
+        .await;
+    fixture.terminate_pod("first").await;
     assert!(retry.child().wait().unwrap().success());
-    ends_in_hours(&fixture, "ci-7", 1).await;
+    assert_ends_in_hours(&fixture, "ci-7", 1).await;
     fixture.finish().await;
 }
 
 #[tokio::test]
 async fn denied_release_suggests_a_command_for_an_administrator() {
     let fixture = Fixture::with_limit("cli-hold-operator", "staging", 1).await;
-    fixture.sluice("hold staging --for 1h --id demo");
+    fixture.run_sluice("hold staging --for 1h --id demo");
     let rules =
         json!([{"apiGroups": ["sluice.dev"], "resources": ["*"], "verbs": ["get", "list"]}]);
-    let other = fixture.user_with_rules(rules).await;
+    let other = fixture.create_user_with_rules(rules).await;
     let line = format!("release claim/demo --kubeconfig {}", other.display());
-    let error = fixture.sluice_fails(&line);
+    let error = fixture.assert_sluice_fails(&line);
     let command = error.split('`').find(|it| it.starts_with("sluice release"));
     let shell = Shell::open(fixture.plane(), fixture.namespace()).await;
     shell.run(command.expect(&error)).await;
-    fixture.holders("staging", []).await;
+    fixture.wait_for_holders("staging", []).await;
     fixture.finish().await;
 }
 
 #[tokio::test]
 async fn holders_of_a_family_are_listed_with_their_workers() {
     let fixture = Fixture::new("cli-hold-family").await;
-    fixture.family("gpu", 2).await;
+    fixture.create_family("gpu", 2).await;
     for worker in ["w1", "w2"] {
-        fixture.sluice(&format!(
+        fixture.run_sluice(&format!(
             "hold gpu --worker {worker} --for 1h --id on-{worker}"
         ));
     }
     let holders = output_json(&fixture, "holders gpu");
     assert_eq!(column(&holders, "name"), ["on-w1", "on-w2"]);
     assert_eq!(column(&holders, "worker"), ["w1", "w2"]);
-    let advice = fixture.sluice_fails("pause gpu:w1");
+    let advice = fixture.assert_sluice_fails("pause gpu:w1");
     assert!(advice.contains("`sluice set slots gpu:w1 0 -n"), "{advice}");
     fixture.finish().await;
 }
@@ -207,18 +217,18 @@ async fn holders_of_a_family_are_listed_with_their_workers() {
 #[tokio::test]
 async fn hold_survives_changes_to_its_limit() {
     let fixture = Fixture::with_limit("cli-hold-limit", "staging", 1).await;
-    fixture.sluice("hold staging --for 1h --id demo");
+    fixture.run_sluice("hold staging --for 1h --id demo");
     for (hours, change) in [(2, "pause staging"), (3, "set slots staging 0")] {
-        fixture.sluice(change);
-        fixture.sluice(&format!("hold claim/demo --for {hours}h"));
-        ends_in_hours(&fixture, "demo", hours).await;
-        fixture.holders("staging", ["demo"]).await;
+        fixture.run_sluice(change);
+        fixture.run_sluice(&format!("hold claim/demo --for {hours}h"));
+        assert_ends_in_hours(&fixture, "demo", hours).await;
+        fixture.wait_for_holders("staging", ["demo"]).await;
     }
     fixture.delete_limit("staging").await;
-    fixture.limit("staging", 1).await;
-    fixture.holders("staging", ["demo"]).await;
-    fixture.sluice("hold claim/demo --for 4h");
-    ends_in_hours(&fixture, "demo", 4).await;
+    fixture.create_ready_limit("staging", 1).await;
+    fixture.wait_for_holders("staging", ["demo"]).await;
+    fixture.run_sluice("hold claim/demo --for 4h");
+    assert_ends_in_hours(&fixture, "demo", 4).await;
     expect(&fixture, "staging --for 1h --timeout 0", 124, "demo").await;
     fixture.finish().await;
 }
@@ -226,11 +236,13 @@ async fn hold_survives_changes_to_its_limit() {
 #[tokio::test]
 async fn ungranted_hold_leaves_no_claim() {
     let fixture = Fixture::new("cli-hold-refused").await;
-    fixture.lock("schema").await;
-    fixture.family("build", 1).await;
-    fixture.granting("staging", three_names()).await;
+    fixture.create_ready_lock("schema").await;
+    fixture.create_family("build", 1).await;
+    fixture
+        .create_ready_limit_with("staging", three_names())
+        .await;
     let capped = json!({"slots": 2, "leaseDurationSeconds": 600});
-    fixture.granting("capped", capped).await;
+    fixture.create_ready_limit_with("capped", capped).await;
     fixture.claim("process").slots("capped", 1).create().await;
     for (line, code, message) in [
         ("lock/schema:shared --for 1h --id a --reason audit", 0, ""),
@@ -251,7 +263,7 @@ async fn ungranted_hold_leaves_no_claim() {
     ] {
         expect(&fixture, line, code, message).await;
     }
-    let quiet_stderr = fixture.sluice_fails("hold lock/schema --for 1h --timeout 0 -q");
+    let quiet_stderr = fixture.assert_sluice_fails("hold lock/schema --for 1h --timeout 0 -q");
     assert_eq!(quiet_stderr, "");
 
     let (mut process, progress) = waiter(&fixture, "lock/schema --for 1h").await;
@@ -260,9 +272,9 @@ async fn ungranted_hold_leaves_no_claim() {
         progress.contains("audit") && progress.contains("until"),
         "{progress}"
     );
-    send("-TERM", process.child().id());
+    send_signal("-TERM", process.child().id());
     assert_eq!(process.child().wait().unwrap().signal(), Some(15));
-    let mut live = fixture.all_claims().await;
+    let mut live = fixture.list_claims().await;
     live.retain(|it| !it.spec.release && !crate::support::phase_of(it).is_final());
     let live: Vec<String> = live.into_iter().filter_map(|it| it.metadata.name).collect();
     assert_eq!(live, ["a", "b", "c", "d", "process"]);
@@ -277,7 +289,7 @@ mod timed {
     async fn hold_until_a_time_ends_and_waits_no_longer_than_that() {
         let _machine = machine::share().await;
         let fixture = Fixture::new("cli-hold-until").await;
-        fixture.lock("schema").await;
+        fixture.create_ready_lock("schema").await;
         let after =
             |seconds| Timestamp::from_second(Timestamp::now().as_second() + seconds).unwrap();
         let end = after(600);
@@ -294,7 +306,7 @@ mod timed {
         let completed = run_to_exit(&mut script(&fixture, "sluice __complete lock -n $NS sch")).1;
         assert_eq!(completed, "schema\n:4\n");
 
-        fixture.sluice("create lock/production --mode Disabled");
+        fixture.run_sluice("create lock/production --mode Disabled");
         expect(&fixture, "lock/production --for 1m", 0, "is Disabled").await;
         fixture.finish().await;
     }

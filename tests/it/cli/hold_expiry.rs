@@ -21,7 +21,7 @@ const LATENCY: SignedDuration = SignedDuration::from_secs(3);
 
 /// Creates a limit and a hold, both called `name`. Returns the hold's end time.
 async fn hold(namespace: &TestNamespace, name: &str, time: &str) -> Timestamp {
-    namespace.limit(name, 1).await;
+    namespace.create_ready_limit(name, 1).await;
     expect(
         namespace,
         &format!("{name} --for {time} --id {name}"),
@@ -33,8 +33,8 @@ async fn hold(namespace: &TestNamespace, name: &str, time: &str) -> Timestamp {
 }
 
 /// Waits until the limit has no holder, and checks that this did not happen before `earliest`.
-async fn is_freed_after(namespace: &TestNamespace, limit: &str, earliest: Timestamp) {
-    namespace.holders(limit, []).await;
+async fn wait_for_release_not_before(namespace: &TestNamespace, limit: &str, earliest: Timestamp) {
+    namespace.wait_for_holders(limit, []).await;
     let now = Timestamp::now();
     assert!(
         now >= earliest,
@@ -49,7 +49,7 @@ async fn is_freed_between(
     earliest: Timestamp,
     latest: Timestamp,
 ) {
-    is_freed_after(namespace, limit, earliest).await;
+    wait_for_release_not_before(namespace, limit, earliest).await;
     let now = Timestamp::now();
     assert!(now <= latest, "{limit} was freed at {now}, after {latest}");
 }
@@ -58,20 +58,22 @@ async fn extension_postpones_the_expiry(fixture: &Fixture) {
     hold(fixture, "demo", "5s").await;
     expect(fixture, "claim/demo --for 19s", 0, "").await;
     let end = until(fixture, "demo").await;
-    is_freed_after(fixture, "demo", end).await;
-    assert_eq!(reason_of(&fixture.claim_now("demo").await), "Expired");
+    wait_for_release_not_before(fixture, "demo", end).await;
+    assert_eq!(reason_of(&fixture.get_claim("demo").await), "Expired");
     expect(fixture, "claim/demo --for 1h", 122, "has ended").await;
-    fixture.holders("demo", []).await;
+    fixture.wait_for_holders("demo", []).await;
 }
 
 async fn dead_waiter_costs_15_seconds(fixture: &Fixture) {
     hold(fixture, "busy", "1h").await;
     waiter(fixture, "busy --for 4h --id dead").await.0.kill();
-    fixture.claim_is("dead", ClaimPhase::Pending).await;
+    fixture
+        .wait_for_claim_phase("dead", ClaimPhase::Pending)
+        .await;
     let released = Timestamp::now();
     fixture.release_claim("busy").await;
-    fixture.holders("busy", ["dead"]).await;
-    is_freed_after(fixture, "busy", released + GRACE).await;
+    fixture.wait_for_holders("busy", ["dead"]).await;
+    wait_for_release_not_before(fixture, "busy", released + GRACE).await;
 }
 
 async fn extension_loses_to_the_expiry(fixture: &Fixture, proxy: &HttpProxy) {
@@ -79,45 +81,47 @@ async fn extension_loses_to_the_expiry(fixture: &Fixture, proxy: &HttpProxy) {
     proxy.faults().stall = Some("PATCH");
     let extension = outcome(proxy.sluice(fixture, "hold claim/race --for 1h"));
     let expiry = async {
-        fixture.claim_is("race", ClaimPhase::Revoked).await;
+        fixture
+            .wait_for_claim_phase("race", ClaimPhase::Revoked)
+            .await;
         assert_ne!(proxy.faults().stalled, 0);
         proxy.faults().stall = None;
     };
     let ((code, stderr), ()) = tokio::join!(extension, expiry);
     assert_eq!(code, Some(122), "{stderr}");
-    fixture.holders("race", []).await;
+    fixture.wait_for_holders("race", []).await;
 }
 
 async fn deleted_hold_lasts_until_its_time_and_the_lock_delay(fixture: &Fixture) {
     let spec = json!({"slots": 1, "lockDelaySeconds": 2});
-    fixture.granting("deleted", spec).await;
+    fixture.create_ready_limit_with("deleted", spec).await;
     expect(fixture, "deleted --for 18s --id deleted", 0, "").await;
     let end = until(fixture, "deleted").await + SignedDuration::from_secs(2);
     fixture.delete_claim("deleted").await;
     fixture
-        .limit_is("deleted", "records the remaining time", |it| {
+        .wait_for_limit("deleted", "records the remaining time", |it| {
             let linger = it
                 .lease("deleted")
                 .and_then(|it| it["lingerSeconds"].as_i64());
             linger.is_some_and(|seconds| seconds < 30)
         })
         .await;
-    is_freed_after(fixture, "deleted", end).await;
+    wait_for_release_not_before(fixture, "deleted", end).await;
 }
 
 async fn hold_of_a_deleted_namespace_lasts_until_its_time(fixture: &Fixture) {
     let spec = json!({"slots": 1, "allowedNamespaces": {"from": "All"}});
-    fixture.granting("shared", spec).await;
+    fixture.create_ready_limit_with("shared", spec).await;
     let tenant = fixture.nth_namespace(1);
     let line = format!("{}/shared --for 20s --id tenant", fixture.namespace());
     expect(tenant, &line, 0, "").await;
     let end = until(tenant, "tenant").await;
-    fixture.kubectl(&format!(
+    fixture.run_kubectl(&format!(
         "delete namespace {} --wait=false",
         tenant.namespace()
     ));
-    tenant.claim_gone("tenant").await;
-    is_freed_after(fixture, "shared", end).await;
+    tenant.wait_for_claim_deleted("tenant").await;
+    wait_for_release_not_before(fixture, "shared", end).await;
 }
 
 #[tokio::test]
@@ -125,13 +129,15 @@ async fn forward_clock_jump_expires_a_hold_early() {
     let fixture = Fixture::new("cli-hold-jump").await;
     hold(&fixture, "early", "1h").await;
     hold(&fixture, "later", "3h").await;
-    let before = tokens_of(&fixture.claim_now("early").await);
+    let before = tokens_of(&fixture.get_claim("early").await);
     fixture.set_controller_fault(Fault::ClockAheadSeconds(7_200));
     fixture.restart_controller().await;
-    fixture.claim_is("early", ClaimPhase::Revoked).await;
+    fixture
+        .wait_for_claim_phase("early", ClaimPhase::Revoked)
+        .await;
     fixture.claim("next").slots("early", 1).create().await;
-    assert!(tokens_of(&fixture.claim_granted("next").await) > before);
-    fixture.sluice("hold claim/later --for 4h");
+    assert!(tokens_of(&fixture.wait_for_claim_granted("next").await) > before);
+    fixture.run_sluice("hold claim/later --for 4h");
     // The checker has the true time.
     let early = ObjectRef::new(Kind::Claim, fixture.namespace(), "early");
     fixture.assume(|it| it.except(Invariant::ClaimLife, early));
@@ -170,17 +176,17 @@ mod long {
                 ("distant", "9999-01-01T00:00:00Z"),
                 ("invalid", "2026-13-45T99:00:00Z"),
             ];
-            fixture.limit("forged", 2).await;
+            fixture.create_ready_limit("forged", 2).await;
             for (name, time) in forged {
                 let claim = fixture.claim(name).slots("forged", 1);
                 let claim = claim.with("leaseDurationSeconds", MAX_HOLD_SECONDS);
                 claim.with("renew", json!({"until": time})).create().await;
-                let status = fixture.claim_granted(name).await.status.unwrap();
+                let status = fixture.wait_for_claim_granted(name).await.status.unwrap();
                 assert_eq!(status.lease_duration_seconds, Some(MAX_HOLD_SECONDS));
             }
             let late = || Timestamp::now() > end - SignedDuration::from_secs(18);
             fixture
-                .eventually("a part of the hold to pass", async || late())
+                .wait_for("a part of the hold to pass", async || late())
                 .await;
             hold(&fixture, "overdue", "1s").await;
 
@@ -188,7 +194,7 @@ mod long {
             fixture.delete_claim("vanished").await;
             let killed = Timestamp::now();
             fixture.start_controller();
-            fixture.ready().await;
+            fixture.wait_for_controllers().await;
             let restarted = killed + SignedDuration::from_secs(24);
             tokio::join!(
                 is_freed_between(&fixture, "running", end, restarted.min(end + GRACE)),
@@ -199,12 +205,12 @@ mod long {
                     Timestamp::now() + GRACE + LATENCY
                 ),
             );
-            assert_eq!(fixture.limit_now("forged").await.holders().len(), 2);
+            assert_eq!(fixture.get_limit("forged").await.holders().len(), 2);
 
             // No controller observed this deletion, so the end time is unknown.
-            assert_eq!(fixture.limit_now("vanished").await.holders().len(), 1);
-            fixture.sluice("release vanished --holder claim/vanished --force --reason test");
-            fixture.holders("vanished", []).await;
+            assert_eq!(fixture.get_limit("vanished").await.holders().len(), 1);
+            fixture.run_sluice("release vanished --holder claim/vanished --force --reason test");
+            fixture.wait_for_holders("vanished", []).await;
             fixture.finish().await;
         }
     }

@@ -7,9 +7,9 @@ use std::process::Stdio;
 use jiff::SignedDuration;
 use serde_json::json;
 
-use super::hold::{ends_in_hours, expect, outcome};
+use super::hold::{assert_ends_in_hours, expect, outcome};
 use super::http_proxy::HttpProxy;
-use super::run::send;
+use super::run::send_signal;
 use crate::support::tools::Process;
 use crate::support::{Fixture, dry_run};
 
@@ -24,11 +24,11 @@ async fn lost_responses_neither_fail_nor_duplicate_a_hold() {
         assert_eq!(proxy.faults().lose, [""; 0], "{line}");
     };
     hold("staging --for 1h", &["POST", "PATCH"]).await;
-    let [claim] = fixture.all_claims().await.try_into().unwrap();
+    let [claim] = fixture.list_claims().await.try_into().unwrap();
     let name = claim.metadata.name.unwrap();
-    ends_in_hours(&fixture, &name, 1).await;
+    assert_ends_in_hours(&fixture, &name, 1).await;
     hold(&format!("claim/{name} --for 2h"), &["GET", "PATCH"]).await;
-    ends_in_hours(&fixture, &name, 2).await;
+    assert_ends_in_hours(&fixture, &name, 2).await;
 
     // The release after a timeout loses its response too. If the timeout elapses before the claim
     // exists, there is nothing to release, so the command is repeated with a longer one.
@@ -42,23 +42,23 @@ async fn lost_responses_neither_fail_nor_duplicate_a_hold() {
         }
     }
     assert_eq!(proxy.faults().lose, [""; 0]);
-    fixture.claim_gone("timed-out").await;
-    fixture.waiting("staging", 0).await;
+    fixture.wait_for_claim_deleted("timed-out").await;
+    fixture.wait_for_queue_length("staging", 0).await;
 
     // So does the release after a signal.
     proxy.faults().lose = vec!["POST", "PATCH"];
     let mut command = proxy.sluice(&fixture, "hold staging=2 --for 1h --id late");
     let mut process = Process::start(command.stdout(Stdio::null()).stderr(Stdio::null()));
-    fixture.waiting("staging", 1).await;
-    send("-TERM", process.child().id());
+    fixture.wait_for_queue_length("staging", 1).await;
+    send_signal("-TERM", process.child().id());
     assert_eq!(process.child().wait().unwrap().signal(), Some(15));
     assert_eq!(proxy.faults().lose, [""; 0]);
-    fixture.claim_gone("late").await;
+    fixture.wait_for_claim_deleted("late").await;
 
     // To the command, the server's clock is three hours ahead of its own.
     proxy.faults().clock_offset = SignedDuration::from_hours(3);
     hold("staging --for 1h --id ahead", &[]).await;
-    ends_in_hours(&fixture, "ahead", 4).await;
+    assert_ends_in_hours(&fixture, "ahead", 4).await;
     fixture.finish().await;
 }
 
@@ -75,7 +75,7 @@ async fn outdated_crds_fail_hold_without_leaking_slots() {
     let is_newer = |it: &serde_json::Value| it["rule"].to_string().contains("renew.until");
     let rule = format!("{path}/{}", rules.iter().position(is_newer).unwrap());
     let older = json!([{"op": "remove", "path": rule}, {"op": "remove", "path": field}]);
-    fixture.kubectl(&format!(
+    fixture.run_kubectl(&format!(
         "patch crd slotclaims.sluice.dev --type=json -p '{older}'"
     ));
     let probe = json!({
@@ -84,16 +84,16 @@ async fn outdated_crds_fail_hold_without_leaking_slots() {
     });
     let probe = serde_json::from_value(probe).unwrap();
     fixture
-        .eventually("the older CRD to be loaded", async || {
+        .wait_for("the older CRD to be loaded", async || {
             let stored = fixture.claims().create(&dry_run(), &probe).await;
             stored.is_ok_and(|it| !it.spec.is_hold())
         })
         .await;
-    fixture.limit("staging", 1).await;
+    fixture.create_ready_limit("staging", 1).await;
     for line in ["staging --for 4h", "staging --for 5m --id ci-7"] {
         expect(&fixture, line, 125, "CRDs do not support holds").await;
-        assert!(fixture.all_claims().await.iter().all(|it| it.spec.release));
-        fixture.holders("staging", []).await;
+        assert!(fixture.list_claims().await.iter().all(|it| it.spec.release));
+        fixture.wait_for_holders("staging", []).await;
     }
     fixture.finish().await;
 }

@@ -93,7 +93,7 @@ impl HttpProxy {
 
     /// Returns a `sluice` command that connects through this proxy.
     pub(super) fn sluice(&self, namespace: &TestNamespace, line: &str) -> Command {
-        let mut command = namespace.sluice_here(line);
+        let mut command = namespace.sluice_command(line);
         command.env("KUBECONFIG", &self.kubeconfig);
         command
     }

@@ -104,7 +104,7 @@ async fn kubectl_and_sluice_agree_on_every_kubeconfig() {
         .start()
         .await;
     fixture
-        .limit_with("gpu", serde_json::json!({"slots": 1}))
+        .create_limit("gpu", serde_json::json!({"slots": 1}))
         .await;
     let plane = fixture.plane();
     let folder = tempfile::tempdir().unwrap();
@@ -206,7 +206,8 @@ async fn kubectl_and_sluice_agree_on_every_kubeconfig() {
             .kubectl(&["get", "concurrencylimits", "-o", "json"])
             .unwrap();
         let (expected, kubectl_stderr) = list_limits(kubectl, &folder, list);
-        let (found, stderr) = list_limits(fixture.sluice_command("limits -o json"), &folder, list);
+        let (found, stderr) =
+            list_limits(fixture.bare_sluice_command("limits -o json"), &folder, list);
         accepted += usize::from(expected.is_some());
         if found != expected {
             differ.push(format!(

@@ -28,17 +28,17 @@ pub(super) fn open(mut command: Command, kubeconfig: &Path) -> (Page, Browser) {
 async fn namespaced_view_role_is_sufficient() {
     let fixture = Fixture::with_limit("live-role", "gpu", 1).await;
     let namespace = fixture.namespace();
-    fixture.holder("first", "gpu").await;
+    fixture.create_granted_pod("first", "gpu").await;
     fixture.pod("second").slots("gpu").create().await;
-    fixture.waiting("gpu", 1).await;
-    fixture.kubectl("create serviceaccount ana");
+    fixture.wait_for_queue_length("gpu", 1).await;
+    fixture.run_kubectl("create serviceaccount ana");
     let ours = "concurrencylimits.sluice.dev,locks.sluice.dev,slotclaims.sluice.dev";
-    fixture.kubectl(&format!(
+    fixture.run_kubectl(&format!(
         "create role sluice-viewer --verb=get,list,watch --resource={ours}"
     ));
     for role in ["--clusterrole=view", "--role=sluice-viewer"] {
         let name = role.rsplit('=').next().unwrap();
-        fixture.kubectl(&format!(
+        fixture.run_kubectl(&format!(
             "create rolebinding {name} {role} --serviceaccount={namespace}:ana"
         ));
     }
@@ -50,7 +50,7 @@ async fn namespaced_view_role_is_sufficient() {
     config["contexts"][0]["context"]["namespace"] = namespace.into();
     std::fs::write(&kubeconfig, config.to_string()).unwrap();
 
-    let (_page, browser) = open(fixture.sluice_command("ui"), &kubeconfig);
+    let (_page, browser) = open(fixture.bare_sluice_command("ui"), &kubeconfig);
     wait_for_text(&fixture, &browser, "h1", "1 waiting for slots").await;
     wait_for_text(
         &fixture,
@@ -71,11 +71,11 @@ async fn namespaced_view_role_is_sufficient() {
 #[tokio::test]
 async fn page_reports_api_server_outage() {
     let fixture = Fixture::with_limit("live-away", "gpu", 1).await;
-    fixture.holder("first", "gpu").await;
+    fixture.create_granted_pod("first", "gpu").await;
     fixture.pod("second").slots("gpu").create().await;
-    fixture.waiting("gpu", 1).await;
+    fixture.wait_for_queue_length("gpu", 1).await;
     let proxy = Proxy::to_server(&fixture);
-    let (_page, browser) = open(fixture.sluice_here("ui"), &proxy.kubeconfig(&fixture));
+    let (_page, browser) = open(fixture.sluice_command("ui"), &proxy.kubeconfig(&fixture));
     browser.run(&format!(
         "location.hash = '#/limit/{}/gpu'",
         fixture.namespace()
@@ -108,10 +108,10 @@ async fn page_reports_api_server_outage() {
 async fn page_handles_skip_link_bad_url_and_hidden_tab() {
     let fixture = Fixture::with_limit("live-goes-on", "gpu", 1).await;
     let pod = fixture.pod("").slots("gpu");
-    fixture.deployment("web", 2, pod).await;
-    fixture.waiting("gpu", 1).await;
-    fixture.kubectl("run plain --image=x --restart=Never");
-    let (mut page, browser) = open(fixture.sluice_here("ui"), &fixture.plane().kubeconfig());
+    fixture.create_deployment("web", 2, pod).await;
+    fixture.wait_for_queue_length("gpu", 1).await;
+    fixture.run_kubectl("run plain --image=x --restart=Never");
+    let (mut page, browser) = open(fixture.sluice_command("ui"), &fixture.plane().kubeconfig());
     wait_for_text(&fixture, &browser, "h1", "waiting for slots, the longest").await;
     browser.press(TAB);
     browser.press(ENTER);

@@ -56,7 +56,7 @@ async fn views_accept_and_display_the_name() {
 #[tokio::test]
 async fn list_is_not_silently_created_as_one_lock() {
     let fixture = Fixture::new("cli-lock-list").await;
-    fixture.lock("production").await;
+    fixture.create_ready_lock("production").await;
     let rejected = "existing lock production;";
     #[rustfmt::skip]
     check(&fixture, &[
@@ -66,7 +66,7 @@ async fn list_is_not_silently_created_as_one_lock() {
         (&format!("{S} lock --create production:shared -- echo started"), 2, rejected, "started"),
         (&format!("{S} hold --create lock/main,staging --for 1h"), 0, "warning: with --create", "error"),
     ]);
-    assert_eq!(fixture.all_limits().await.len(), 2);
+    assert_eq!(fixture.list_limits().await.len(), 2);
     fixture.finish().await;
 }
 
@@ -101,7 +101,7 @@ async fn client_without_read_permission(fixture: &Fixture) -> Client {
             .await
             .is_ok()
     };
-    fixture.eventually("the role to apply", is_permitted).await;
+    fixture.wait_for("the role to apply", is_permitted).await;
     client
 }
 
@@ -113,9 +113,9 @@ async fn lock_of_another_namespace_is_detected_without_read_permission() {
         .await;
     let platform = fixture.nth_namespace(1);
     let open = json!({"allowedNamespaces": {"from": "All"}});
-    platform.lock_with("free", open.clone()).await;
-    platform.lock_with("frozen", open).await;
-    platform.lock("closed").await;
+    platform.create_lock("free", open.clone()).await;
+    platform.create_lock("frozen", open).await;
+    platform.create_ready_lock("closed").await;
     let platform = platform.namespace();
     let freeze = format!("sluice hold lock/frozen -n {platform} --for 1h");
     check(&fixture, &[(&freeze, 0, "holds", "error")]);
@@ -146,7 +146,7 @@ async fn lock_of_another_namespace_is_detected_without_read_permission() {
         !names.any(|it| it.starts_with("probe-"))
     };
     fixture
-        .eventually("the probes to be deleted", has_no_probe)
+        .wait_for("the probes to be deleted", has_no_probe)
         .await;
     fixture.finish().await;
 }

@@ -14,7 +14,7 @@ const TERMINAL: &str = "python3 -c 'import pty, sys; sys.exit(pty.spawn(sys.argv
 
 /// Starts a holder of the lock `door` with the description `release 1.4`.
 async fn start_holder(fixture: &Fixture) -> Running {
-    fixture.lock("door").await;
+    fixture.create_ready_lock("door").await;
     let script = format!("echo held > held; {UNTIL_GO}");
     let holder = Running::start(fixture, "lock door --holder 'release 1.4'", &script);
     holder.wait_for_line(fixture, "held").await;
@@ -23,7 +23,7 @@ async fn start_holder(fixture: &Fixture) -> Running {
 
 /// Builds a `sluice` command that has to wait for the lock.
 fn contender(fixture: &Fixture, flags: &str) -> Command {
-    let mut command = fixture.sluice_here(&format!("lock door {flags}"));
+    let mut command = fixture.sluice_command(&format!("lock door {flags}"));
     command.args(["--", "echo", "ran"]).stdin(Stdio::null());
     command
 }
@@ -40,7 +40,7 @@ async fn skipped_command_prints_nothing_with_quiet() {
     }
     // Other errors are still reported.
     let (code, _, stderr) =
-        run_to_exit(&mut fixture.sluice_here("acquire -q --parent 4000000 --lock door"));
+        run_to_exit(&mut fixture.sluice_command("acquire -q --parent 4000000 --lock door"));
     assert_eq!(code, Some(2));
     assert!(stderr.contains("--parent"), "{stderr}");
     assert!(holder.unblock_and_wait().0.success());
@@ -65,9 +65,9 @@ async fn unwritable_log_does_not_affect_the_command() {
         .stderr(full())
         .spawn();
     fixture
-        .eventually("a waiting request", async || {
+        .wait_for("a waiting request", async || {
             // The controller may retain the claim that timed out.
-            let mut claims = fixture.all_claims().await.into_iter();
+            let mut claims = fixture.list_claims().await.into_iter();
             claims.any(|it| phase_of(&it) == ClaimPhase::Pending && !it.spec.release)
         })
         .await;
@@ -85,7 +85,7 @@ async fn unwritable_log_does_not_affect_the_command() {
         ("nonsense", 2),
     ] {
         assert_eq!(
-            code(&mut fixture.sluice_command(line)),
+            code(&mut fixture.bare_sluice_command(line)),
             Some(expected),
             "{line}"
         );

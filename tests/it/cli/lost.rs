@@ -7,7 +7,7 @@ use std::process::Command;
 
 use super::acquire::script;
 use super::holder_of;
-use super::run::{is_alive, send, wait_for_line_in};
+use super::run::{is_alive, send_signal, wait_for_line_in};
 use crate::support::tools::run_to_exit;
 use crate::support::{Fixture, Link, Proxy};
 
@@ -20,7 +20,7 @@ async fn pid(fixture: &Fixture, folder: &Path, file: &str) -> String {
 
 pub(super) async fn lose(fixture: &Fixture) {
     let claim = holder_of(fixture, "gpu");
-    fixture.sluice(&format!(
+    fixture.run_sluice(&format!(
         "release gpu --holder {claim} --reason drill --force"
     ));
 }
@@ -38,7 +38,7 @@ async fn lost_slots_terminate_the_scripts_child() {
     let work = pid(&fixture, folder.path(), "work").await;
     lose(&fixture).await;
     fixture
-        .eventually("the program to exit", async || !is_alive(&work))
+        .wait_for("the program to exit", async || !is_alive(&work))
         .await;
     assert_eq!(running.wait().unwrap().code(), None);
     fixture.finish().await;
@@ -62,9 +62,11 @@ async fn script_survives_its_own_release_while_the_keeper_is_disconnected() {
     proxy.set(Link::Blackholed);
     let mut input = running.stdin.take().unwrap();
     writeln!(input).unwrap();
-    fixture.holders("gpu", []).await;
+    fixture.wait_for_holders("gpu", []).await;
     let has_exited = async || !is_alive(&keeper);
-    fixture.within(60, "the keeper to exit", has_exited).await;
+    fixture
+        .wait_at_most(Duration::from_secs(60), "the keeper to exit", has_exited)
+        .await;
     drop(input);
     assert_eq!(running.wait().unwrap().code(), Some(0));
     fixture.finish().await;
@@ -87,7 +89,7 @@ async fn stray_signal_never_frees_the_slots_of_a_running_script() {
     let keeper = pid(&fixture, folder.path(), "keeper").await;
     let keeper = keeper.trim().parse().unwrap();
     for signal in ["-WINCH", "-URG", "-USR1", "-HUP", "-TERM"] {
-        send(signal, keeper);
+        send_signal(signal, keeper);
         let watcher = std::process::Command::new("pkill")
             .args([signal, "-P", &keeper.to_string()])
             .status();
@@ -95,15 +97,15 @@ async fn stray_signal_never_frees_the_slots_of_a_running_script() {
     }
     let is_renewed = async || {
         fixture
-            .all_claims()
+            .list_claims()
             .await
             .iter()
             .any(|it| it.spec.renew.seq > 0)
     };
-    fixture.eventually("a renewal", is_renewed).await;
+    fixture.wait_for("a renewal", is_renewed).await;
     assert_eq!(running.try_wait().unwrap(), None);
-    send("-KILL", keeper);
-    fixture.holders("gpu", []).await;
+    send_signal("-KILL", keeper);
+    fixture.wait_for_holders("gpu", []).await;
     assert_eq!(running.try_wait().unwrap().map(|it| it.code()), Some(None));
     fixture.finish().await;
 }
@@ -126,7 +128,7 @@ async fn failed_release_stops_the_renewals_but_not_the_script() {
     let mut input = running.stdin.take().unwrap();
     writeln!(input).unwrap();
     // The keeper can reach the server.
-    fixture.holders("gpu", []).await;
+    fixture.wait_for_holders("gpu", []).await;
     drop(input);
     assert_eq!(running.wait().unwrap().code(), Some(0));
     let error = std::fs::read_to_string(folder.path().join("error")).unwrap();
@@ -149,12 +151,14 @@ async fn script_continues_after_its_lease_expires_and_is_counted_again() {
     pid(&fixture, folder.path(), "granted").await;
     for (link, phase) in [(Link::Reset, "Revoked"), (Link::Healthy, "Granted")] {
         proxy.set(link);
-        let is_reached = async || fixture.kubectl("get slotclaims").contains(phase);
-        fixture.within(60, phase, is_reached).await;
+        let is_reached = async || fixture.run_kubectl("get slotclaims").contains(phase);
+        fixture
+            .wait_at_most(Duration::from_secs(60), phase, is_reached)
+            .await;
     }
     drop(running.stdin.take());
     assert_eq!(running.wait().unwrap().code(), Some(0));
-    fixture.holders("gpu", []).await;
+    fixture.wait_for_holders("gpu", []).await;
     fixture.finish().await;
 }
 
@@ -182,7 +186,7 @@ async fn earlier_jobs_of_an_interactive_shell_survive() {
     lose(&fixture).await;
     assert_eq!(pid(&fixture, folder.path(), "after").await, "143");
     assert!(!is_alive(&work) && is_alive(&before));
-    send("-KILL", before.parse().unwrap());
+    send_signal("-KILL", before.parse().unwrap());
     shell.unwrap().wait().unwrap();
     fixture.finish().await;
 }
@@ -191,7 +195,7 @@ async fn earlier_jobs_of_an_interactive_shell_survive() {
 #[tokio::test]
 async fn nested_script_does_not_release_the_outer_claim() {
     let fixture = Fixture::with_limit("cli-lost-nested", "gpu", 1).await;
-    fixture.lock("door").await;
+    fixture.create_ready_lock("door").await;
     let folder = tempfile::tempdir().unwrap();
     let inner = r#"
         set -e
@@ -220,8 +224,8 @@ async fn nested_script_does_not_release_the_outer_claim() {
     assert!(lines[6].contains("slots are free"), "{out}{stderr}");
     assert_eq!(code, Some(0), "{stderr}");
     assert!(stderr.contains("nothing was released"), "{stderr}");
-    fixture.holders("gpu", []).await;
-    fixture.lock_holders("door", []).await;
+    fixture.wait_for_holders("gpu", []).await;
+    fixture.wait_for_lock_holders("door", []).await;
     fixture.finish().await;
 }
 
@@ -290,6 +294,6 @@ async fn only_inherited_claims_cannot_be_released() {
         assert_eq!(all.contains("slots are free"), *releases, "{text}: {all}");
         assert_eq!(all.contains("only inherited"), !releases, "{text}: {all}");
     }
-    fixture.holders("gpu", []).await;
+    fixture.wait_for_holders("gpu", []).await;
     fixture.finish().await;
 }

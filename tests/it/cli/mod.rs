@@ -49,7 +49,7 @@ use crate::support::Fixture;
 
 /// Runs a command with `-o json`, and parses its output.
 pub(crate) fn output_json(fixture: &Fixture, line: &str) -> Value {
-    serde_json::from_str(&fixture.sluice(&format!("{line} -o json"))).unwrap()
+    serde_json::from_str(&fixture.run_sluice(&format!("{line} -o json"))).unwrap()
 }
 
 /// Returns the claim that holds a limit, as `claim/NAME`.

@@ -12,7 +12,7 @@ use crate::support::tools::run_to_exit;
 
 /// Runs a command that must succeed, and returns its stderr.
 fn notes(fixture: &Fixture, line: &str) -> String {
-    let (code, _, stderr) = run_to_exit(&mut fixture.sluice_here(line));
+    let (code, _, stderr) = run_to_exit(&mut fixture.sluice_command(line));
     assert_eq!(code, Some(0), "{line}: {stderr}");
     stderr
 }
@@ -20,7 +20,7 @@ fn notes(fixture: &Fixture, line: &str) -> String {
 /// Asserts that a command fails with the exit code `code` and a message that contains `expected`.
 fn assert_fails(fixture: &Fixture, line: &str, code: i32, expected: &str) {
     let (actual, _, stderr) =
-        run_to_exit(&mut fixture.sluice_command(&in_namespace(fixture, line)));
+        run_to_exit(&mut fixture.bare_sluice_command(&in_namespace(fixture, line)));
     assert_eq!(actual, Some(code), "{line}: {stderr}");
     assert!(stderr.contains(expected), "{line}: {stderr}");
 }
@@ -38,7 +38,7 @@ fn has_row(table: &str, words: &str) -> bool {
 }
 
 async fn paused_names(fixture: &Fixture, limit: &str) -> Value {
-    fixture.limit_now(limit).await.spec()["pausedNames"].clone()
+    fixture.get_limit(limit).await.spec()["pausedNames"].clone()
 }
 
 #[tokio::test]
@@ -46,19 +46,19 @@ async fn holders_and_paused_names_are_displayed() {
     let fixture = Fixture::new("cli-names").await;
     let ns = fixture.namespace();
     assert_eq!(
-        fixture.sluice("create env --names amber,birch,cedar"),
+        fixture.run_sluice("create env --names amber,birch,cedar"),
         format!("limit {ns}/env created with 3 slots (names: amber, birch, cedar)\n")
     );
-    fixture.holder("a", "env").await;
-    let paused = fixture.sluice("pause env --name amber,birch --reason 'disk full'");
+    fixture.create_granted_pod("a", "env").await;
+    let paused = fixture.run_sluice("pause env --name amber,birch --reason 'disk full'");
     assert!(
         paused.contains(&format!("is paused; pod {ns}/a keeps it")),
         "{paused}"
     );
     fixture.pod("b").slots("env=2").create().await;
-    fixture.event("b", "NamesPaused").await;
+    fixture.wait_for_event("b", "NamesPaused").await;
 
-    let holders = fixture.sluice("holders env");
+    let holders = fixture.run_sluice("holders env");
     for row in [
         "NAMESPACE NAME SLOTS SLOT SINCE",
         &format!("{ns} a 1 amber"),
@@ -72,12 +72,12 @@ async fn holders_and_paused_names_are_displayed() {
         holders["pausedNames"][1],
         json!({"name": "birch", "reason": "disk full"})
     );
-    let details = fixture.sluice("get env");
+    let details = fixture.run_sluice("get env");
     for row in [&format!("amber Paused pod {ns}/a disk full"), "cedar Free"] {
         assert!(has_row(&details, row), "{row}: {details}");
     }
     assert!(has_row(
-        &fixture.sluice("why a"),
+        &fixture.run_sluice("why a"),
         &format!("{ns} env 1 yes amber")
     ));
     let why = output_json(&fixture, "why b");
@@ -95,10 +95,10 @@ async fn holders_and_paused_names_are_displayed() {
     }
 
     assert_eq!(
-        fixture.sluice("resume env --name birch"),
+        fixture.run_sluice("resume env --name birch"),
         format!("name birch of limit {ns}/env is resumed\n")
     );
-    fixture.granted("b").await;
+    fixture.wait_for_granted("b").await;
     let limits = output_json(&fixture, "why b")["limits"].clone();
     assert_eq!(limits[0]["slotNames"], json!(["birch", "cedar"]));
     fixture.finish().await;
@@ -107,9 +107,9 @@ async fn holders_and_paused_names_are_displayed() {
 #[tokio::test]
 async fn names_are_added_replaced_and_scaled() {
     let fixture = Fixture::with_limit("cli-set-names", "env", 2).await;
-    fixture.holder("old", "env").await;
+    fixture.create_granted_pod("old", "env").await;
     assert!(has_row(
-        &fixture.sluice("holders env"),
+        &fixture.run_sluice("holders env"),
         "NAMESPACE NAME SLOTS SINCE"
     ));
     let plain = output_json(&fixture, "holders env").to_string()
@@ -130,14 +130,14 @@ async fn names_are_added_replaced_and_scaled() {
         json!(["c"])
     );
     fixture.pod("new").slots("env").create().await;
-    fixture.event("new", "UnnamedHolders").await;
-    fixture.end("old").await;
-    fixture.granted("new").await;
+    fixture.wait_for_event("new", "UnnamedHolders").await;
+    fixture.terminate_pod("old").await;
+    fixture.wait_for_granted("new").await;
 
     assert_eq!(notes(&fixture, "set slots env 3"), "");
     let stderr = notes(&fixture, "set names env 0..3");
     assert!(stderr.contains("until their holders finish: a"), "{stderr}");
-    let limit = fixture.limit_now("env").await;
+    let limit = fixture.get_limit("env").await;
     assert_eq!(
         (&limit.spec()["slots"], &limit.spec()["slotNames"]),
         (&json!(4), &json!(["0..3"]))
@@ -148,19 +148,20 @@ async fn names_are_added_replaced_and_scaled() {
 #[tokio::test]
 async fn workers_name_is_paused_in_its_family() {
     let fixture = Fixture::new("cli-worker-names").await;
-    fixture.sluice("create gpu --names 0..3 --per-worker");
+    fixture.run_sluice("create gpu --names 0..3 --per-worker");
     let stderr = notes(&fixture, "pause gpu:w --name 0 --reason 'ECC errors'");
     assert!(
         stderr.contains("worker w has no limit at the moment"),
         "{stderr}"
     );
-    fixture.sluice("pause gpu --name 2");
+    fixture.run_sluice("pause gpu --name 2");
     assert_eq!(
         paused_names(&fixture, "gpu").await,
         json!({"w:0": "ECC errors", "2": ""})
     );
     let run = "run --slots gpu=2 --worker w --timeout 60s -- printenv SLUICE_SLOT_NAMES_GPU";
-    let (_, names, stderr) = run_to_exit(&mut fixture.sluice_command(&in_namespace(&fixture, run)));
+    let (_, names, stderr) =
+        run_to_exit(&mut fixture.bare_sluice_command(&in_namespace(&fixture, run)));
     assert_eq!(names, "1,3\n", "{stderr}");
 
     assert_fails(
@@ -182,12 +183,12 @@ async fn workers_name_is_paused_in_its_family() {
             fixture.namespace()
         );
         // Completion returns no candidates if the server takes more than two seconds.
-        let completes = async || run_to_exit(&mut fixture.sluice_command(&line)).1 == expected;
-        fixture.eventually(&line, completes).await;
+        let completes = async || run_to_exit(&mut fixture.bare_sluice_command(&line)).1 == expected;
+        fixture.wait_for(&line, completes).await;
     }
-    fixture.sluice("resume gpu:w --name 0");
+    fixture.run_sluice("resume gpu:w --name 0");
     assert_eq!(paused_names(&fixture, "gpu").await, json!({"2": ""}));
-    fixture.sluice("resume gpu --name 2");
+    fixture.run_sluice("resume gpu --name 2");
     assert!(output_json(&fixture, "get gpu")["pausedNames"].is_null());
     fixture.finish().await;
 }
@@ -199,16 +200,16 @@ async fn invalid_input_is_rejected_and_changes_nothing() {
         .start()
         .await;
     fixture
-        .apply(&fixture.sluice("create env --names amber,birch --dry-run"))
+        .apply(&fixture.run_sluice("create env --names amber,birch --dry-run"))
         .await;
-    fixture.limit_with("plain", json!({"slots": 1})).await;
+    fixture.create_limit("plain", json!({"slots": 1})).await;
     fixture
-        .limit_with(
+        .create_limit(
             "api",
             json!({"slots": 1, "decay": {"slots": 1, "perSeconds": 1}}),
         )
         .await;
-    let before = fixture.limit_now("env").await.spec().clone();
+    let before = fixture.get_limit("env").await.spec().clone();
     assert_eq!(before["slots"], 2);
     for (line, expected) in [
         ("create new --names a,b,a", "\"a\" is listed twice"),
@@ -231,15 +232,15 @@ async fn invalid_input_is_rejected_and_changes_nothing() {
         assert_fails(&fixture, line, 2, expected);
     }
     assert_fails(&fixture, "create env --names a", 1, "already exists");
-    assert_eq!(*fixture.limit_now("env").await.spec(), before);
-    assert!(fixture.limit_if_any("new").await.is_none());
+    assert_eq!(*fixture.get_limit("env").await.spec(), before);
+    assert!(fixture.get_limit_opt("new").await.is_none());
 }
 
 #[tokio::test]
 async fn commands_and_scripts_receive_only_their_own_names() {
     let fixture = Fixture::with_limit("cli-name-variables", "env--plain", 1).await;
     for (key, names) in [("env", "amber"), ("a-b", "x"), ("a.b", "y")] {
-        fixture.sluice(&format!("create {key} --names {names}"));
+        fixture.run_sluice(&format!("create {key} --names {names}"));
     }
     let (code, stdout, stderr) = run_to_exit(&mut script(
         &fixture,
@@ -274,7 +275,7 @@ async fn commands_and_scripts_receive_only_their_own_names() {
     assert_eq!(stdout.lines().collect::<Vec<_>>(), expected, "{stderr}");
     let collision = "both a-b and a.b in SLUICE_SLOT_NAMES_A_B";
     assert_eq!(stderr.matches(collision).count(), 2, "{stderr}");
-    fixture.holders("a.b", []).await;
+    fixture.wait_for_holders("a.b", []).await;
     fixture.finish().await;
 }
 
@@ -283,10 +284,10 @@ async fn page_displays_names_and_treats_reasons_as_text() {
     let fixture = Fixture::new("ui-names").await;
     let reason = "<b>disk</b> `rm x`";
     let spec = json!({"slots": 2, "slotNames": ["amber", "birch", "cedar"], "pausedNames": {"birch": reason}});
-    fixture.granting("env", spec).await;
-    fixture.holder("a", "env").await;
+    fixture.create_ready_limit_with("env", spec).await;
+    fixture.create_granted_pod("a", "env").await;
     fixture.pod("b").slots("env=2").create().await;
-    let page = Page::open(&mut fixture.sluice_here("ui")).unwrap();
+    let page = Page::open(&mut fixture.sluice_command("ui")).unwrap();
     let browser = Browser::open();
     browser.navigate(&page.link);
     wait_for_text(&fixture, &browser, ".limits", "1 name paused").await;

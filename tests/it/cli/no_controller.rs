@@ -42,22 +42,20 @@ async fn commands_lead_with_the_missing_controller() {
     let fixture = builder.on_api_server().await.start().await;
     let own = fixture.namespace().to_owned();
     fixture.apply_json(deployment(&own, &[])).await;
-    fixture.limit("one", 1).await;
-    fixture.holder("a", "one").await;
+    fixture.create_ready_limit("one", 1).await;
+    fixture.create_granted_pod("a", "one").await;
     fixture.pod("b").slots("one").create().await;
-    fixture.waiting("one", 1).await;
+    fixture.wait_for_queue_length("one", 1).await;
     assert_eq!(output_json(&fixture, "why b")["reason"], "WaitingForSlots");
 
     // The slot is free, but no controller is running to observe that.
     fixture.kill_controllers();
-    fixture.delete("a").await;
+    fixture.delete_pod("a").await;
     let reason = async || output_json(&fixture, "why b")["reason"] == "NoController";
-    fixture.eventually("the Lease to expire", reason).await;
+    fixture.wait_for("the Lease to expire", reason).await;
     // The server's clock has whole seconds, so for one more second a command may still consider the Lease valid.
-    let first_seen = Instant::now();
-    let is_certain = async || first_seen.elapsed() > Duration::from_secs(1);
-    fixture.eventually("the next second", is_certain).await;
-    let why = fixture.sluice("why b");
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    let why = fixture.run_sluice("why b");
     assert!(
         why.lines().nth(1).unwrap().starts_with(NO_GRANTS_NOTE),
         "{why}"
@@ -65,10 +63,10 @@ async fn commands_lead_with_the_missing_controller() {
     let first = format!("note: {NO_GRANTS_NOTE}");
     for line in ["limits", "queue one", "holders one", "get one"] {
         fixture
-            .eventually(
+            .wait_for(
                 &format!("{line} to report the missing controller first"),
                 async || {
-                    run_to_exit(&mut fixture.sluice_here(line))
+                    run_to_exit(&mut fixture.sluice_command(line))
                         .2
                         .starts_with(&first)
                 },
@@ -80,7 +78,7 @@ async fn commands_lead_with_the_missing_controller() {
         notes[0].as_str().unwrap().starts_with(NO_GRANTS_NOTE),
         "{notes}"
     );
-    let limits = fixture.sluice("limits");
+    let limits = fixture.run_sluice("limits");
     assert!(
         limits.contains("NoController") && !limits.contains("True"),
         "{limits}"
@@ -96,7 +94,7 @@ async fn commands_lead_with_the_missing_controller() {
 }
 
 async fn page_is_headed_by_the_outage(fixture: &Fixture) {
-    let (_page, browser) = open(fixture.sluice_here("ui"), &fixture.plane().kubeconfig());
+    let (_page, browser) = open(fixture.sluice_command("ui"), &fixture.plane().kubeconfig());
     let limit = format!("#/limit/{}/one", fixture.namespace());
     for (hash, subject) in [("#/", "waiting for slots"), (&limit, "/one")] {
         browser.run(&format!("location.hash = {hash:?}"));
@@ -138,9 +136,9 @@ async fn unserved_namespace_is_reported(fixture: &Fixture) {
     assert!(results.contains(&"pods failed".to_owned()), "{results:?}");
 
     let (code, _, stderr) =
-        run_to_exit(&mut fixture.sluice_command(fix.strip_prefix("sluice ").unwrap()));
+        run_to_exit(&mut fixture.bare_sluice_command(fix.strip_prefix("sluice ").unwrap()));
     assert_eq!(code, Some(0), "{fix}: {stderr}");
-    assert!(!fixture.get("b").await.is_gated());
+    assert!(!fixture.get_pod("b").await.is_gated());
     let (_, results) = findings(fixture, "check");
     assert!(results.contains(&"pods ok".to_owned()), "{results:?}");
 }

@@ -4,7 +4,7 @@
 use std::os::unix::process::ExitStatusExt as _;
 use std::time::{Duration, Instant};
 
-use super::run::{COMMAND_TIMEOUT, IGNORES_SIGTERM, Running, UNTIL_GO, is_alive, send};
+use super::run::{COMMAND_TIMEOUT, IGNORES_SIGTERM, Running, UNTIL_GO, is_alive, send_signal};
 use super::{column, output_json};
 use crate::support::{Fixture, Link, Proxy};
 
@@ -35,7 +35,7 @@ async fn assert_no_overlap_with(
         "run --slots gpu --timeout 90s",
         &liveness_probe(&pid),
     );
-    fixture.waiting("gpu", 1).await;
+    fixture.wait_for_queue_length("gpu", 1).await;
     disrupt(&first).await;
     // The lease of the first holder has to expire first.
     let since = Instant::now();
@@ -73,7 +73,7 @@ async fn no_overlap_when_sluice_is_stopped() {
 /// Partitions a `sluice` from the API server, and reconnects it once the next holder has started.
 async fn run_partitioned(name: &str, link: Link) {
     let fixture = Fixture::new(name).await;
-    fixture.limit("gpu", 1).await;
+    fixture.create_ready_limit("gpu", 1).await;
     let proxy = Proxy::to_server(&fixture);
     let kubeconfig = proxy.kubeconfig(&fixture);
     let environment = [("KUBECONFIG", kubeconfig.to_str().unwrap())];
@@ -144,7 +144,7 @@ async fn descendants_in_another_session_are_killed() {
     assert!(status.success());
     first.wait();
     fixture
-        .eventually("both processes to exit", async || {
+        .wait_for("both processes to exit", async || {
             !pids.iter().any(|it| is_alive(it))
         })
         .await;
@@ -163,14 +163,10 @@ async fn command_survives_a_guardian_stopped_beyond_the_lease() {
     let running = Running::start(&fixture, "run --slots gpu --lease 15s", &script);
     running.wait_for_line(&fixture, "held").await;
     let guardian = children_with_argument(running.child.id(), "guardian")[0];
-    send("-STOP", guardian);
+    send_signal("-STOP", guardian);
     let since = Instant::now();
-    fixture
-        .eventually("more than a lease duration to elapse", async || {
-            since.elapsed() > Duration::from_secs(17)
-        })
-        .await;
-    send("-CONT", guardian);
+    sleep_until(since + Duration::from_secs(17)).await;
+    send_signal("-CONT", guardian);
     // The guardian forwards this signal, which proves that it has resumed and that the command is alive.
     running.signal("-USR1");
     running.wait_for_line(&fixture, "heard").await;
@@ -187,7 +183,7 @@ async fn killed_guardian_terminates_the_command() {
     let pid = running.wait_for_line(&fixture, "pid").await;
     let guardian = children_with_argument(running.child.id(), "guardian");
     assert_eq!(guardian.len(), 1);
-    send("-KILL", guardian[0]);
+    send_signal("-KILL", guardian[0]);
     let (status, _, stderr) = running.wait();
     assert_eq!(status.code(), Some(122), "{stderr}");
     assert!(

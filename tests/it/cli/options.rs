@@ -11,13 +11,13 @@ use crate::support::tools::run_to_exit;
 async fn ineffective_options_cause_a_warning() {
     let fixture = Fixture::new("cli-options").await;
     let spec = json!({"slots": 9, "leaseDurationSeconds": 20});
-    fixture.granting("gpu", spec).await;
+    fixture.create_ready_limit_with("gpu", spec).await;
     let decay = json!({"slots": 1, "perSeconds": 1});
     fixture
-        .granting("api", json!({"slots": 9, "decay": decay}))
+        .create_ready_limit_with("api", json!({"slots": 9, "decay": decay}))
         .await;
-    fixture.lock("door").await;
-    fixture.family("build", 1).await;
+    fixture.create_ready_lock("door").await;
+    fixture.create_family("build", 1).await;
     let lease = "--lease is lowered from 60 s to 20 s";
     let worker = "--worker w1 has no effect";
     let create = "create new --slots 1 --dry-run";

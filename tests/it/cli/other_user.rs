@@ -44,7 +44,7 @@ async fn unstoppable_command_is_not_reported_as_stopped() {
             "env SLUICE_TEST_OTHER_USER=1",
         )
     };
-    let sluice = under(&limited, &fixture.sluice_here("run --slots gpu"));
+    let sluice = under(&limited, &fixture.sluice_command("run --slots gpu"));
     let script =
         format!("chmod 777 .; exec {sudo} sh -c 'trap : TERM; echo $$ > pid; {UNTIL_GO}; exit 5'");
     let running = Running::spawn(sluice, &script);
@@ -53,16 +53,12 @@ async fn unstoppable_command_is_not_reported_as_stopped() {
         .wait_for_stderr(&fixture, "cannot be stopped by Sluice")
         .await;
     let claim = holder_of(&fixture, "gpu");
-    fixture.sluice(&format!(
+    fixture.run_sluice(&format!(
         "release gpu --holder {claim} --reason drill --force"
     ));
     running.wait_for_stderr(&fixture, "but process").await;
     let since = Instant::now();
-    fixture
-        .eventually("the kill grace period to elapse", async || {
-            since.elapsed() > GRACE
-        })
-        .await;
+    sleep_until(since + GRACE).await;
     assert!(is_alive(&pid));
     let (status, _, stderr) = running.unblock_and_wait();
     assert_eq!(status.code(), Some(122), "{stderr}");

@@ -12,7 +12,7 @@ use crate::support::tools::run_to_exit;
 use crate::support::{Fixture, Link, Proxy};
 
 fn through(proxy: &Proxy, fixture: &Fixture, line: &str) -> Command {
-    let mut command = fixture.sluice_here(line);
+    let mut command = fixture.sluice_command(line);
     command.env("KUBECONFIG", proxy.kubeconfig(fixture));
     command
 }
@@ -33,10 +33,10 @@ async fn command_continues_and_is_counted_again() {
     let holder = &output_json(&fixture, "holders gpu")["items"][0];
     assert!(holder["renewed"].as_str().unwrap() < holder["expires"].as_str().unwrap());
     proxy.set(Link::Reset);
-    fixture.holder("other", "gpu").await;
+    fixture.create_granted_pod("other", "gpu").await;
     proxy.set(Link::Healthy);
-    fixture.waiting("gpu", 1).await;
-    fixture.end("other").await;
+    fixture.wait_for_queue_length("gpu", 1).await;
+    fixture.terminate_pod("other").await;
     running.wait_for_stderr(&fixture, "held again").await;
     // A forced release still stops the command.
     lose(&fixture).await;
@@ -56,21 +56,21 @@ async fn command_continues_and_is_counted_again() {
 async fn options_that_cannot_work_are_rejected() {
     let fixture = Fixture::with_limit("cli-outage-usage", "gpu", 1).await;
     fixture
-        .granting("env", json!({"slots": 1, "slotNames": ["amber"]}))
+        .create_ready_limit_with("env", json!({"slots": 1, "slotNames": ["amber"]}))
         .await;
     for (line, cause) in [
         ("run --slots env --on-loss continue", "has slot names"),
         ("run --slots gpu --lease 20s --grace 11s", "maximum of 10 s"),
     ] {
         let (code, out, stderr) =
-            run_to_exit(fixture.sluice_here(line).args(["--", "echo", "ran"]));
+            run_to_exit(fixture.sluice_command(line).args(["--", "echo", "ran"]));
         assert!(
             code != Some(0) && out.is_empty() && stderr.contains(cause),
             "{stderr}"
         );
     }
-    fixture.holders("env", []).await;
-    fixture.holders("gpu", []).await;
+    fixture.wait_for_holders("env", []).await;
+    fixture.wait_for_holders("gpu", []).await;
     fixture.finish().await;
 }
 
@@ -78,7 +78,7 @@ async fn options_that_cannot_work_are_rejected() {
 async fn grace_period_lets_a_command_checkpoint_within_the_lock_delay() {
     let fixture = Fixture::new("cli-grace").await;
     fixture
-        .granting("gpu", json!({"slots": 1, "lockDelaySeconds": 10}))
+        .create_ready_limit_with("gpu", json!({"slots": 1, "lockDelaySeconds": 10}))
         .await;
     let proxy = Proxy::to_server(&fixture);
     // Without the option, SIGKILL follows after one second.
@@ -123,27 +123,29 @@ async fn command_proceeds_only_in_an_outage() {
     // On a busy machine, the API server may be the first to miss the deadline.
     proceeds("responding");
     fixture.start_controller();
-    fixture.holder("next", "gpu").await;
+    fixture.create_granted_pod("next", "gpu").await;
     fixture.finish().await;
 }
 
 #[tokio::test]
 async fn waiting_command_blames_the_outage_and_survives_an_expired_grant() {
     let fixture = Fixture::with_limit("cli-requeue", "gpu", 1).await;
-    fixture.holder("first", "gpu").await;
+    fixture.create_granted_pod("first", "gpu").await;
     let proxy = Proxy::to_server(&fixture);
     let waiter = Running::spawn(
         through(&proxy, &fixture, "run --slots gpu --lease 15s"),
         "echo ran",
     );
-    fixture.waiting("gpu", 1).await;
+    fixture.wait_for_queue_length("gpu", 1).await;
     proxy.set(Link::Reset);
     waiter
         .wait_for_stderr(&fixture, "the API server is not responding")
         .await;
-    fixture.end("first").await;
-    let is_revoked = async || fixture.kubectl("get slotclaims").contains("Revoked");
-    fixture.within(60, "the grant to expire", is_revoked).await;
+    fixture.terminate_pod("first").await;
+    let is_revoked = async || fixture.run_kubectl("get slotclaims").contains("Revoked");
+    fixture
+        .wait_at_most(Duration::from_secs(60), "the grant to expire", is_revoked)
+        .await;
     proxy.set(Link::Healthy);
     let (status, out, stderr) = waiter.wait();
     assert_eq!((status.code(), &*out), (Some(0), "ran\n"), "{stderr}");
@@ -154,7 +156,7 @@ async fn waiting_command_blames_the_outage_and_survives_an_expired_grant() {
 #[tokio::test]
 async fn release_is_retried_and_reports_slots_that_stay_held() {
     let fixture = Fixture::with_limit("cli-release-retry", "gpu", 1).await;
-    fixture.sluice("hold gpu --for 1h --id demo");
+    fixture.run_sluice("hold gpu --for 1h --id demo");
     let proxy = Proxy::to_server(&fixture);
     proxy.set(Link::Reset);
     let release = |wait| {
@@ -179,27 +181,34 @@ async fn release_is_retried_and_reports_slots_that_stay_held() {
             .unwrap()
             .contains("retrying")
     };
-    fixture
-        .eventually("the first attempt to fail", retries)
-        .await;
+    fixture.wait_for("the first attempt to fail", retries).await;
     proxy.set(Link::Healthy);
     assert!(releasing.wait().unwrap().success());
-    fixture.holders("gpu", []).await;
+    fixture.wait_for_holders("gpu", []).await;
     fixture.finish().await;
 }
 
 async fn wait_for_expiries(fixture: &Fixture, count: usize) {
-    let have_expired =
-        async || fixture.kubectl("get slotclaims").matches("Revoked").count() == count;
+    let have_expired = async || {
+        fixture
+            .run_kubectl("get slotclaims")
+            .matches("Revoked")
+            .count()
+            == count
+    };
     fixture
-        .within(90, "the claims to expire", have_expired)
+        .wait_at_most(
+            Duration::from_secs(90),
+            "the claims to expire",
+            have_expired,
+        )
         .await;
 }
 
 #[tokio::test]
 async fn expired_grant_is_requeued_unless_it_may_be_superseded() {
     let fixture = Fixture::with_limit("cli-requeue-all", "gpu", 3).await;
-    fixture.holder("first", "gpu=3").await;
+    fixture.create_granted_pod("first", "gpu=3").await;
     let proxy = Proxy::to_server(&fixture);
     let commands = [
         ("hold gpu --for 1m --id plain", 0),
@@ -216,31 +225,31 @@ async fn expired_grant_is_requeued_unless_it_may_be_superseded() {
             code,
         )
     });
-    fixture.waiting("gpu", 3).await;
+    fixture.wait_for_queue_length("gpu", 3).await;
     proxy.set(Link::Reset);
-    fixture.end("first").await;
+    fixture.terminate_pod("first").await;
     wait_for_expiries(&fixture, 3).await;
     proxy.set(Link::Healthy);
     for (command, expected) in commands {
         let (code, _, stderr) = command.await.unwrap();
         assert_eq!(code, Some(expected), "{stderr}");
     }
-    fixture.sluice("release claim/plain");
+    fixture.run_sluice("release claim/plain");
     fixture.finish().await;
 }
 
 #[tokio::test]
 async fn joined_hold_that_gives_up_leaves_the_claim_to_its_creator() {
     let fixture = Fixture::with_limit("cli-joined", "gpu", 1).await;
-    fixture.holder("first", "gpu").await;
-    let mut creator = fixture.sluice_here("hold gpu --for 1m --id ci");
+    fixture.create_granted_pod("first", "gpu").await;
+    let mut creator = fixture.sluice_command("hold gpu --for 1m --id ci");
     let creator = tokio::task::spawn_blocking(move || run_to_exit(&mut creator));
-    fixture.waiting("gpu", 1).await;
-    fixture.sluice_fails("hold gpu --for 1m --id ci --timeout 2s");
-    fixture.end("first").await;
+    fixture.wait_for_queue_length("gpu", 1).await;
+    fixture.assert_sluice_fails("hold gpu --for 1m --id ci --timeout 2s");
+    fixture.terminate_pod("first").await;
     let (code, _, stderr) = creator.await.unwrap();
     assert_eq!(code, Some(0), "{stderr}");
-    fixture.sluice("release claim/ci");
+    fixture.run_sluice("release claim/ci");
     fixture.finish().await;
 }
 
@@ -252,7 +261,8 @@ async fn untrusted_certificate_is_no_outage() {
     config["clusters"][0]["cluster"]["tls-server-name"] = "other.example".into();
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&file, config.to_string()).unwrap();
-    let mut command = fixture.sluice_here("run --slots gpu --if-unavailable proceed -- echo ran");
+    let mut command =
+        fixture.sluice_command("run --slots gpu --if-unavailable proceed -- echo ran");
     let (code, out, stderr) = run_to_exit(command.env("KUBECONFIG", file.path()));
     assert!(
         code == Some(123) && out.is_empty() && stderr.contains("certificate"),
@@ -270,12 +280,12 @@ async fn command_that_proceeded_is_not_counted_after_the_outage() {
     let running = start(&proxy, &fixture, line, UNTIL_GO).await;
 
     fixture.start_controller();
-    fixture.holder("next", "gpu").await;
+    fixture.create_granted_pod("next", "gpu").await;
     // The client deletes its probe once it has observed the recovery.
     fixture
-        .eventually("no claims", async || fixture.all_claims().await.is_empty())
+        .wait_for("no claims", async || fixture.list_claims().await.is_empty())
         .await;
-    fixture.used("gpu", 1, 0).await;
+    fixture.wait_for_held_and_waiting("gpu", 1, 0).await;
     let (status, _, stderr) = running.unblock_and_wait();
     assert!(status.success(), "{stderr}");
     fixture.finish().await;

@@ -10,7 +10,7 @@ use tempfile::TempDir;
 use super::acquire::script;
 use super::hold::outcome;
 use super::lost::lose;
-use super::run::{Running, is_alive, send, wait_for_line_in};
+use super::run::{Running, is_alive, send_signal, wait_for_line_in};
 use crate::support::Fixture;
 use crate::support::tools::{require_pid_namespaces, run_to_exit};
 
@@ -30,7 +30,7 @@ struct Script {
 
 impl Script {
     async fn start(fixture: &Fixture, limit: &str, text: &str, leads_group: bool) -> Self {
-        fixture.limit(limit, 1).await;
+        fixture.create_ready_limit(limit, 1).await;
         let folder = tempfile::tempdir().unwrap();
         std::fs::write(folder.path().join("work"), WORK).unwrap();
         let mut command = script(fixture, &format!("{text}\n:"));
@@ -53,7 +53,7 @@ impl Script {
     async fn exits(&self, fixture: &Fixture) {
         let pid = self.child.id().to_string();
         let has_exited = async || !is_alive(&pid);
-        fixture.eventually("the script to exit", has_exited).await;
+        fixture.wait_for("the script to exit", has_exited).await;
     }
 
     /// Checks that the slot is held after the script's exit, and is released when the program exits.
@@ -62,7 +62,7 @@ impl Script {
         let code = try_run(fixture, &self.limit, NOTICED_WITHIN).await;
         assert_eq!(code, Some(124), "{}", self.limit);
         std::fs::write(self.folder.path().join("go"), "").unwrap();
-        fixture.holders(&self.limit, []).await;
+        fixture.wait_for_holders(&self.limit, []).await;
         self.child.wait().unwrap();
     }
 }
@@ -70,7 +70,7 @@ impl Script {
 /// Returns the exit code of a command that waits for the slot of a limit.
 async fn try_run(fixture: &Fixture, limit: &str, timeout: &str) -> Option<i32> {
     let line = format!("run --slots {limit} --timeout {timeout} -- true");
-    let (code, _) = outcome(fixture.sluice_here(&line)).await;
+    let (code, _) = outcome(fixture.sluice_command(&line)).await;
     code
 }
 
@@ -96,7 +96,7 @@ async fn killed_script_holds_until_its_programs_exit() {
         script.wait_for_line(&fixture, "pid").await;
         // This also lasts long enough for the keeper to find the program while the script is running.
         assert_eq!(try_run(&fixture, limit, "1s").await, Some(124));
-        send(signal, script.child.id());
+        send_signal(signal, script.child.id());
         script.holds_until_its_program_exits(&fixture).await;
     };
     join_all(cases.iter().map(check)).await;
@@ -120,7 +120,7 @@ async fn program_started_just_before_the_exit_counts() {
             true,
         ),
     ];
-    fixture.limit("outer", 1).await;
+    fixture.create_ready_limit("outer", 1).await;
     let check = async |(limit, text, leads_group): &(&str, String, bool)| {
         let script = Script::start(&fixture, limit, text, *leads_group).await;
         script.wait_for_line(&fixture, "pid").await;
@@ -183,7 +183,7 @@ async fn programs_of_a_dead_script_are_terminated_when_the_slots_are_lost() {
         assert_eq!(try_run(&fixture, limit, NOTICED_WITHIN).await, Some(124));
         match limit {
             "gpu" => lose(&fixture).await,
-            _ => send(
+            _ => send_signal(
                 "-KILL",
                 script
                     .wait_for_line(&fixture, "keeper")
@@ -193,7 +193,7 @@ async fn programs_of_a_dead_script_are_terminated_when_the_slots_are_lost() {
             ),
         }
         let has_exited = async || !is_alive(&program);
-        fixture.eventually("the program to exit", has_exited).await;
+        fixture.wait_for("the program to exit", has_exited).await;
     };
     join_all(["gpu", "keeper"].map(check)).await;
     fixture.finish().await;
@@ -219,7 +219,7 @@ async fn killed_command_holds_until_its_programs_exit() {
     let (running, _) = killed_command(&fixture).await;
     let (status, _, stderr) = running.unblock_and_wait();
     assert_eq!(status.signal(), Some(15), "{stderr}");
-    fixture.holders("gpu", []).await;
+    fixture.wait_for_holders("gpu", []).await;
     fixture.finish().await;
 }
 
@@ -229,9 +229,9 @@ async fn second_signal_stops_the_programs_of_a_killed_command() {
     let (running, program) = killed_command(&fixture).await;
     running.signal("-TERM");
     let has_exited = async || !is_alive(&program);
-    fixture.eventually("the program to exit", has_exited).await;
+    fixture.wait_for("the program to exit", has_exited).await;
     let (status, _, stderr) = running.wait();
     assert_eq!(status.signal(), Some(15), "{stderr}");
-    fixture.holders("gpu", []).await;
+    fixture.wait_for_holders("gpu", []).await;
     fixture.finish().await;
 }

@@ -24,7 +24,7 @@ fn start(fixture: &Fixture, uid: &str, script: &str) -> Running {
 async fn restarted_container_recovers_its_claim_without_overlap() {
     let fixture = Fixture::with_limit("cli-run-pod", "gpu", 1).await;
     fixture.pod("w").ungated().create().await;
-    let uid = fixture.running("w").await.uid().unwrap();
+    let uid = fixture.wait_for_running("w").await.uid().unwrap();
     let mut first = start(&fixture, &uid, IGNORES_SIGTERM);
     let pid = first.wait_for_line(&fixture, "pid").await;
     let holders = || output_json(&fixture, "holders gpu");
@@ -39,16 +39,16 @@ async fn restarted_container_recovers_its_claim_without_overlap() {
     assert!(!is_alive(&pid));
     assert_eq!(column(&holders(), "uid"), claims, "the same claim");
     assert_eq!(restarted.unblock_and_wait().0.code(), Some(0));
-    fixture.holders("gpu", []).await;
+    fixture.wait_for_holders("gpu", []).await;
 
     // The pod terminates while the command is still running.
     let third = start(&fixture, &uid, "echo > held; sleep 600");
     third.wait_for_line(&fixture, "held").await;
-    fixture.end("w").await;
+    fixture.terminate_pod("w").await;
     let (status, _, stderr) = third.wait();
     assert_eq!(status.code(), Some(122));
     assert!(stderr.contains("PodEnded"), "{stderr}");
-    fixture.holders("gpu", []).await;
+    fixture.wait_for_holders("gpu", []).await;
     fixture.finish().await;
 }
 
@@ -58,7 +58,7 @@ async fn run_with_pod_names_the_missing_variable() {
         .controllers(0)
         .start()
         .await;
-    let mut command = fixture.sluice_command("run --pod --slots gpu -- true");
+    let mut command = fixture.bare_sluice_command("run --pod --slots gpu -- true");
     command.env("SLUICE_POD_NAME", "w");
     let (code, _, stderr) = run_to_exit(command.env_remove("SLUICE_POD_UID"));
     assert_eq!(code, Some(2), "{stderr}");

@@ -8,7 +8,7 @@ use tempfile::TempDir;
 
 use super::acquire::script;
 use super::holder_of;
-use super::run::{is_alive, send, wait_for_line_in};
+use super::run::{is_alive, send_signal, wait_for_line_in};
 use crate::support::Fixture;
 
 /// The exit code of `sluice run` after the slots were lost.
@@ -27,7 +27,7 @@ struct Script<'a> {
 impl<'a> Script<'a> {
     /// Starts a script in which `$RUN` stands for `sluice run` with its options.
     async fn start(fixture: &'a Fixture, limit: &'a str, text: &str) -> Self {
-        fixture.limit(limit, 1).await;
+        fixture.create_ready_limit(limit, 1).await;
         let folder = tempfile::tempdir().unwrap();
         std::fs::write(folder.path().join("work"), WORK).unwrap();
         let run = format!("sluice run -n {} --slots {limit} --", fixture.namespace());
@@ -49,15 +49,15 @@ impl<'a> Script<'a> {
     fn revoke(&self) {
         let (limit, claim) = (self.limit, holder_of(self.fixture, self.limit));
         let release = format!("release {limit} --holder {claim} --reason test --force");
-        self.fixture.sluice(&release);
+        self.fixture.run_sluice(&release);
     }
 
     /// Waits until a program and the script have exited. Returns the script's exit code.
-    async fn exits_with(mut self, program: &str) -> Option<i32> {
+    async fn wait_for_exit_code(mut self, program: &str) -> Option<i32> {
         let script = self.child.id().to_string();
         let what = format!("the script and its program to exit ({})", self.limit);
         let have_exited = async || !is_alive(program) && !is_alive(&script);
-        self.fixture.eventually(&what, have_exited).await;
+        self.fixture.wait_for(&what, have_exited).await;
         self.child.wait().unwrap().code()
     }
 }
@@ -78,7 +78,11 @@ async fn lost_slots_stop_the_children_of_a_command() {
         let script = Script::start(&fixture, limit, &format!("exec $RUN sh -c '{command}'")).await;
         let program = script.wait_for_line("pid").await;
         script.revoke();
-        assert_eq!(script.exits_with(&program).await, Some(LOST), "{limit}");
+        assert_eq!(
+            script.wait_for_exit_code(&program).await,
+            Some(LOST),
+            "{limit}"
+        );
     };
     join_all(cases.iter().map(check)).await;
     fixture.finish().await;
@@ -95,7 +99,11 @@ async fn orphan_is_killed_if_the_guardian_fails_during_the_grace_period() {
         let script = Script::start(&fixture, limit, &format!("exec $RUN sh -c '{command}'")).await;
         let program = script.wait_for_line("pid").await;
         script.revoke();
-        assert_eq!(script.exits_with(&program).await, Some(LOST), "{limit}");
+        assert_eq!(
+            script.wait_for_exit_code(&program).await,
+            Some(LOST),
+            "{limit}"
+        );
     }
     fixture.finish().await;
 }
@@ -106,11 +114,11 @@ async fn killed_guardian_stops_the_command_and_sluice_exits() {
     let text = "exec $RUN sh -c 'echo $PPID > guardian; sh work; :'";
     let script = Script::start(&fixture, "gpu", text).await;
     let program = script.wait_for_line("pid").await;
-    send(
+    send_signal(
         "-KILL",
         script.wait_for_line("guardian").await.parse().unwrap(),
     );
-    assert_eq!(script.exits_with(&program).await, Some(LOST));
+    assert_eq!(script.wait_for_exit_code(&program).await, Some(LOST));
     fixture.finish().await;
 }
 
@@ -120,13 +128,13 @@ async fn killed_command_holds_until_its_children_exit() {
     let text = "exec $RUN sh -c 'sh work; :' 2> log";
     let script = Script::start(&fixture, "gpu", text).await;
     let program = script.wait_for_line("pid").await;
-    send("-TERM", script.child.id());
+    send_signal("-TERM", script.child.id());
     let log = script.wait_for_line("log").await;
     assert!(log.contains("(sh) is still running"), "{log}");
-    assert_eq!(fixture.limit_now("gpu").await.holders().len(), 1);
+    assert_eq!(fixture.get_limit("gpu").await.holders().len(), 1);
     std::fs::remove_file(script.folder.path().join("work")).unwrap();
-    assert_eq!(script.exits_with(&program).await, None);
-    fixture.holders("gpu", []).await;
+    assert_eq!(script.wait_for_exit_code(&program).await, None);
+    fixture.wait_for_holders("gpu", []).await;
     fixture.finish().await;
 }
 
@@ -136,9 +144,9 @@ async fn ignored_signals_stay_ignored() {
     let text = r#"trap "" HUP INT; exec $RUN sh -c 'kill -HUP $$; kill -INT $$; sh work; exit 7'"#;
     let script = Script::start(&fixture, "gpu", text).await;
     let program = script.wait_for_line("pid").await;
-    send("-HUP", script.child.id());
+    send_signal("-HUP", script.child.id());
     std::fs::remove_file(script.folder.path().join("work")).unwrap();
-    assert_eq!(script.exits_with(&program).await, Some(7));
+    assert_eq!(script.wait_for_exit_code(&program).await, Some(7));
     fixture.finish().await;
 }
 
@@ -155,6 +163,6 @@ async fn lost_slots_stop_the_programs_of_a_script() {
     let note = script.wait_for_line("inherited").await;
     assert!(note.contains("nothing was released"), "{note}");
     script.revoke();
-    assert_eq!(script.exits_with(&program).await, None);
+    assert_eq!(script.wait_for_exit_code(&program).await, None);
     fixture.finish().await;
 }

@@ -10,13 +10,13 @@ use crate::support::{Fixture, PodFacts as _};
 #[tokio::test]
 async fn limits_and_locks_are_listed_with_usage() {
     let fixture = Fixture::with_limit("cli-limits", "gpu", 2).await;
-    fixture.lock("door").await;
+    fixture.create_ready_lock("door").await;
     fixture.pod("a").slots("gpu=2").locks("door").create().await;
-    fixture.granted("a").await;
+    fixture.wait_for_granted("a").await;
     fixture.pod("b").slots("gpu").create().await;
-    fixture.waiting("gpu", 1).await;
+    fixture.wait_for_queue_length("gpu", 1).await;
 
-    let text = fixture.sluice("limits");
+    let text = fixture.run_sluice("limits");
     let lines = text.lines().map(|it| words(it).join(" "));
     assert_eq!(
         lines.collect::<Vec<_>>(),
@@ -32,23 +32,23 @@ async fn limits_and_locks_are_listed_with_usage() {
     assert_eq!(column(&list, "inUse"), ["2", "1"]);
     assert_eq!(column(&list, "kind"), ["limit", "lock"]);
     assert_eq!(list["notes"], json!([]));
-    let yaml = fixture.sluice("limits -o yaml");
+    let yaml = fixture.run_sluice("limits -o yaml");
     let read: serde_json::Value = serde_yaml::from_str(&yaml).unwrap();
     assert_eq!(read, list);
 
-    let everywhere = fixture.sluice("limits -A");
+    let everywhere = fixture.run_sluice("limits -A");
     assert!(everywhere.starts_with("NAMESPACE"), "{everywhere}");
     let own = everywhere.matches(fixture.namespace());
     assert_eq!(own.count(), 2, "{everywhere}");
 
-    let why = fixture.sluice("why climit/gpu");
+    let why = fixture.run_sluice("why climit/gpu");
     assert!(why.contains("/gpu: Full\n"), "{why}");
 
     let one = output_json(&fixture, "get gpu");
     assert_eq!(one["slots"], 2);
     assert_eq!(one["spec"]["order"], "Backfill");
     assert!(one["lastToken"].as_u64().unwrap() > 0);
-    let text = fixture.sluice("get lock/door");
+    let text = fixture.run_sluice("get lock/door");
     let is_policy_row = |line: &str| words(line) == ["releasePolicy", "Presumed"];
     assert!(text.lines().any(is_policy_row), "{text}");
     fixture.finish().await;
@@ -57,12 +57,12 @@ async fn limits_and_locks_are_listed_with_usage() {
 #[tokio::test]
 async fn holders_are_listed_with_the_phases_of_their_pods() {
     let fixture = Fixture::with_limit("cli-holders", "gpu", 3).await;
-    fixture.lock("door").await;
+    fixture.create_ready_lock("door").await;
     let a = fixture.pod("a").slots("gpu=2").locks("door:shared");
     a.create().await;
-    fixture.running("a").await;
+    fixture.wait_for_running("a").await;
     fixture.pod("b").slots("gpu").fits_no_node().create().await;
-    let b = fixture.granted("b").await;
+    let b = fixture.wait_for_granted("b").await;
 
     let list = output_json(&fixture, "holders gpu");
     assert_eq!(column(&list, "name"), ["a", "b"]);
@@ -71,7 +71,7 @@ async fn holders_are_listed_with_the_phases_of_their_pods() {
     assert_eq!(column(&list, "adopted"), ["false", "false"]);
     assert_eq!(list["items"][1]["uid"], b.id());
     assert_eq!(list["items"][1]["token"], b.token("gpu").unwrap());
-    let text = fixture.sluice("holders --lock door");
+    let text = fixture.run_sluice("holders --lock door");
     let row: Vec<&str> = text.lines().nth(1).unwrap().split_whitespace().collect();
     assert_eq!(
         (row[1], row[2], row[7]),
@@ -81,19 +81,19 @@ async fn holders_are_listed_with_the_phases_of_their_pods() {
 
     // A running pod that was created without a gate is counted, although its slots do not fit.
     fixture.pod("past").ungated().slots("gpu=3").create().await;
-    fixture.running("past").await;
-    fixture.limit("db", 1).await;
+    fixture.wait_for_running("past").await;
+    fixture.create_ready_limit("db", 1).await;
     let labelled = json!({"metadata": {"labels": {"sluice.dev/managed": "true"}}});
-    fixture.edit("past", labelled).await;
+    fixture.patch_pod("past", labelled).await;
     fixture
-        .limit_is("gpu", "over-committed", |it| {
-            it.holds("OverCommitted").is_some()
+        .wait_for_limit("gpu", "over-committed", |it| {
+            it.true_condition_reason("OverCommitted").is_some()
         })
         .await;
     let list = output_json(&fixture, "holders gpu");
     assert!(column(&list, "name").contains(&"past".to_owned()), "{list}");
     assert_eq!(
-        fixture.sluice("holders db"),
+        fixture.run_sluice("holders db"),
         format!("limit {}/db has no holders\n", fixture.namespace())
     );
     fixture.finish().await;
@@ -102,9 +102,9 @@ async fn holders_are_listed_with_the_phases_of_their_pods() {
 #[tokio::test]
 async fn queue_is_served_in_the_displayed_order() {
     let fixture = Fixture::new("cli-queue").await;
-    let class = fixture.priority_class("urgent", 100).await;
-    fixture.limit("gpu", 1).await;
-    fixture.holder("holder", "gpu").await;
+    let class = fixture.create_priority_class("urgent", 100).await;
+    fixture.create_ready_limit("gpu", 1).await;
+    fixture.create_granted_pod("holder", "gpu").await;
     for name in ["d", "c", "b"] {
         fixture.pod(name).slots("gpu").create().await;
     }
@@ -115,7 +115,7 @@ async fn queue_is_served_in_the_displayed_order() {
     fixture.pod("aside").slots("gpu, nowhere").create().await;
     pod("other").foreign_gate("x").create().await;
     // The other two wait for a limit that does not exist, and for another gate.
-    fixture.waiting("gpu", 5).await;
+    fixture.wait_for_queue_length("gpu", 5).await;
 
     let list = output_json(&fixture, "queue gpu");
     let order = column(&list, "name");
@@ -130,7 +130,7 @@ async fn queue_is_served_in_the_displayed_order() {
         assert_eq!((order[at].as_str(), reasons[at].as_str()), (name, reason));
     }
     assert_eq!(column(&list, "position")[6], "null");
-    let text = fixture.sluice("queue gpu");
+    let text = fixture.run_sluice("queue gpu");
     assert!(text.starts_with("POSITION   NAME"), "{text}");
     assert!(text.contains("LimitNotFound: limit"), "{text}");
 
@@ -138,33 +138,35 @@ async fn queue_is_served_in_the_displayed_order() {
     let mut holder = "holder".to_owned();
     let is_waiting = |it: &&String| !["aside", "other"].contains(&it.as_str());
     for next in order.iter().filter(is_waiting) {
-        fixture.end(&holder).await;
-        fixture.granted(next).await;
-        fixture.holders("gpu", [next.as_str()]).await;
+        fixture.terminate_pod(&holder).await;
+        fixture.wait_for_granted(next).await;
+        fixture.wait_for_holders("gpu", [next.as_str()]).await;
         holder.clone_from(next);
     }
-    fixture.limit("nowhere", 1).await;
-    fixture.end(&holder).await;
-    fixture.granted("aside").await;
-    fixture.keep_gates("other", &["sluice.dev/slots"]).await;
-    fixture.end("aside").await;
-    fixture.granted("other").await;
+    fixture.create_ready_limit("nowhere", 1).await;
+    fixture.terminate_pod(&holder).await;
+    fixture.wait_for_granted("aside").await;
+    fixture
+        .remove_gates_except("other", &["sluice.dev/slots"])
+        .await;
+    fixture.terminate_pod("aside").await;
+    fixture.wait_for_granted("other").await;
     let ns = fixture.namespace();
     let nothing = format!("no pods or claims are waiting for limit {ns}/gpu\n");
-    assert_eq!(fixture.sluice("queue gpu"), nothing);
+    assert_eq!(fixture.run_sluice("queue gpu"), nothing);
     fixture.finish().await;
 }
 
 #[tokio::test]
 async fn why_reports_wait_reasons_and_held_slots() {
     let fixture = Fixture::with_limit("cli-why", "gpu", 2).await;
-    fixture.limit("still", 1).await;
+    fixture.create_ready_limit("still", 1).await;
     fixture.edit_limit("still", json!({"mode": "Paused"})).await;
-    fixture.family("build", 1).await;
-    let holder = fixture.holder("holder", "gpu=2").await;
-    fixture.a_second_after(&holder).await;
+    fixture.create_family("build", 1).await;
+    let holder = fixture.create_granted_pod("holder", "gpu=2").await;
+    fixture.wait_for_second_after(&holder).await;
     let first = fixture.pod("first").slots("gpu").create().await;
-    fixture.a_second_after(&first).await;
+    fixture.wait_for_second_after(&first).await;
     let why = |pod: &str| {
         let explanation = output_json(&fixture, &format!("why {pod}"));
         let text = |field: &str| explanation[field].as_str().unwrap().to_owned();
@@ -193,7 +195,7 @@ async fn why_reports_wait_reasons_and_held_slots() {
         );
         assert!(message.contains(expected), "{message}");
         // The controller's event has the same reason.
-        fixture.event(name, reason).await;
+        fixture.wait_for_event(name, reason).await;
     }
     let (state, _, message) = why("holder");
     assert_eq!(state, "Held");
@@ -201,7 +203,7 @@ async fn why_reports_wait_reasons_and_held_slots() {
         message.starts_with(&format!("it has held 2 slots of limit {ns}/gpu since ")),
         "{message}"
     );
-    let text = fixture.sluice("why pod/second");
+    let text = fixture.run_sluice("why pod/second");
     assert!(
         text.contains(&format!("pod {ns}/second has been waiting for")),
         "{text}"
@@ -209,12 +211,12 @@ async fn why_reports_wait_reasons_and_held_slots() {
     let plain = fixture.pod("plain").ungated().create().await;
     assert_eq!(plain.annotation("sluice.dev/slots"), None);
     assert_eq!(why("plain").0, "NotOurs");
-    fixture.end("holder").await;
-    fixture.succeeded("holder").await;
-    fixture.granted("first").await;
+    fixture.terminate_pod("holder").await;
+    fixture.wait_for_succeeded("holder").await;
+    fixture.wait_for_granted("first").await;
     assert_eq!(why("holder").0, "Ended");
     for stuck in ["missing", "huge", "calm", "nobody", "bad"] {
-        fixture.delete(stuck).await;
+        fixture.delete_pod(stuck).await;
     }
     fixture.finish().await;
 }
@@ -223,7 +225,7 @@ async fn why_reports_wait_reasons_and_held_slots() {
 async fn crds_match_the_repository_and_top_requires_a_terminal() {
     let fixture = Fixture::builder("cli-local").controllers(0).start().await;
     let directory = tempfile::tempdir().unwrap();
-    let mut crds = fixture.sluice_command("crds --output");
+    let mut crds = fixture.bare_sluice_command("crds --output");
     assert!(
         crds.arg(directory.path())
             .output()
@@ -236,7 +238,7 @@ async fn crds_match_the_repository_and_top_requires_a_terminal() {
         written,
         crate::support::read_repository_file("crds/locks.yaml")
     );
-    let stderr = fixture.sluice_fails("top");
+    let stderr = fixture.assert_sluice_fails("top");
     assert!(
         stderr.contains("standard output is not a terminal"),
         "{stderr}"

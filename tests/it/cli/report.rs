@@ -23,7 +23,7 @@ fn report(fixture: &Fixture, key: &str, script: &str) -> String {
 }
 
 async fn annotation(fixture: &Fixture, limit: &str) -> Option<String> {
-    let limit = fixture.limit_now(limit).await;
+    let limit = fixture.get_limit(limit).await;
     let annotations = limit.object().metadata.annotations.clone();
     annotations.and_then(|it| it.get(names::OUTSIDE).cloned())
 }
@@ -36,24 +36,24 @@ async fn set_annotation(fixture: &Fixture, value: Option<&str>) {
 #[tokio::test]
 async fn reporter_waits_for_the_limit_of_its_worker() {
     let fixture = Fixture::new("cli-report-worker").await;
-    fixture.family("gpu", 2).await;
+    fixture.create_family("gpu", 2).await;
     let folder = tempfile::tempdir().unwrap();
     let log = folder.path().join("log");
     let line = report(&fixture, "gpu:w --every 1h", &script(&folder, "desk\\n"));
-    let mut command = fixture.sluice_command(&line);
+    let mut command = fixture.bare_sluice_command(&line);
     let _reporter = Process::start(command.stderr(std::fs::File::create(&log).unwrap()));
     let has_warned = async || {
         std::fs::read_to_string(&log)
             .unwrap()
             .contains("does not count")
     };
-    fixture.eventually("the warning", has_warned).await;
+    fixture.wait_for("the warning", has_warned).await;
 
     fixture.pod("first").slots("gpu").worker("w").create().await;
-    fixture.granted("first").await;
-    fixture.counted("sluice_slots_outside{").await;
+    fixture.wait_for_granted("first").await;
+    fixture.wait_for_metric("sluice_slots_outside{").await;
     fixture.pod("next").slots("gpu").worker("w").create().await;
-    fixture.used("gpu--w", 1, 1).await;
+    fixture.wait_for_held_and_waiting("gpu--w", 1, 1).await;
 }
 
 #[tokio::test]
@@ -61,11 +61,11 @@ async fn externally_used_slots_are_not_granted() {
     let fixture = Fixture::with_limit("cli-report", "matlab", 3).await;
     let folder = tempfile::tempdir().unwrap();
     fixture.pod("sim").slots("matlab").create().await;
-    fixture.running("sim").await;
+    fixture.wait_for_running("sim").await;
 
     // One of the three uses is the pod's, which is counted only once.
     let uses = script(&folder, "ws-17 2\\nSIM.example.com\\n");
-    let stdout = fixture.sluice(&report(&fixture, "matlab", &uses));
+    let stdout = fixture.run_sluice(&report(&fixture, "matlab", &uses));
     assert!(
         stdout.contains("matlab: 2 used outside Sluice, 1 by holders"),
         "{stdout}"
@@ -73,22 +73,22 @@ async fn externally_used_slots_are_not_granted() {
     fixture.pod("next").slots("matlab").create().await;
     let full = "is full; 1 of 3 slots are held, 2 used outside Sluice; 0 ahead";
     fixture
-        .eventually("the reason to mention external usage", async || {
-            fixture.sluice("why next").contains(full)
+        .wait_for("the reason to mention external usage", async || {
+            fixture.run_sluice("why next").contains(full)
         })
         .await;
-    let event = fixture.event("next", "WaitingForSlots").await;
+    let event = fixture.wait_for_event("next", "WaitingForSlots").await;
     assert!(event.contains(full), "{event}");
-    assert!(fixture.sluice("limits").contains("1+2"));
+    assert!(fixture.run_sluice("limits").contains("1+2"));
     assert_eq!(output_json(&fixture, "limits")["items"][0]["outside"], 2);
     let notes = output_json(&fixture, "holders matlab")["notes"].to_string();
     assert!(notes.contains("2 used outside Sluice"), "{notes}");
-    fixture.counted("sluice_slots_outside{").await;
+    fixture.wait_for_metric("sluice_slots_outside{").await;
 
     // `kubectl replace` drops the annotation, and the next count restores it, although the number is the same.
     set_annotation(&fixture, None).await;
-    fixture.running("next").await;
-    fixture.sluice(&report(&fixture, "matlab", &uses));
+    fixture.wait_for_running("next").await;
+    fixture.run_sluice(&report(&fixture, "matlab", &uses));
     assert!(
         annotation(&fixture, "matlab")
             .await
@@ -99,20 +99,20 @@ async fn externally_used_slots_are_not_granted() {
     // Usage exceeds the capacity, but the holders keep their slots.
     fixture.pod("third").slots("matlab").create().await;
     let uses = script(&folder, "ws-17 9\\n");
-    fixture.sluice(&report(&fixture, "matlab", &uses));
-    fixture.holders("matlab", ["next", "sim"]).await;
+    fixture.run_sluice(&report(&fixture, "matlab", &uses));
+    fixture.wait_for_holders("matlab", ["next", "sim"]).await;
     let uses = script(&folder, "");
-    fixture.sluice(&report(&fixture, "matlab", &uses));
-    fixture.running("third").await;
+    fixture.run_sluice(&report(&fixture, "matlab", &uses));
+    fixture.wait_for_running("third").await;
     fixture.finish().await;
 }
 
 #[tokio::test]
 async fn invalid_reports_are_rejected() {
     let fixture = Fixture::with_limit("cli-report-wrong", "matlab", 3).await;
-    fixture.sluice("create lock/deploy");
-    fixture.sluice("create api --slots 5 --decay 1/1s");
-    fixture.sluice("create build --slots 5 --per-worker");
+    fixture.run_sluice("create lock/deploy");
+    fixture.run_sluice("create api --slots 5 --decay 1/1s");
+    fixture.run_sluice("create build --slots 5 --per-worker");
     for (key, script, why) in [
         ("matlab", "false", "nothing was reported"),
         ("matlab", "echo a b c", "in line 1"),
@@ -121,7 +121,7 @@ async fn invalid_reports_are_rejected() {
         ("build", "true", "build:worker-1"),
         ("none", "true", "does not exist"),
     ] {
-        let stderr = fixture.sluice_fails(&report(&fixture, key, script));
+        let stderr = fixture.assert_sluice_fails(&report(&fixture, key, script));
         assert!(stderr.contains(why), "{key} {script}: {stderr}");
     }
     assert_eq!(annotation(&fixture, "matlab").await, None);
@@ -129,14 +129,14 @@ async fn invalid_reports_are_rejected() {
     // An unparsable value must not count as 0.
     set_annotation(&fixture, Some("many")).await;
     fixture
-        .eventually("the limit to be quarantined", async || {
-            let limit = fixture.limit_now("matlab").await;
+        .wait_for("the limit to be quarantined", async || {
+            let limit = fixture.get_limit("matlab").await;
             limit.has_condition("Quarantined", ["True", "NotUnderstood"], names::OUTSIDE)
         })
         .await;
     set_annotation(&fixture, None).await;
     fixture.pod("sim").slots("matlab").create().await;
-    fixture.running("sim").await;
+    fixture.wait_for_running("sim").await;
     fixture.finish().await;
 }
 
@@ -144,11 +144,12 @@ async fn invalid_reports_are_rejected() {
 async fn uncertain_line_leaves_the_last_report_in_effect() {
     let fixture = Fixture::with_limit("cli-report-lines", "matlab", 20).await;
     let folder = tempfile::tempdir().unwrap();
-    fixture.sluice(&report(&fixture, "matlab", &script(&folder, "desk-1 4")));
+    fixture.run_sluice(&report(&fixture, "matlab", &script(&folder, "desk-1 4")));
     let last = annotation(&fixture, "matlab").await.unwrap();
     assert!(last.starts_with("4 "), "{last}");
     for line in ["17", "0", "null", "10.0.0.7|17", "desk-1,17"] {
-        let error = fixture.sluice_fails(&report(&fixture, "matlab", &script(&folder, line)));
+        let error =
+            fixture.assert_sluice_fails(&report(&fixture, "matlab", &script(&folder, line)));
         assert!(error.contains(&format!("{line:?} in line 1")), "{error}");
     }
     assert_eq!(annotation(&fixture, "matlab").await, Some(last));
@@ -165,7 +166,7 @@ async fn process_counts_once_whatever_its_description() {
         &script,
     );
     holder.wait_for_line(&fixture, "held").await;
-    let claim = fixture.all_claims().await.remove(0).metadata;
+    let claim = fixture.list_claims().await.remove(0).metadata;
     let recorded = claim.annotations.unwrap();
     let mut hosts = vec![recorded[names::HOST].clone(), "127.0.0.1:53412".to_owned()];
     hosts.extend(
@@ -177,7 +178,7 @@ async fn process_counts_once_whatever_its_description() {
     );
     let count = |host: &str| {
         let line = report(&fixture, "matlab", &format!("echo {host} 2"));
-        let (_, output, notes) = run_to_exit(&mut fixture.sluice_command(&line));
+        let (_, output, notes) = run_to_exit(&mut fixture.bare_sluice_command(&line));
         output + &notes
     };
     for host in hosts {
@@ -191,7 +192,7 @@ async fn process_counts_once_whatever_its_description() {
 
     // The claim of an older client has only its description.
     let name = claim.name.unwrap();
-    fixture.kubectl(&format!(
+    fixture.run_kubectl(&format!(
         "annotate slotclaim {name} {}- {}-",
         names::HOST,
         names::ADDRESSES

@@ -29,26 +29,28 @@ fn why(fixture: &Fixture, subject: &str) -> (String, String) {
 #[tokio::test]
 async fn denied_controller_write_is_reported() {
     let fixture = Fixture::with_limit("told-refused", "gpu", 1).await;
-    fixture.holder("first", "gpu").await;
+    fixture.create_granted_pod("first", "gpu").await;
     fixture.pod("old").slots("gpu").create().await;
-    fixture.event("old", "WaitingForSlots").await;
+    fixture.wait_for_event("old", "WaitingForSlots").await;
     let is_labelled = "'cost-center' in object.metadata.?labels.orValue({})";
     let message = "no cost-center";
-    fixture.policy_of_edits("old", is_labelled, message).await;
-    fixture.delete("first").await;
     fixture
-        .within(
-            DENIAL_TIMEOUT_SECONDS,
+        .create_edit_policy("old", is_labelled, message)
+        .await;
+    fixture.delete_pod("first").await;
+    fixture
+        .wait_at_most(
+            Duration::from_secs(DENIAL_TIMEOUT_SECONDS),
             "an event about the denial",
             async || {
-                let open_gate = fixture.events("old", "RevealRefused").await;
-                let abort = fixture.events("old", "AbortRefused").await;
+                let open_gate = fixture.get_events("old", "RevealRefused").await;
+                let abort = fixture.get_events("old", "AbortRefused").await;
                 !open_gate.is_empty() || !abort.is_empty()
             },
         )
         .await;
     fixture
-        .eventually("`sluice why` to report the denial", async || {
+        .wait_for("`sluice why` to report the denial", async || {
             let (reason, message) = why(&fixture, "old");
             reason.ends_with("Refused") && message.contains("cost-center")
         })
@@ -58,25 +60,25 @@ async fn denied_controller_write_is_reported() {
     assert_eq!(column(&rows, "reason"), [reason], "{rows}");
     // This user can read limits in all namespaces, but pods and events in only one.
     let kubeconfig = fixture
-        .user_with_rules(json!([
+        .create_user_with_rules(json!([
             {"apiGroups": [""], "resources": ["pods", "events"], "verbs": ["get", "list", "watch"]},
         ]))
         .await;
     let (namespace, verbs) = (fixture.namespace(), "--verb=get,list,watch");
     let ours = "concurrencylimits.sluice.dev,locks.sluice.dev,slotclaims.sluice.dev";
-    fixture.kubectl(&format!(
+    fixture.run_kubectl(&format!(
         "create clusterrole {namespace} {verbs} --resource={ours}"
     ));
-    fixture.kubectl(&format!(
+    fixture.run_kubectl(&format!(
         "create clusterrolebinding {namespace} --clusterrole={namespace} --user={namespace}-user"
     ));
-    let (page, browser) = open(fixture.sluice_here("ui"), &kubeconfig);
+    let (page, browser) = open(fixture.sluice_command("ui"), &kubeconfig);
     wait_for_text(&fixture, &browser, ".trouble", "no cost-center").await;
     drop(page);
-    fixture.no_policy_of_edits("old").await;
+    fixture.delete_edit_policy("old").await;
     // After a denial, the controller retries in two minutes. A new controller retries immediately.
     fixture.restart_controller().await;
-    fixture.granted("old").await;
+    fixture.wait_for_granted("old").await;
     fixture.finish().await;
 }
 
@@ -86,29 +88,29 @@ async fn tenant_gets_the_controllers_wait_reason() {
     let fixture = Fixture::builder("told-tenant").namespaces(2).start().await;
     let (own, other) = (fixture.nth_namespace(0), fixture.nth_namespace(1));
     let open = json!({"slots": 1, "allowedNamespaces": {"from": "All"}});
-    other.limit_with("shared", open).await;
-    other.holder("holder", "shared").await;
+    other.create_limit("shared", open).await;
+    other.create_granted_pod("holder", "shared").await;
     let rules = json!([
         {"apiGroups": ["sluice.dev"], "resources": ["slotclaims"], "verbs": ["*"]},
         {"apiGroups": [""], "resources": ["pods", "events"], "verbs": ["get", "list"]},
     ]);
-    let kubeconfig = own.user_with_rules(rules).await;
+    let kubeconfig = own.create_user_with_rules(rules).await;
     let kubeconfig = kubeconfig.to_str().unwrap();
     let shared = format!("{}/shared", other.namespace());
     let as_user = [("KUBECONFIG", kubeconfig)];
     let line = format!("run --slots {shared} --timeout 60s");
     let running = Running::start_with(&fixture, &as_user, &line, "true");
-    own.eventually("the claim's wait reason", async || {
-        let claims = own.all_claims().await;
+    own.wait_for("the claim's wait reason", async || {
+        let claims = own.list_claims().await;
         let status = claims.first().and_then(|it| it.status.clone());
         status.is_some_and(|it| it.reason == "WaitingForSlots")
     })
     .await;
-    let claim = own.all_claims().await.remove(0);
+    let claim = own.list_claims().await.remove(0);
     let status = claim.status.unwrap();
     let name = format!("claim/{}", claim.metadata.name.unwrap());
     let why_as_user = |subject: &str| -> Value {
-        let mut command = own.sluice_here(&format!("why {subject} -o json"));
+        let mut command = own.sluice_command(&format!("why {subject} -o json"));
         let (_, printed, stderr) = run_to_exit(command.env("KUBECONFIG", kubeconfig));
         serde_json::from_str(&printed).expect(&stderr)
     };
@@ -133,13 +135,13 @@ async fn tenant_gets_the_controllers_wait_reason() {
     assert!(!text.contains("failed to read"), "{text}");
 
     own.pod("waits").slots(&shared).create().await;
-    own.event("waits", "WaitingForSlots").await;
+    own.wait_for_event("waits", "WaitingForSlots").await;
     assert_eq!(
         reason_and_message(&why_as_user("waits")).0,
         "WaitingForSlots"
     );
-    own.delete("waits").await;
-    other.end("holder").await;
+    own.delete_pod("waits").await;
+    other.terminate_pod("holder").await;
     assert!(running.wait().0.success());
     fixture.finish().await;
 }
@@ -149,10 +151,10 @@ async fn tenant_gets_the_controllers_wait_reason() {
 async fn advice_unblocks_a_rolling_update() {
     let fixture = Fixture::with_limit("told-rollout", "web", 2).await;
     let pod = fixture.pod("").slots("web");
-    fixture.deployment("web", 3, pod).await;
+    fixture.create_deployment("web", 3, pod).await;
     let no_surge = r#"{"spec":{"strategy":{"rollingUpdate":{"maxSurge":0,"maxUnavailable":1}}}}"#;
-    fixture.kubectl(&format!("patch deployment/web -p {no_surge}"));
-    fixture.used("web", 2, 1).await;
+    fixture.run_kubectl(&format!("patch deployment/web -p {no_surge}"));
+    fixture.wait_for_held_and_waiting("web", 2, 1).await;
     // No update is in progress: there are just more replicas than slots.
     let (_, message) = why(&fixture, "deployment.apps/web");
     assert!(
@@ -160,20 +162,20 @@ async fn advice_unblocks_a_rolling_update() {
         "{message}"
     );
 
-    fixture.kubectl("set env deployment/web VERSION=2");
+    fixture.run_kubectl("set env deployment/web VERSION=2");
     let new = async || {
-        let mut pods = fixture.all_pods().await;
+        let mut pods = fixture.list_pods().await;
         pods.retain(|it| it.spec.as_ref().unwrap().containers[0].env.is_some());
         pods
     };
     fixture
-        .eventually("a pod of the new template", async || {
+        .wait_for("a pod of the new template", async || {
             !new().await.is_empty()
         })
         .await;
     let patch = r#"{"spec":{"strategy":{"rollingUpdate":{"maxUnavailable":2}}}}"#;
     fixture
-        .eventually("advice", async || {
+        .wait_for("advice", async || {
             let (_, message) = why(&fixture, "deploy/web");
             message.contains(&format!(
                 "`kubectl patch deployment/web -n {} -p '{patch}'`",
@@ -181,14 +183,14 @@ async fn advice_unblocks_a_rolling_update() {
             ))
         })
         .await;
-    fixture.kubectl(&format!("patch deployment/web -p {patch}"));
+    fixture.run_kubectl(&format!("patch deployment/web -p {patch}"));
     fixture
-        .eventually("a new pod to be running", async || {
+        .wait_for("a new pod to be running", async || {
             new().await.iter().any(|it| it.phase() == "Running")
         })
         .await;
-    fixture.kubectl("delete deployment web");
-    fixture.holders("web", []).await;
+    fixture.run_kubectl("delete deployment web");
+    fixture.wait_for_holders("web", []).await;
     fixture.finish().await;
 }
 
@@ -203,15 +205,15 @@ async fn stateful_set_with_more_replicas_than_slots_is_recognised() {
     });
     let set = json!({"apiVersion": "apps/v1", "kind": "StatefulSet", "metadata": {"name": "db"}, "spec": spec});
     fixture.apply_json(set).await;
-    fixture.used("db", 1, 1).await;
+    fixture.wait_for_held_and_waiting("db", 1, 1).await;
     let (_, message) = why(&fixture, "sts/db");
     let namespace = fixture.namespace();
     let advice = format!(
         "2 replicas but capacity for only 1; scale it down: `kubectl scale statefulset/db -n {namespace} --replicas=1`"
     );
     assert!(message.contains(&advice), "{message}");
-    fixture.kubectl("delete statefulset db");
-    fixture.holders("db", []).await;
+    fixture.run_kubectl("delete statefulset db");
+    fixture.wait_for_holders("db", []).await;
     fixture.finish().await;
 }
 
@@ -220,18 +222,18 @@ async fn stateful_set_with_more_replicas_than_slots_is_recognised() {
 async fn stalled_update_is_detected_from_its_oldest_pod() {
     let fixture = Fixture::with_limit("told-stuck", "db", 3).await;
     let pod = fixture.pod("").slots("db");
-    fixture.deployment("web", 5, pod).await;
-    fixture.used("db", 3, 2).await;
-    fixture.kubectl("set env deployment/web VERSION=2");
+    fixture.create_deployment("web", 5, pod).await;
+    fixture.wait_for_held_and_waiting("db", 3, 2).await;
+    fixture.run_kubectl("set env deployment/web VERSION=2");
     fixture
-        .eventually("advice", async || {
+        .wait_for("advice", async || {
             let (_, message) = why(&fixture, "deploy/web");
             message
                 .contains("set spec.strategy.rollingUpdate.maxSurge to 0 and maxUnavailable to 3 (")
         })
         .await;
-    fixture.kubectl("delete deployment web");
-    fixture.holders("db", []).await;
+    fixture.run_kubectl("delete deployment web");
+    fixture.wait_for_holders("db", []).await;
     fixture.finish().await;
 }
 
@@ -240,7 +242,7 @@ async fn stalled_update_is_detected_from_its_oldest_pod() {
 async fn why_explains_pods_that_are_not_waiting() {
     let fixture = Fixture::builder("told-past").namespaces(2).start().await;
     let (own, other) = (fixture.nth_namespace(0), fixture.nth_namespace(1));
-    other.limit("lic", 1).await;
+    other.create_ready_limit("lic", 1).await;
     let lic = format!("{}/lic", other.namespace());
     own.pod("past").ungated().slots(&lic).create().await;
     let explain = |pod: &str| reason_and_message(&output_json(&fixture, &format!("why {pod}")));
@@ -252,18 +254,18 @@ async fn why_explains_pods_that_are_not_waiting() {
     );
     assert!(!message.contains("ten minutes"), "{message}");
 
-    own.limit("gpu", 1).await;
+    own.create_ready_limit("gpu", 1).await;
     own.pod("nowhere")
         .slots("gpu")
         .fits_no_node()
         .create()
         .await;
-    own.granted("nowhere").await;
-    own.eventually("the scheduler's condition to be reported", async || {
+    own.wait_for_granted("nowhere").await;
+    own.wait_for("the scheduler's condition to be reported", async || {
         explain("nowhere").1.contains("the pod is unschedulable")
     })
     .await;
-    let text = own.sluice("why pods/nowhere");
+    let text = own.run_sluice("why pods/nowhere");
     assert!(text.contains("holds its slots (Pending)"), "{text}");
 
     // This pod ignores missing limits, so it was started although its limit does not exist.
@@ -272,13 +274,13 @@ async fn why_explains_pods_that_are_not_waiting() {
         .annotation(names::IF_MISSING, "Ignore")
         .create()
         .await;
-    own.running("ignores").await;
+    own.wait_for_running("ignores").await;
     let (reason, message) = explain("ignores");
     assert_eq!(reason, "LimitIgnored", "{message}");
 
     let late = own.pod("late").slots("gpu").waits_at_most("1s");
     late.create().await;
-    own.failed("late").await;
+    own.wait_for_failed("late").await;
     let (reason, message) = explain("late");
     assert_eq!(reason, "SlotTimeout", "{message}");
     assert!(message.contains("sluice.dev/timeout"), "{message}");
@@ -290,8 +292,8 @@ async fn why_explains_pods_that_are_not_waiting() {
 #[tokio::test]
 async fn exit_codes_match_the_documentation() {
     let fixture = Fixture::with_limit("told-codes", "gpu", 1).await;
-    fixture.lock("deploy").await;
-    let code = |line: &str| run_to_exit(&mut fixture.sluice_command(line)).0;
+    fixture.create_ready_lock("deploy").await;
+    let code = |line: &str| run_to_exit(&mut fixture.bare_sluice_command(line)).0;
     let here = format!("-n {}", fixture.namespace());
     for (expected, lines) in [
         (

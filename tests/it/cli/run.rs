@@ -34,7 +34,7 @@ impl Running {
         line: &str,
         script: &str,
     ) -> Self {
-        let mut command = fixture.sluice_here(line);
+        let mut command = fixture.sluice_command(line);
         command.envs(environment.iter().copied());
         Self::spawn(command, script)
     }
@@ -68,14 +68,14 @@ impl Running {
     pub(super) async fn wait_for_stderr(&self, fixture: &Fixture, what: &str) {
         let path = self.file("stderr");
         fixture
-            .eventually(&format!("{what:?} on stderr"), async || {
+            .wait_for(&format!("{what:?} on stderr"), async || {
                 std::fs::read_to_string(&path).unwrap().contains(what)
             })
             .await;
     }
 
     pub(super) fn signal(&self, signal: &str) {
-        send(signal, self.child.id());
+        send_signal(signal, self.child.id());
     }
 
     /// Unblocks a script that is waiting in [`UNTIL_GO`], and waits for `sluice` to exit.
@@ -98,7 +98,7 @@ pub(super) async fn wait_for_line_in(fixture: &Fixture, path: &Path) -> String {
     let text = || std::fs::read_to_string(path).unwrap_or_default();
     let what = format!("file {}", path.display());
     fixture
-        .eventually(&what, async || text().ends_with('\n'))
+        .wait_for(&what, async || text().ends_with('\n'))
         .await;
     text().trim().to_owned()
 }
@@ -117,7 +117,7 @@ pub(super) fn under(program: &str, command: &Command) -> Command {
     whole
 }
 
-pub(super) fn send(signal: &str, pid: u32) {
+pub(super) fn send_signal(signal: &str, pid: u32) {
     let status = std::process::Command::new("kill")
         .args([signal, &pid.to_string()])
         .status()
@@ -144,7 +144,7 @@ pub(super) fn run(fixture: &Fixture, line: &str, script: &str) -> (Option<i32>, 
 
 /// Returns the names of the namespace's claims.
 fn claims(fixture: &Fixture) -> Vec<String> {
-    let names = fixture.kubectl("get slotclaims -o name");
+    let names = fixture.run_kubectl("get slotclaims -o name");
     names.lines().map(str::to_owned).collect()
 }
 
@@ -180,7 +180,7 @@ async fn command_arguments_are_not_stored_in_the_claim() {
     let script = format!("echo held > held; {UNTIL_GO} # hunter2");
     let running = Running::start(&fixture, "run --slots gpu", &script);
     running.wait_for_line(&fixture, "held").await;
-    let claims = fixture.kubectl("get slotclaims -o yaml");
+    let claims = fixture.run_kubectl("get slotclaims -o yaml");
     assert!(!claims.contains("hunter2"), "{claims}");
     let holder = &column(&output_json(&fixture, "holders gpu"), "holder")[0];
     assert!(holder.ends_with(": sh"), "{holder}");
@@ -191,14 +191,14 @@ async fn command_arguments_are_not_stored_in_the_claim() {
 #[tokio::test]
 async fn newer_command_supersedes_a_waiting_one() {
     let fixture = Fixture::new("cli-run-latest").await;
-    fixture.lock("production").await;
+    fixture.create_ready_lock("production").await;
     let script = format!("echo held > held; {UNTIL_GO}");
     let holder = Running::start(&fixture, "lock production", &script);
     holder.wait_for_line(&fixture, "held").await;
     let request = "lock production --only-latest deploy-shop";
     let old = Running::start(&fixture, request, "echo ran");
     fixture
-        .eventually("two claims", async || claims(&fixture).len() == 2)
+        .wait_for("two claims", async || claims(&fixture).len() == 2)
         .await;
     let new = Running::start(&fixture, request, "echo ran");
     let (status, out, stderr) = old.wait();
@@ -234,10 +234,10 @@ async fn every_outcome_of_run_has_its_exit_code() {
     let ns = fixture.namespace();
     for (program, expected) in [("/nowhere/program", 127), ("/etc/passwd", 126)] {
         let line = format!("{slots} -n {ns} -- {program}");
-        let (code, ..) = run_to_exit(&mut fixture.sluice_command(&line));
+        let (code, ..) = run_to_exit(&mut fixture.bare_sluice_command(&line));
         assert_eq!(code, Some(expected), "{program}");
     }
-    let mut lost = fixture.sluice_command("run --slots gpu -- true");
+    let mut lost = fixture.bare_sluice_command("run --slots gpu -- true");
     let lost = run_to_exit(lost.env("KUBECONFIG", "/nowhere/config"));
     assert_eq!(lost.0, Some(125), "{lost:?}");
 
@@ -251,18 +251,18 @@ async fn every_outcome_of_run_has_its_exit_code() {
     }
     // While a command is waiting, `sluice` reports who holds the slot. A signal cancels the wait.
     let waiting = Running::start(&fixture, slots, "echo ran");
-    fixture.waiting("gpu", 1).await;
+    fixture.wait_for_queue_length("gpu", 1).await;
     let held = "waiting for gpu: 1 of 1 slots are held by claim-";
     waiting.wait_for_stderr(&fixture, held).await;
     waiting.signal("-TERM");
     let (status, out, stderr) = waiting.wait();
     // The parent process sees that `sluice` was terminated by the signal.
     assert_eq!((status.signal(), out.as_str()), (Some(15), ""), "{stderr}");
-    fixture.waiting("gpu", 0).await;
+    fixture.wait_for_queue_length("gpu", 0).await;
     holder.signal("-TERM");
     let (status, ..) = holder.wait();
     assert_eq!(code(status), Some(143));
-    fixture.holders("gpu", []).await;
+    fixture.wait_for_holders("gpu", []).await;
     fixture.finish().await;
 }
 
@@ -276,8 +276,8 @@ async fn background_processes_outlive_the_command() {
     let (status, _, stderr) = running.wait();
     assert_eq!(status.code(), Some(3), "{stderr}");
     assert!(is_alive(&left), "{stderr}");
-    send("-KILL", left.parse().unwrap());
-    fixture.holders("gpu", []).await;
+    send_signal("-KILL", left.parse().unwrap());
+    fixture.wait_for_holders("gpu", []).await;
     fixture.finish().await;
 }
 
@@ -287,7 +287,7 @@ async fn lost_lease_stops_the_command() {
     let running = Running::start(&fixture, "run --slots gpu --lease 60s", IGNORES_SIGTERM);
     let pid = running.wait_for_line(&fixture, "pid").await;
     let claim = holder_of(&fixture, "gpu");
-    fixture.sluice(&format!(
+    fixture.run_sluice(&format!(
         "release gpu --holder {claim} --reason drill --force"
     ));
     let (status, _, stderr) = running.wait();
@@ -303,7 +303,7 @@ async fn lost_lease_stops_the_command() {
 #[tokio::test]
 async fn lock_is_exclusive_or_shared() {
     let fixture = Fixture::new("cli-lock").await;
-    fixture.lock("door").await;
+    fixture.create_ready_lock("door").await;
     let script = format!("echo > held; {UNTIL_GO}");
     let readers: Vec<Running> = (0..2)
         .map(|_| Running::start(&fixture, "lock door:shared", &script))

@@ -13,8 +13,8 @@ use crate::support::{Fixture, SLUICE};
 #[tokio::test]
 async fn kubeconfig_context_and_namespace_match_kubectl() {
     let fixture = Fixture::builder("cli-server").namespaces(2).start().await;
-    fixture.nth_namespace(0).limit("gpu", 1).await;
-    fixture.nth_namespace(1).limit("db", 1).await;
+    fixture.nth_namespace(0).create_ready_limit("gpu", 1).await;
+    fixture.nth_namespace(1).create_ready_limit("db", 1).await;
     let file = std::fs::read_to_string(fixture.plane().kubeconfig()).unwrap();
     let mut kubeconfig: Value = serde_yaml::from_str(&file).unwrap();
     let mut context = kubeconfig["contexts"][0].clone();
@@ -29,7 +29,7 @@ async fn kubeconfig_context_and_namespace_match_kubectl() {
 
     let keys = |more: &str| {
         let line = format!("limits -o json --kubeconfig {path} {more}");
-        let mut command = fixture.sluice_command(&line);
+        let mut command = fixture.bare_sluice_command(&line);
         let (code, printed, stderr) = run_to_exit(command.env("KUBECONFIG", "/nowhere"));
         assert_eq!(code, Some(0), "{more}: {stderr}");
         column(&serde_json::from_str(&printed).unwrap(), "key")
@@ -40,12 +40,12 @@ async fn kubeconfig_context_and_namespace_match_kubectl() {
     assert_eq!(keys(&format!("--context second -n {first}")), ["gpu"]);
 
     let third = format!("limits --kubeconfig {path} --context third");
-    let stderr = fixture.sluice_fails(&third);
+    let stderr = fixture.assert_sluice_fails(&third);
     assert!(
         stderr.contains("context third is not in the kubeconfig"),
         "{stderr}"
     );
-    let stderr = fixture.sluice_fails("limits --kubeconfig /nowhere/config");
+    let stderr = fixture.assert_sluice_fails("limits --kubeconfig /nowhere/config");
     assert!(stderr.contains("/nowhere/config"), "{stderr}");
     fixture.finish().await;
 }
@@ -54,7 +54,7 @@ async fn kubeconfig_context_and_namespace_match_kubectl() {
 async fn errors_name_the_object_and_the_fix() {
     let fixture = Fixture::builder("cli-refusal").controllers(0).start().await;
     let ns = fixture.namespace().to_owned();
-    fixture.limit_with("gpu", json!({"slots": 1})).await;
+    fixture.create_limit("gpu", json!({"slots": 1})).await;
     for (line, object, remedy) in [
         (
             "get cpu",
@@ -97,7 +97,7 @@ async fn errors_name_the_object_and_the_fix() {
             "lock/production",
         ),
     ] {
-        let stderr = fixture.sluice_fails(line);
+        let stderr = fixture.assert_sluice_fails(line);
         assert!(stderr.starts_with("sluice: "), "{stderr}");
         assert!(
             stderr.contains(&object) && stderr.contains(remedy),
@@ -105,7 +105,7 @@ async fn errors_name_the_object_and_the_fix() {
         );
     }
     let stranger = fixture.plane().kubeconfig_as("stranger", &[]).unwrap();
-    let mut command = fixture.sluice_here("limits");
+    let mut command = fixture.sluice_command("limits");
     let (_, _, stderr) = run_to_exit(command.env("KUBECONFIG", stranger));
     assert!(
         stderr.contains("failed to list concurrencylimits") && stderr.contains("sluice-viewer"),
@@ -117,24 +117,24 @@ async fn errors_name_the_object_and_the_fix() {
 async fn tenant_output_respects_its_permissions() {
     let fixture = Fixture::builder("cli-tenant").namespaces(2).start().await;
     let (own, other) = (fixture.nth_namespace(0), fixture.nth_namespace(1));
-    own.limit("gpu", 1).await;
+    own.create_ready_limit("gpu", 1).await;
     let open = json!({"slots": 1, "allowedNamespaces": {"from": "All"}});
-    other.granting("shared", open).await;
+    other.create_ready_limit_with("shared", open).await;
     let reads = json!(["get", "list"]);
     let rules = json!([
         {"apiGroups": [""], "resources": ["pods"], "verbs": reads},
         {"apiGroups": ["sluice.dev"], "resources": ["concurrencylimits", "locks"], "verbs": reads},
     ]);
-    let kubeconfig = own.user_with_rules(rules).await;
+    let kubeconfig = own.create_user_with_rules(rules).await;
     let run = |line: &str| {
-        let mut command = own.sluice_here(line);
+        let mut command = own.sluice_command(line);
         let (code, out, stderr) = run_to_exit(command.env("KUBECONFIG", &kubeconfig));
         assert_eq!(code, Some(0), "{line}: {stderr}");
         (out, stderr)
     };
-    own.holder("a", "gpu").await;
+    own.create_granted_pod("a", "gpu").await;
     own.pod("b").slots("gpu").create().await;
-    own.waiting("gpu", 1).await;
+    own.wait_for_queue_length("gpu", 1).await;
     let (out, stderr) = run("queue gpu");
     assert!(stderr.contains("claims in namespace"), "{stderr}");
     assert!(out.contains("limit") && out.contains("is full"), "{out}");
@@ -155,7 +155,7 @@ async fn tenant_output_respects_its_permissions() {
         )),
         "{stderr}"
     );
-    own.delete("c").await;
+    own.delete_pod("c").await;
     fixture.finish().await;
 }
 
@@ -173,7 +173,7 @@ async fn command_works_as_a_kubectl_plugin() {
             .chain(std::env::split_paths(&std::env::var_os("PATH").unwrap())),
     )
     .unwrap();
-    fixture.limit_with("gpu", json!({"slots": 1})).await;
+    fixture.create_limit("gpu", json!({"slots": 1})).await;
     let mut kubectl = fixture
         .plane()
         .kubectl(&["sluice", "limits", "-n", fixture.namespace()])
@@ -182,14 +182,14 @@ async fn command_works_as_a_kubectl_plugin() {
     assert!(limits.contains("gpu"), "{stderr}");
 
     for shell in ["elvish", "powershell"] {
-        let mut completion = fixture.sluice_command(&format!("completion {shell}"));
+        let mut completion = fixture.bare_sluice_command(&format!("completion {shell}"));
         let (_, script, _) = run_to_exit(&mut completion);
         assert!(script.contains("holders"), "{shell}: {script}");
     }
-    let plain = fixture.sluice("get gpu");
+    let plain = fixture.run_sluice("get gpu");
     assert!(!plain.contains('\u{1b}'), "{plain:?}");
     for (variable, is_coloured) in [("CLICOLOR_FORCE", true), ("NO_COLOR", false)] {
-        let (_, stdout, _) = run_to_exit(fixture.sluice_here("get gpu").env(variable, "1"));
+        let (_, stdout, _) = run_to_exit(fixture.sluice_command("get gpu").env(variable, "1"));
         assert_eq!(
             stdout.contains('\u{1b}'),
             is_coloured,
@@ -203,8 +203,8 @@ async fn command_works_as_a_kubectl_plugin() {
 async fn shells_complete_object_names() {
     let fixture = Fixture::builder("cli-shells").controllers(0).start().await;
     let slots = json!({"slots": 1});
-    fixture.limit_with("gpu", slots.clone()).await;
-    fixture.limit_with("build--worker-1", slots).await;
+    fixture.create_limit("gpu", slots.clone()).await;
+    fixture.create_limit("build--worker-1", slots).await;
     let folders = SLUICE.parent().unwrap().to_owned();
     let system = search_path();
     let folders = std::iter::once(folders).chain(std::env::split_paths(&system));
@@ -224,7 +224,7 @@ async fn shells_complete_object_names() {
             let line = format!("sluice get -n {} {typed}", fixture.namespace());
             // Completion times out after two seconds.
             fixture
-                .eventually(&format!("{shell} to complete {typed}"), async || {
+                .wait_for(&format!("{shell} to complete {typed}"), async || {
                     let mut shell = Command::new(tool(shell, shell));
                     shell.args(["-c", script]).env("LINE", &line);
                     shell.env("PATH", &folders).env("HOME", home.path());

@@ -22,11 +22,11 @@ pub(super) fn check(fixture: &Fixture, cases: &[(&str, i32, &str, &str)]) {
 #[tokio::test]
 async fn spellings_of_kubectl_and_the_sdks_work() {
     let fixture = Fixture::with_limit("cli-spellings", "gpu", 1).await;
-    fixture.lock("deploy").await;
-    let created = fixture.sluice("create api --slots 10 --decay 1/hour");
+    fixture.create_ready_lock("deploy").await;
+    let created = fixture.run_sluice("create api --slots 10 --decay 1/hour");
     let settings = "api created with 10 slots and a refill rate of 1/hour\n";
     assert!(created.ends_with(settings), "{created}");
-    fixture.sluice("create tokens --slots 100 --decay 100/d");
+    fixture.run_sluice("create tokens --slots 100 --decay 100/d");
     let acquire = "sluice -n $NS release claim/$(sluice -n $NS acquire --parent $$ --slots gpu)";
     #[rustfmt::skip]
     check(&fixture, &[
@@ -54,9 +54,9 @@ async fn spellings_of_kubectl_and_the_sdks_work() {
 async fn every_write_names_its_field_manager() {
     let fixture = Fixture::new("cli-manager").await;
     for line in ["create gpu --slots 1", "set slots gpu 2", "pause gpu"] {
-        fixture.sluice(line);
+        fixture.run_sluice(line);
     }
-    let limit = fixture.limit_now("gpu").await;
+    let limit = fixture.get_limit("gpu").await;
     let entries = limit.object().metadata.managed_fields.iter().flatten();
     let of_spec = entries.filter(|it| it.subresource.is_none());
     let managers: Vec<_> = of_spec.map(|it| it.manager.as_deref()).collect();
@@ -75,12 +75,12 @@ async fn exceeded_quota_is_not_blamed_on_a_missing_role() {
     fixture.apply_json(quota).await;
     // The quota controller can take half a minute to discover new kinds.
     let status = json!({"status": {"hard": hard, "used": hard}});
-    fixture.kubectl(&format!(
+    fixture.run_kubectl(&format!(
         "patch quota objects --subresource=status --type=merge -p '{status}'"
     ));
     let lock = json!({"apiVersion": "sluice.dev/v1alpha1", "kind": "Lock", "metadata": {"name": "a"}, "spec": {}});
     let is_enforced = async || !fixture.may_create(lock.clone()).await;
-    fixture.eventually("the quota to apply", is_enforced).await;
+    fixture.wait_for("the quota to apply", is_enforced).await;
     #[rustfmt::skip]
     check(&fixture, &[
         ("sluice -n $NS run --slots gpu -- true", 123, "exceeded quota", "role"),
@@ -94,8 +94,8 @@ async fn exceeded_quota_is_not_blamed_on_a_missing_role() {
 #[tokio::test]
 async fn nested_command_reports_that_it_waits_for_its_caller() {
     let fixture = Fixture::with_limit("cli-nested", "gpu", 2).await;
-    fixture.lock("a").await;
-    fixture.lock("b").await;
+    fixture.create_ready_lock("a").await;
+    fixture.create_ready_lock("b").await;
     let caller = "waits for its own caller";
     let s = "sluice -n $NS";
     let exported = format!(r#"eval "$({s} hold lock/a --for 1h --id ci --export)""#);
@@ -143,7 +143,7 @@ async fn lock_per_branch_is_created_on_demand_and_shared_with_the_sdk() {
         (&format!("{s} lock --create a --if-missing wait -- true"), 2, "conflicts", "annotation"),
     ]);
     held.release().await.unwrap();
-    let locks = fixture.all_limits().await;
+    let locks = fixture.list_limits().await;
     assert_eq!(locks.len(), 4);
     assert!(locks.iter().all(|it| it.spec()["idleSeconds"] == 3_600));
     fixture.finish().await;

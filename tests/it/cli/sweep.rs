@@ -18,7 +18,7 @@ use sluice::client::{AcquireError, Client, LockError, LockManager as _, configur
 
 use super::hold::outcome;
 use super::http_proxy::{Fault, Faults, HttpProxy};
-use super::run::send;
+use super::run::send_signal;
 use crate::support::{Fixture, ProxyResponse, phase_of};
 
 const FAULTS: [Fault; 6] = [
@@ -117,7 +117,7 @@ impl Run<'_> {
 
     async fn direct(&self, line: &str) {
         let line = line.replace("NAME", &self.name);
-        let (code, stderr) = outcome(self.fixture.sluice_here(&line)).await;
+        let (code, stderr) = outcome(self.fixture.sluice_command(&line)).await;
         assert_eq!(code, Some(0), "{line}: {stderr}");
     }
 
@@ -128,7 +128,7 @@ impl Run<'_> {
 
     /// Returns the claims of this run that are waiting or holding.
     async fn open_claims(&self) -> Vec<String> {
-        let mut claims = self.fixture.all_claims().await;
+        let mut claims = self.fixture.list_claims().await;
         claims.retain(|claim| {
             let spec = &claim.spec;
             let mut keys = spec
@@ -156,7 +156,7 @@ impl Run<'_> {
     async fn check(&self, operation: Operation) {
         match operation {
             Operation::Run => {
-                self.fixture.family(&self.name, 1).await;
+                self.fixture.create_family(&self.name, 1).await;
                 self.disturbed("run -q --slots NAME --timeout 0 -- sleep 1", 0)
                     .await;
             }
@@ -174,7 +174,7 @@ impl Run<'_> {
                 self.direct("release claim/NAME").await;
             }
             Operation::Acquire => {
-                self.fixture.limit(&self.name, 1).await;
+                self.fixture.create_ready_limit(&self.name, 1).await;
                 let parent = std::process::id();
                 self.disturbed(
                     &format!("acquire -q --slots NAME --parent {parent} --on-loss nothing"),
@@ -218,14 +218,16 @@ impl Run<'_> {
     async fn late_request_delivered(&self) {
         let is_delivered = async || !self.proxy.faults().is_late_request_pending;
         self.fixture
-            .eventually("the late request to be delivered", is_delivered)
+            .wait_for("the late request to be delivered", is_delivered)
             .await;
     }
 
     async fn only_blocker_remains(&self) {
         let what = format!("the waiting claim of {} to end", self.name);
         let is_alone = async || self.open_claims().await == [self.name.as_str()];
-        self.fixture.within(30, &what, is_alone).await;
+        self.fixture
+            .wait_at_most(Duration::from_secs(30), &what, is_alone)
+            .await;
     }
 
     /// The deadline is shorter than a lease, so an expiry does not count as a release.
@@ -233,13 +235,15 @@ impl Run<'_> {
         self.late_request_delivered().await;
         let what = format!("the claims of {} to be released", self.name);
         self.fixture
-            .within(30, &what, async || self.open_claims().await.is_empty())
+            .wait_at_most(Duration::from_secs(30), &what, async || {
+                self.open_claims().await.is_empty()
+            })
             .await;
     }
 
     async fn take(&self) {
         let spec = json!({"slots": 2, "decay": {"slots": 1, "perSeconds": 86_400}});
-        self.fixture.limit_with(&self.name, spec).await;
+        self.fixture.create_limit(&self.name, spec).await;
         self.disturbed("rate-limit -q NAME", 0).await;
         self.work().await;
         // This fails if the first call was charged twice.
@@ -258,7 +262,7 @@ impl Run<'_> {
             .await
             .unwrap();
         let locks = client.lock_manager();
-        self.fixture.lock(name).await;
+        self.fixture.create_ready_lock(name).await;
         let acquire = async || locks.acquire(name, "a", Some(Duration::ZERO), None).await;
         assert!(self.permitted(acquire).await, "{name}");
         let holder = self.permitted(async || locks.holder(name).await).await;
@@ -281,7 +285,7 @@ impl Run<'_> {
         self.proxy.faults().stall = Some("POST");
         let mut child = self.spawn("lock NAME --timeout 0 --lease 15s -- true");
         self.fixture
-            .eventually("the create", async || self.proxy.faults().stalled > 0)
+            .wait_for("the create", async || self.proxy.faults().stalled > 0)
             .await;
         child.kill().await.unwrap();
         self.proxy.faults().stall = None;
@@ -292,11 +296,11 @@ impl Run<'_> {
         self.block().await;
         let mut child = self.spawn(line);
         self.fixture
-            .eventually("a waiting claim", async || {
+            .wait_for("a waiting claim", async || {
                 self.open_claims().await.len() == 2
             })
             .await;
-        send("-TERM", child.id().unwrap());
+        send_signal("-TERM", child.id().unwrap());
         assert_eq!(child.wait().await.unwrap().signal(), Some(15), "{line}");
         self.only_blocker_remains().await;
         self.release_only_claim().await;
@@ -391,15 +395,15 @@ mod timed {
         let fixture = Fixture::new("cli-late").await;
         let proxy = HttpProxy::start(&fixture);
         let any_claim_is = async |phase| {
-            let claims = fixture.all_claims().await;
+            let claims = fixture.list_claims().await;
             claims.iter().any(|it| phase_of(it) == phase)
         };
 
         let free = start(&fixture, &proxy, "free", Faults::default());
-        fixture.lock("free").await;
+        fixture.create_ready_lock("free").await;
         free.create_after_exit().await;
         fixture
-            .eventually("the grant", async || {
+            .wait_for("the grant", async || {
                 any_claim_is(ClaimPhase::Granted).await
             })
             .await;
@@ -409,7 +413,7 @@ mod timed {
         busy.block().await;
         busy.create_after_exit().await;
         fixture
-            .eventually("the timeout", async || {
+            .wait_for("the timeout", async || {
                 any_claim_is(ClaimPhase::TimedOut).await
             })
             .await;

@@ -78,6 +78,6 @@ async fn command_behaves_the_same_with_and_without_sluice() {
     let reports: Vec<_> = runs.buffer_unordered(CONCURRENCY).collect().await;
     let failures: Vec<String> = reports.into_iter().filter_map(|it| it.unwrap()).collect();
     assert!(failures.is_empty(), "{}", failures.join("\n"));
-    fixture.holders("many", []).await;
+    fixture.wait_for_holders("many", []).await;
     fixture.finish().await;
 }

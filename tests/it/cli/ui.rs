@@ -16,7 +16,7 @@ pub(super) const ENTER: &str = "\u{e007}";
 const DOWN: &str = "\u{e015}";
 
 fn serve(fixture: &Fixture) -> Page {
-    Page::open(&mut fixture.sluice_here("ui")).unwrap()
+    Page::open(&mut fixture.sluice_command("ui")).unwrap()
 }
 
 /// Waits until the elements that match the selector contain this text.
@@ -31,7 +31,7 @@ pub(super) async fn wait_for_text(
     );
     let what = format!("{selector} to show {text:?}");
     fixture
-        .eventually(&what, async || {
+        .wait_for(&what, async || {
             browser.run(&script).as_str().unwrap().contains(text)
         })
         .await;
@@ -40,13 +40,13 @@ pub(super) async fn wait_for_text(
 #[tokio::test]
 async fn page_updates_live_and_supports_keyboard_navigation() {
     let fixture = Fixture::with_limit("ui", "gpu", 1).await;
-    fixture.limit("idle", 5).await;
-    fixture.holder("first", "gpu").await;
+    fixture.create_ready_limit("idle", 5).await;
+    fixture.create_granted_pod("first", "gpu").await;
     fixture.pod("second").slots("gpu, idle").create().await;
     fixture.pod("third").slots("gpu").create().await;
-    fixture.waiting("gpu", 2).await;
+    fixture.wait_for_queue_length("gpu", 2).await;
     // A limit with free slots has no queue.
-    fixture.waiting("idle", 0).await;
+    fixture.wait_for_queue_length("idle", 0).await;
 
     let mut page = serve(&fixture);
     let browser = Browser::open();
@@ -75,8 +75,8 @@ async fn page_updates_live_and_supports_keyboard_navigation() {
     wait_for_text(&fixture, &browser, ".queue tbody tr:last-child", "third").await;
     browser.run("document.querySelector('.queue tbody tr:last-child a').focus()");
     let focused = browser.focused();
-    fixture.end("first").await;
-    fixture.granted("second").await;
+    fixture.terminate_pod("first").await;
+    fixture.wait_for_granted("second").await;
     wait_for_text(&fixture, &browser, "section:nth-child(1) .people", "second").await;
     assert_eq!(browser.focused(), focused);
     browser.press(ENTER);
@@ -114,7 +114,7 @@ async fn new_link_works_in_an_open_page() {
     let address = page.link.split('/').nth(2).unwrap().to_owned();
     let port = address.rsplit(':').next().unwrap();
     page.kill();
-    let again = Page::open(&mut fixture.sluice_here(&format!("ui --port {port}"))).unwrap();
+    let again = Page::open(&mut fixture.sluice_command(&format!("ui --port {port}"))).unwrap();
     wait_for_text(&fixture, &browser, "#live", "Open the link").await;
     browser.navigate(&again.link);
     wait_for_text(&fixture, &browser, "#live", "Live").await;
@@ -149,14 +149,14 @@ async fn markup_in_names_is_escaped() {
         .with("holder", markup)
         .create()
         .await;
-    fixture.claim_granted("c").await;
+    fixture.wait_for_claim_granted("c").await;
     fixture
         .claim("d")
         .slots("gpu", 1)
         .with("holder", markup)
         .create()
         .await;
-    fixture.waiting("gpu", 1).await;
+    fixture.wait_for_queue_length("gpu", 1).await;
     let page = serve(&fixture);
     let browser = Browser::open();
     browser.navigate(&page.link);
@@ -180,18 +180,18 @@ async fn markup_in_names_is_escaped() {
 #[tokio::test]
 async fn overview_reports_a_deleted_hold_that_blocks_a_queue() {
     let fixture = Fixture::with_limit("ui-stuck", "gpu", 1).await;
-    fixture.sluice("hold gpu --for 4h --id freeze");
-    let uid = fixture.claim_now("freeze").await.metadata.uid.unwrap();
-    fixture.kubectl("delete slotclaim freeze");
+    fixture.run_sluice("hold gpu --for 4h --id freeze");
+    let uid = fixture.get_claim("freeze").await.metadata.uid.unwrap();
+    fixture.run_kubectl("delete slotclaim freeze");
     fixture.pod("b").slots("gpu").create().await;
-    fixture.waiting("gpu", 1).await;
+    fixture.wait_for_queue_length("gpu", 1).await;
     let page = serve(&fixture);
     let browser = Browser::open();
     browser.navigate(&page.link);
     wait_for_text(&fixture, &browser, "main", "was deleted without a release").await;
     wait_for_text(&fixture, &browser, "main", &format!("--holder {uid}")).await;
-    fixture.sluice(&format!("release gpu --holder {uid} --force --reason test"));
-    fixture.holders("gpu", ["b"]).await;
+    fixture.run_sluice(&format!("release gpu --holder {uid} --force --reason test"));
+    fixture.wait_for_holders("gpu", ["b"]).await;
     fixture.finish().await;
 }
 
@@ -199,9 +199,9 @@ async fn overview_reports_a_deleted_hold_that_blocks_a_queue() {
 async fn busy_cluster() -> Fixture {
     let fixture = Fixture::builder("render").without_suffix().start().await;
     for (name, slots) in [("houdini", 4), ("matlab", 5), ("arnold", 12), ("nuke", 2)] {
-        fixture.limit(name, slots).await;
+        fixture.create_ready_limit(name, slots).await;
     }
-    fixture.lock("deploy").await;
+    fixture.create_ready_lock("deploy").await;
     fixture.edit_limit("nuke", json!({"mode": "Paused"})).await;
     for (job, pods, slots) in [
         ("frames-0411", 3, "houdini"),
@@ -212,22 +212,22 @@ async fn busy_cluster() -> Fixture {
         ("load-orders", 2, "db-writes"),
     ] {
         let pod = fixture.pod(job).slots(slots);
-        fixture.job(job, pods, pod).await;
+        fixture.create_job(job, pods, pod).await;
     }
     fixture
-        .limit_with("gpu", json!({"slots": 2, "perWorker": {}}))
+        .create_limit("gpu", json!({"slots": 2, "perWorker": {}}))
         .await;
     for (job, pods, worker) in [("train", 3, "worker-1"), ("evaluate", 1, "worker-2")] {
         fixture
-            .job(job, pods, fixture.pod(job).slots("gpu").worker(worker))
+            .create_job(job, pods, fixture.pod(job).slots("gpu").worker(worker))
             .await;
     }
-    fixture.used("gpu", 3, 1).await;
+    fixture.wait_for_held_and_waiting("gpu", 3, 1).await;
     fixture.pod("flood-sim").slots("houdini=8").create().await;
     fixture.pod("release").locks("deploy").create().await;
-    fixture.granted("release").await;
-    fixture.waiting("houdini", 7).await;
-    fixture.waiting("nuke", 2).await;
+    fixture.wait_for_granted("release").await;
+    fixture.wait_for_queue_length("houdini", 7).await;
+    fixture.wait_for_queue_length("nuke", 2).await;
     fixture
 }
 
@@ -268,17 +268,17 @@ async fn page_is_accessible_on_small_and_large_screens() {
         }
     }
 
-    fixture.limit("db-writes", 6).await;
+    fixture.create_ready_limit("db-writes", 6).await;
     fixture.edit_limit("nuke", json!({"mode": "Active"})).await;
-    fixture.kubectl("delete pod flood-sim");
-    fixture.used("db-writes", 2, 0).await;
-    fixture.used("nuke", 2, 0).await;
+    fixture.run_kubectl("delete pod flood-sim");
+    fixture.wait_for_held_and_waiting("db-writes", 2, 0).await;
+    fixture.wait_for_held_and_waiting("nuke", 2, 0).await;
     browser.run("location.hash = '#/'");
     wait_for_text(&fixture, &browser, "main", "2 of 6").await;
     wait_for_text(&fixture, &browser, "main", "2 of 2").await;
     let is_healthy = async || browser.run("return !document.querySelector('.trouble')") == true;
     fixture
-        .eventually("nothing to need attention", is_healthy)
+        .wait_for("nothing to need attention", is_healthy)
         .await;
     if let Some(folder) = &screenshots {
         save_page(&browser, &folder.join("overview.png"));
@@ -335,23 +335,23 @@ async fn vary_usage(fixture: &Fixture) {
         fixture.edit_limit("houdini", json!({"slots": slots})).await;
         let job = format!("shot-{step}");
         fixture
-            .job(&job, arrivals, fixture.pod(&job).slots("houdini"))
+            .create_job(&job, arrivals, fixture.pod(&job).slots("houdini"))
             .await;
         tokio::time::sleep(std::time::Duration::from_secs(31)).await;
-        fixture.kubectl(&format!("delete job {job}"));
+        fixture.run_kubectl(&format!("delete job {job}"));
     }
 
     fixture.edit_limit("houdini", json!({"slots": 4})).await;
-    fixture.kubectl("delete pod flood-sim");
-    fixture.kubectl("delete job frames-0412 --cascade=foreground");
+    fixture.run_kubectl("delete pod flood-sim");
+    fixture.run_kubectl("delete job frames-0412 --cascade=foreground");
     fixture
-        .job(
+        .create_job(
             "frames-0412",
             6,
             fixture.pod("frames-0412").slots("houdini, arnold"),
         )
         .await;
     fixture.pod("flood-sim").slots("houdini=8").create().await;
-    fixture.used("houdini", 4, 7).await;
+    fixture.wait_for_held_and_waiting("houdini", 4, 7).await;
     tokio::time::sleep(std::time::Duration::from_secs(31)).await;
 }

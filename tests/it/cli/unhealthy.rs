@@ -20,7 +20,7 @@ fn release(fixture: &Fixture, holder: &Pod) -> String {
 
 /// Returns the standard output and standard error of a command, whatever its exit code.
 fn output(fixture: &Fixture, line: &str) -> String {
-    let (_, out, error) = run_to_exit(&mut fixture.sluice_here(line));
+    let (_, out, error) = run_to_exit(&mut fixture.sluice_command(line));
     out + &error
 }
 
@@ -28,13 +28,13 @@ fn output(fixture: &Fixture, line: &str) -> String {
 async fn holder_awaiting_proof_is_reported_with_a_working_fix() {
     let fixture = Fixture::new("cli-awaiting-proof").await;
     let strict = json!({"slots": 1, "releasePolicy": "Confirmed"});
-    fixture.granting("strict", strict).await;
+    fixture.create_ready_limit_with("strict", strict).await;
     let holder = fixture.pod("a").slots("strict").create().await;
-    fixture.running("a").await;
+    fixture.wait_for_running("a").await;
     fixture
-        .deployment("web", 1, fixture.pod("web").slots("strict"))
+        .create_deployment("web", 1, fixture.pod("web").slots("strict"))
         .await;
-    fixture.waiting("strict", 1).await;
+    fixture.wait_for_queue_length("strict", 1).await;
     let fix = release(&fixture, &holder);
     assert!(!output(&fixture, "why deploy/web").contains("sluice release"));
 
@@ -67,8 +67,8 @@ async fn holder_awaiting_proof_is_reported_with_a_working_fix() {
     // A user who cannot read the pod learns nothing about its state.
     let rules =
         json!([{"apiGroups": ["sluice.dev"], "resources": ["*"], "verbs": ["get", "list"]}]);
-    let kubeconfig = fixture.user_with_rules(rules).await;
-    let mut why = fixture.sluice_here("why climit/strict");
+    let kubeconfig = fixture.create_user_with_rules(rules).await;
+    let mut why = fixture.sluice_command("why climit/strict");
     let (code, text, notes) = run_to_exit(why.env("KUBECONFIG", kubeconfig));
     assert_eq!(code, Some(0), "{notes}");
     assert!(!text.contains("terminated"), "{text}");
@@ -78,15 +78,15 @@ async fn holder_awaiting_proof_is_reported_with_a_working_fix() {
     );
 
     fixture
-        .edit("a", json!({"metadata": {"finalizers": null}}))
+        .patch_pod("a", json!({"metadata": {"finalizers": null}}))
         .await;
-    fixture.delete("a").await;
-    fixture.gone("a").await;
+    fixture.delete_pod("a").await;
+    fixture.wait_for_pod_deleted("a").await;
     all_report("no longer exists");
 
     // The test command already has `-n`.
-    fixture.sluice(&fix.replace(&format!(" -n {}", fixture.namespace()), ""));
-    fixture.used("strict", 1, 0).await;
+    fixture.run_sluice(&fix.replace(&format!(" -n {}", fixture.namespace()), ""));
+    fixture.wait_for_held_and_waiting("strict", 1, 0).await;
     assert!(!output(&fixture, "check").contains(holder.id()));
     fixture.finish().await;
 }
@@ -96,17 +96,17 @@ async fn why_reports_a_holders_image_pull_failure() {
     let fixture = Fixture::with_limit("cli-holder-image", "gpu", 1).await;
     // Without a node, no kubelet overwrites the status.
     fixture.pod("a").slots("gpu").fits_no_node().create().await;
-    fixture.granted("a").await;
+    fixture.wait_for_granted("a").await;
     fixture.pod("b").slots("gpu").create().await;
-    fixture.waiting("gpu", 1).await;
+    fixture.wait_for_queue_length("gpu", 1).await;
     let is_described = async || output(&fixture, "why b").contains("cannot be scheduled yet");
-    fixture.eventually("the holder's state", is_described).await;
+    fixture.wait_for("the holder's state", is_described).await;
     assert!(!output(&fixture, "why b").contains("kubectl delete"));
-    fixture.limit("licence", 1).await;
-    let pod_ref = json!({"name": "a", "uid": fixture.get("a").await.id()});
+    fixture.create_ready_limit("licence", 1).await;
+    let pod_ref = json!({"name": "a", "uid": fixture.get_pod("a").await.id()});
     let claim = fixture.claim("c").slots("licence", 1);
     claim.with("podRef", pod_ref).create().await;
-    fixture.claim_granted("c").await;
+    fixture.wait_for_claim_granted("c").await;
     let container = json!({"name": "main", "image": "none", "imageID": "", "ready": false, "restartCount": 0,
         "state": {"waiting": {"reason": "InvalidImageName"}}});
     let status = Patch::Merge(json!({"status": {"containerStatuses": [container]}}));
@@ -120,22 +120,22 @@ async fn why_reports_a_holders_image_pull_failure() {
         fixture.namespace()
     );
     assert!(message.ends_with(&problem), "{message}");
-    let text = fixture.sluice("why climit/licence");
+    let text = fixture.run_sluice("why climit/licence");
     assert!(text.contains("for pod a, which cannot pull"), "{text}");
     assert!(text.contains("`kubectl delete pod a "), "{text}");
-    fixture.kubectl("delete pod a");
-    fixture.holders("gpu", ["b"]).await;
+    fixture.run_kubectl("delete pod a");
+    fixture.wait_for_holders("gpu", ["b"]).await;
     fixture.finish().await;
 }
 
 #[tokio::test]
 async fn deleted_hold_is_reported_with_a_working_fix() {
     let fixture = Fixture::with_limit("cli-deleted-hold", "gpu", 1).await;
-    fixture.sluice("hold gpu --for 4h --id freeze");
-    let uid = fixture.claim_now("freeze").await.metadata.uid.unwrap();
-    fixture.kubectl("delete slotclaim freeze");
+    fixture.run_sluice("hold gpu --for 4h --id freeze");
+    let uid = fixture.get_claim("freeze").await.metadata.uid.unwrap();
+    fixture.run_kubectl("delete slotclaim freeze");
     fixture.pod("b").slots("gpu").create().await;
-    fixture.waiting("gpu", 1).await;
+    fixture.wait_for_queue_length("gpu", 1).await;
     let fix = format!("--holder {uid} --force --reason 'claim was deleted'");
     for line in [
         "why b",
@@ -148,8 +148,8 @@ async fn deleted_hold_is_reported_with_a_working_fix() {
             assert!(text.contains(part), "{line}: no {part:?} in {text}");
         }
     }
-    fixture.sluice(&format!("release gpu {fix}"));
-    fixture.holders("gpu", ["b"]).await;
+    fixture.run_sluice(&format!("release gpu {fix}"));
+    fixture.wait_for_holders("gpu", ["b"]).await;
     fixture.finish().await;
 }
 
@@ -164,9 +164,9 @@ async fn why_reports_the_problem_of_a_whole_jobs_pod() {
         "spec": {"suspend": true, "template": {"spec": pod}}});
     fixture.apply_json(job).await;
     let name =
-        || fixture.kubectl("get pods -l job-name=train -o jsonpath={.items[*].metadata.name}");
+        || fixture.run_kubectl("get pods -l job-name=train -o jsonpath={.items[*].metadata.name}");
     fixture
-        .eventually("the Job's pod", async || !name().is_empty())
+        .wait_for("the Job's pod", async || !name().is_empty())
         .await;
     let container = json!({"name": "main", "image": "none", "imageID": "", "ready": false, "restartCount": 0,
         "state": {"waiting": {"reason": "InvalidImageName"}}});
@@ -174,7 +174,7 @@ async fn why_reports_the_problem_of_a_whole_jobs_pod() {
     let (pods, params, name) = (fixture.pods(), PatchParams::default(), name());
     pods.patch_status(&name, &params, &status).await.unwrap();
     fixture.pod("b").slots("gpu").create().await;
-    fixture.waiting("gpu", 1).await;
+    fixture.wait_for_queue_length("gpu", 1).await;
     for line in ["why b", "why job/train"] {
         let text = output(&fixture, line);
         for part in [
@@ -184,8 +184,8 @@ async fn why_reports_the_problem_of_a_whole_jobs_pod() {
             assert!(text.contains(part), "{line}: no {part:?} in {text}");
         }
     }
-    fixture.kubectl("delete job train");
-    fixture.holders("gpu", ["b"]).await;
+    fixture.run_kubectl("delete job train");
+    fixture.wait_for_holders("gpu", ["b"]).await;
     fixture.finish().await;
 }
 
@@ -193,7 +193,7 @@ async fn why_reports_the_problem_of_a_whole_jobs_pod() {
 async fn released_holder_is_reported_while_it_runs() {
     let fixture = Fixture::with_limit("cli-released", "gpu", 1).await;
     fixture.pod("a").slots("gpu").create().await;
-    fixture.running("a").await;
+    fixture.wait_for_running("a").await;
     let fix = format!("`kubectl delete pod a -n {}`", fixture.namespace());
     for line in [
         "release gpu --holder a --force --reason test",
@@ -203,7 +203,7 @@ async fn released_holder_is_reported_while_it_runs() {
         let text = output(&fixture, line);
         assert!(text.contains(&fix), "{line}: {text}");
     }
-    fixture.kubectl("delete pod a");
+    fixture.run_kubectl("delete pod a");
     assert!(!output(&fixture, "holders gpu").contains(&fix));
     fixture.finish().await;
 }

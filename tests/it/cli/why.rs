@@ -20,9 +20,9 @@ async fn hold_is_displayed_with_its_user_reason_and_end() {
     let hold = hold.with("leaseDurationSeconds", 86_400);
     let renew = json!({"seq": 0, "until": until});
     hold.with("renew", renew).create().await;
-    fixture.claim_granted("h").await;
+    fixture.wait_for_claim_granted("h").await;
     fixture.pod("next").slots("staging").create().await;
-    fixture.waiting("staging", 1).await;
+    fixture.wait_for_queue_length("staging", 1).await;
 
     for (line, pointer) in [
         ("holders staging", "/items/0"),
@@ -44,7 +44,7 @@ async fn hold_is_displayed_with_its_user_reason_and_end() {
         "why next",
         "why staging",
     ] {
-        let (_, out, notes) = run_to_exit(fixture.sluice_here(line).env("TZ", "JST-9"));
+        let (_, out, notes) = run_to_exit(fixture.sluice_command(line).env("TZ", "JST-9"));
         let text = out + &notes;
         for part in ["ana", "demo", &local.to_string()] {
             assert!(text.contains(part), "{line}: no {part} in {text}");
@@ -57,7 +57,7 @@ async fn hold_is_displayed_with_its_user_reason_and_end() {
         format!("1 holder, 1 waiting; held by {holder}")
     );
 
-    let page = Page::open(&mut fixture.sluice_here("ui")).unwrap();
+    let page = Page::open(&mut fixture.sluice_command("ui")).unwrap();
     let browser = Browser::open();
     browser.navigate(&page.link);
     for (kind, name, selector) in [
@@ -79,21 +79,22 @@ async fn hold_is_hidden_without_read_permission() {
     let fixture = Fixture::builder("why-hidden").namespaces(2).start().await;
     let (own, other) = (fixture.nth_namespace(0), fixture.nth_namespace(1));
     let open = json!({"slots": 1, "allowedNamespaces": {"from": "All"}});
-    own.granting("gpu", open).await;
+    own.create_ready_limit_with("gpu", open).await;
     let until = Timestamp::now() + SignedDuration::from_hours(1);
     let limit = format!("{}/gpu", own.namespace());
     let hold = other.claim("h").slots(&limit, 1).with("holder", "merger");
     let hold = hold.with("leaseDurationSeconds", 86_400);
     let renew = json!({"seq": 0, "until": format!("{until:.0}")});
     hold.with("renew", renew).create().await;
-    other.claim_granted("h").await;
+    other.wait_for_claim_granted("h").await;
     own.pod("next").slots("gpu").create().await;
-    own.waiting("gpu", 1).await;
+    own.wait_for_queue_length("gpu", 1).await;
 
     let rules = json!([{"apiGroups": ["*"], "resources": ["*"], "verbs": ["get", "list"]}]);
-    let kubeconfig = own.user_with_rules(rules).await;
+    let kubeconfig = own.create_user_with_rules(rules).await;
     for line in ["why next", "why gpu", "holders gpu", "queue gpu"] {
-        let (code, out, notes) = run_to_exit(own.sluice_here(line).env("KUBECONFIG", &kubeconfig));
+        let (code, out, notes) =
+            run_to_exit(own.sluice_command(line).env("KUBECONFIG", &kubeconfig));
         assert_eq!(code, Some(0), "{line}: {notes}");
         assert!(!(out + &notes).contains("merger"), "{line}");
     }
@@ -108,10 +109,10 @@ async fn hold_is_hidden_without_read_permission() {
 async fn why_and_queue_agree_on_overtaking() {
     let fixture = Fixture::new("why-overtaken").await;
     let spec = json!({"slots": 2, "reserveAfterSeconds": 600});
-    fixture.granting("gpu", spec).await;
-    fixture.holder("small", "gpu").await;
+    fixture.create_ready_limit_with("gpu", spec).await;
+    fixture.create_granted_pod("small", "gpu").await;
     let large = fixture.pod("large").slots("gpu=2").create().await;
-    fixture.waiting("gpu", 1).await;
+    fixture.wait_for_queue_length("gpu", 1).await;
     let created = large.metadata.creation_timestamp.unwrap().0;
     let until = format!("{:.0}", created + SignedDuration::from_mins(10));
     let queue = output_json(&fixture, "queue gpu");
@@ -119,7 +120,7 @@ async fn why_and_queue_agree_on_overtaking() {
         assert_eq!(output["overtakableBy"], "SamePriority", "{output}");
         assert_eq!(output["overtakableUntil"], until, "{output}");
     }
-    let text = fixture.sluice("why large");
+    let text = fixture.run_sluice("why large");
     assert!(
         text.contains(&format!("overtake it until {until}")),
         "{text}"
@@ -133,26 +134,26 @@ async fn why_and_check_name_the_deployment_beside_which_a_request_cannot_fit() {
     let fixture = Fixture::builder("why-service").on_api_server().await;
     let fixture = fixture.start().await;
     let spec = json!({"slots": 2, "reserveAfterSeconds": 0});
-    fixture.granting("gpu", spec).await;
+    fixture.create_ready_limit_with("gpu", spec).await;
     let replica = fixture.pod("web-5d4f-abcde").slots("gpu");
     replica.label("pod-template-hash", "5d4f").create().await;
     let owner = json!({"apiVersion": "apps/v1", "kind": "ReplicaSet", "name": "web-5d4f", "uid": "1", "controller": true});
     let owned = json!({"metadata": {"ownerReferences": [owner]}});
-    fixture.edit("web-5d4f-abcde", owned).await;
-    fixture.granted("web-5d4f-abcde").await;
-    fixture.kubectl(
+    fixture.patch_pod("web-5d4f-abcde", owned).await;
+    fixture.wait_for_granted("web-5d4f-abcde").await;
+    fixture.run_kubectl(
         r#"patch pod web-5d4f-abcde --subresource=status --patch={"status":{"phase":"Running"}}"#,
     );
     fixture.pod("large").slots("gpu=2").create().await;
-    fixture.waiting("gpu", 1).await;
+    fixture.wait_for_queue_length("gpu", 1).await;
     fixture.pod("small").slots("gpu").create().await;
-    fixture.granted("small").await;
+    fixture.wait_for_granted("small").await;
     let namespace = fixture.namespace();
     let cause =
         format!("cannot start while limit {namespace}/gpu is held by Deployment {namespace}/web,");
-    let why = fixture.sluice("why large");
+    let why = fixture.run_sluice("why large");
     assert!(why.contains(&cause), "{why}");
-    let (_, check, _) = run_to_exit(&mut fixture.sluice_command("check -o json"));
+    let (_, check, _) = run_to_exit(&mut fixture.bare_sluice_command("check -o json"));
     assert!(
         check.contains(&format!("pod {namespace}/large {cause}")),
         "{check}"
@@ -165,39 +166,39 @@ async fn why_and_check_name_the_deployment_beside_which_a_request_cannot_fit() {
 #[tokio::test]
 async fn mistakes_in_names_and_annotations_are_explained() {
     let fixture = Fixture::with_limit("why-mistakes", "warehouse", 1).await;
-    fixture.lock("nightly").await;
-    fixture.lock("warehouse").await;
+    fixture.create_ready_lock("nightly").await;
+    fixture.create_ready_lock("warehouse").await;
     assert_eq!(output_json(&fixture, "why nightly")["kind"], "Lock");
     let both = output_json(&fixture, "why warehouse");
     assert_eq!(both["kind"], "ConcurrencyLimit");
     let note = both["notes"].to_string();
     assert!(note.contains("`sluice why lock/warehouse -n "), "{note}");
-    let error = fixture.sluice_fails("holders claim/hold-1");
+    let error = fixture.assert_sluice_fails("holders claim/hold-1");
     assert!(error.contains("`sluice why claim/hold-1`"), "{error}");
 
     let misspelt = fixture
         .pod("web")
         .annotation("sluice.dev/slot", "warehouse");
     misspelt.ungated().create().await;
-    let text = fixture.sluice("why web");
+    let text = fixture.run_sluice("why web");
     assert!(text.contains("no effect; use sluice.dev/slots"), "{text}");
-    fixture.kubectl("annotate pod web sluice.dev/slot- sluice.dev/slots=nowhere");
-    let text = fixture.sluice("why web");
+    fixture.run_kubectl("annotate pod web sluice.dev/slot- sluice.dev/slots=nowhere");
+    let text = fixture.run_sluice("why web");
     assert!(text.contains("written after it was created"), "{text}");
-    fixture.delete("web").await;
+    fixture.delete_pod("web").await;
 
     fixture
-        .deployment("api", 1, fixture.pod("").ungated())
+        .create_deployment("api", 1, fixture.pod("").ungated())
         .await;
-    fixture.kubectl("annotate deployment api sluice.dev/slots=warehouse");
+    fixture.run_kubectl("annotate deployment api sluice.dev/slots=warehouse");
     let is_reported = async || {
-        let (_, text, _) = run_to_exit(&mut fixture.sluice_here("why deploy/api"));
+        let (_, text, _) = run_to_exit(&mut fixture.sluice_command("why deploy/api"));
         text.contains("outside its pod template")
     };
     fixture
-        .eventually("the misplaced annotation", is_reported)
+        .wait_for("the misplaced annotation", is_reported)
         .await;
-    fixture.kubectl("delete deployment api");
+    fixture.run_kubectl("delete deployment api");
     fixture.finish().await;
 }
 
@@ -218,21 +219,25 @@ async fn fix_for_a_corrected_template_starts_the_workload() {
     };
     let suggests = async |line: &str, command: &str| {
         let fix = format!("suggested fix: {command}");
-        let is_suggested = async || run_to_exit(&mut fixture.sluice_here(line)).1.contains(&fix);
-        fixture.eventually(&fix, is_suggested).await;
+        let is_suggested = async || {
+            run_to_exit(&mut fixture.sluice_command(line))
+                .1
+                .contains(&fix)
+        };
+        fixture.wait_for(&fix, is_suggested).await;
     };
     apply("licence").await;
-    fixture.kubectl("create job load-1 --from=cronjob/load");
+    fixture.run_kubectl("create job load-1 --from=cronjob/load");
     suggests("why sts/db", "sluice create licence").await;
     suggests("why cronjob/load", "sluice create licence").await;
 
     apply("gpu").await;
     suggests("why sts/db", "kubectl delete pod db-0").await;
     suggests("why cronjob/load", "kubectl delete job load-1").await;
-    fixture.kubectl("delete pod db-0");
-    fixture.holders("gpu", ["db-0"]).await;
-    fixture.kubectl("delete statefulset/db cronjob/load job/load-1 --ignore-not-found");
-    fixture.holders("gpu", []).await;
+    fixture.run_kubectl("delete pod db-0");
+    fixture.wait_for_holders("gpu", ["db-0"]).await;
+    fixture.run_kubectl("delete statefulset/db cronjob/load job/load-1 --ignore-not-found");
+    fixture.wait_for_holders("gpu", []).await;
     fixture.finish().await;
 }
 
@@ -246,11 +251,11 @@ async fn runs_of_workflow_engines_are_explained() {
             .label("tekton.dev/pipelineRun", "release")
     };
     task("build").create().await;
-    fixture.granted("build").await;
+    fixture.wait_for_granted("build").await;
     task("deploy").create().await;
     let mail = fixture.pod("mail-x7k2p").slots("gpu");
     mail.label("scaledjob.keda.sh/name", "mail").create().await;
-    fixture.waiting("gpu", 2).await;
+    fixture.wait_for_queue_length("gpu", 2).await;
 
     let run = output_json(&fixture, "why pipelinerun/release");
     assert_eq!(run["name"], "deploy");
@@ -261,7 +266,7 @@ async fn runs_of_workflow_engines_are_explained() {
     assert_eq!(scaled["name"], "mail-x7k2p");
     assert!(!scaled.to_string().contains("its own"), "{scaled}");
 
-    let error = fixture.sluice_fails("why release");
+    let error = fixture.assert_sluice_fails("why release");
     assert!(error.contains("PipelineRun release exists"), "{error}");
 
     for (kind, group, emits_events) in [
@@ -271,7 +276,7 @@ async fn runs_of_workflow_engines_are_explained() {
         ("scaledjob", "keda.sh", true),
         ("deployment", "apps", true),
     ] {
-        let error = fixture.sluice_fails(&format!("why {kind}/denied"));
+        let error = fixture.assert_sluice_fails(&format!("why {kind}/denied"));
         let describe = format!("`kubectl describe {kind}.{group}/denied -n ");
         assert!(error.contains(&describe), "{error}");
         assert_eq!(error.contains("FailedCreate"), emits_events, "{error}");

@@ -1,6 +1,6 @@
 //! Runs the commands in docs/holds.md, and checks that they behave as documented.
 
-use crate::cli::hold::ends_in_hours;
+use crate::cli::hold::assert_ends_in_hours;
 use crate::support::{Fixture, Shell, commands, read_repository_file};
 
 const PAGE: &str = "docs/holds.md";
@@ -21,18 +21,18 @@ async fn examples_work_as_documented() {
                 rest.starts_with("holds staging (amber) until "),
                 "{printed}"
             );
-            ends_in_hours(&fixture, &name, 4).await;
+            assert_ends_in_hours(&fixture, &name, 4).await;
         } else if line.starts_with("sluice holders") {
             assert!(
                 printed.contains(&name) && printed.contains("demo"),
                 "{printed}"
             );
         } else if line.starts_with("sluice hold claim/") {
-            ends_in_hours(&fixture, &name, 6).await;
+            assert_ends_in_hours(&fixture, &name, 6).await;
         }
     }
     assert_ne!(name, EXAMPLE);
-    fixture.holders("staging", []).await;
+    fixture.wait_for_holders("staging", []).await;
 
     // Each job of the pipeline is a separate shell.
     shell.install("deploy", "echo $SLUICE_LOCK_TOKENS");
@@ -47,13 +47,15 @@ async fn examples_work_as_documented() {
         .unwrap();
     let job = async |script: &str| shell.run(&format!("PIPELINE=4711\n{script}")).await;
     job(first).await;
-    fixture.lock_holders("production", ["ci-4711"]).await;
+    fixture
+        .wait_for_lock_holders("production", ["ci-4711"])
+        .await;
     assert!(job(second).await.starts_with("production="));
-    ends_in_hours(&fixture, "ci-4711", 1).await;
+    assert_ends_in_hours(&fixture, "ci-4711", 1).await;
     job(last).await;
-    fixture.lock_holders("production", []).await;
+    fixture.wait_for_lock_holders("production", []).await;
     assert_eq!(job(&format!("({second}); echo $?")).await, "122\n");
-    fixture.kubectl("delete slotclaim ci-4711 --ignore-not-found");
+    fixture.run_kubectl("delete slotclaim ci-4711 --ignore-not-found");
     job(last).await;
     fixture.finish().await;
 }

@@ -44,15 +44,15 @@ fn variable(pod: &Pod, name: &str) -> Option<String> {
 }
 
 /// Waits until `count` live pods have a value for this variable, and returns the distinct values.
-async fn values_of(fixture: &Fixture, name: &str, count: usize) -> BTreeSet<String> {
+async fn wait_for_values(fixture: &Fixture, name: &str, count: usize) -> BTreeSet<String> {
     let values = async || -> Vec<String> {
-        let pods = fixture.all_pods().await;
+        let pods = fixture.list_pods().await;
         let live = pods.iter().filter(|pod| !pod.is_terminal());
         live.filter_map(|pod| variable(pod, name)).collect()
     };
     let what = format!("{count} pods to have a value for {name}");
     fixture
-        .eventually(&what, async || values().await.len() == count)
+        .wait_for(&what, async || values().await.len() == count)
         .await;
     values().await.into_iter().collect()
 }
@@ -89,8 +89,8 @@ async fn examples_work_as_documented() {
     let environment = reader.run_through("sluice run --slots staging").await;
     assert!(ENVIRONMENTS.contains(&environment.trim()), "{environment}");
     apply_gated(&fixture, &job).await;
-    fixture.used("staging", 3, 9).await;
-    let environments = values_of(&fixture, "ENVIRONMENT", 3).await;
+    fixture.wait_for_held_and_waiting("staging", 3, 9).await;
+    let environments = wait_for_values(&fixture, "ENVIRONMENT", 3).await;
     assert_eq!(environments, ENVIRONMENTS.map(str::to_owned).into());
 
     assert_eq!(reader.run_through("sluice run --slots gpu").await, "0,1\n");
@@ -98,33 +98,36 @@ async fn examples_work_as_documented() {
     let create = format!("echo '{class}' | kubectl create -f -");
     reader.shell.run(&create).await;
     apply_gated(&fixture, &pod).await;
-    let devices = values_of(&fixture, "CUDA_VISIBLE_DEVICES", 1).await;
+    let devices = wait_for_values(&fixture, "CUDA_VISIBLE_DEVICES", 1).await;
     assert_eq!(devices, ["2,3".to_owned()].into());
 
     reader.run_through("sluice create node-id").await;
     apply_gated(&fixture, &deployment).await;
-    assert_eq!(values_of(&fixture, "NODE_ID", 3).await.len(), 3);
+    assert_eq!(wait_for_values(&fixture, "NODE_ID", 3).await.len(), 3);
     // The spare name lets a rolling update finish.
     let rollout = "kubectl rollout restart deploy/ids && kubectl rollout status deploy/ids";
     reader.shell.run(&format!("{rollout} --timeout=60s")).await;
-    assert_eq!(values_of(&fixture, "NODE_ID", 3).await.len(), 3);
+    assert_eq!(wait_for_values(&fixture, "NODE_ID", 3).await.len(), 3);
 
     let holders = reader.run_through("sluice holders").await;
     for expected in ENVIRONMENTS.into_iter().chain(["disk full"]) {
         assert!(holders.contains(expected), "{holders}");
     }
     reader.run_through("sluice set names").await;
-    let environments = values_of(&fixture, "ENVIRONMENT", 4).await;
+    let environments = wait_for_values(&fixture, "ENVIRONMENT", 4).await;
     assert!(environments.contains("dune"), "{environments:?}");
     reader.run_through("sluice set slots").await;
     assert_eq!(reader.lines.next(), None);
-    let (staging, gpu) = tokio::join!(fixture.limit_now("staging"), fixture.limit_now("gpu"));
+    let (staging, gpu) = tokio::join!(fixture.get_limit("staging"), fixture.get_limit("gpu"));
     assert_eq!(staging.spec()["slots"], 2);
     assert_eq!(staging.spec()["slotNames"][3], "dune");
     assert_eq!(staging.spec()["pausedNames"]["birch"], Value::Null);
     assert_eq!(gpu.spec()["pausedNames"]["worker-1:2"], "ECC errors");
     // The holders of retired names keep them.
-    assert_eq!(values_of(&fixture, "ENVIRONMENT", 4).await, environments);
+    assert_eq!(
+        wait_for_values(&fixture, "ENVIRONMENT", 4).await,
+        environments
+    );
     fixture.finish().await;
 }
 

@@ -65,14 +65,14 @@ async fn remaining_recipes_work_as_documented() {
     for line in remaining.flat_map(|it| Recipe::named(it).lines()) {
         if line.starts_with("sluice holders") || line.starts_with("sluice release") {
             fixture.pod(REPORT).locks(locks).create().await;
-            fixture.running(REPORT).await;
+            fixture.wait_for_running(REPORT).await;
         } else if line.contains("--kubeconfig") {
             // Without a default kubeconfig, the command can succeed only by using the option.
             reader.run("mv ~/config ~/licences.yaml").await;
         }
         let printed = reader.run(&line).await;
         if line.contains(REPORT) {
-            fixture.lock_holders("shop", []).await;
+            fixture.wait_for_lock_holders("shop", []).await;
         }
         for (_, expected) in PRINTED.iter().filter(|it| line.starts_with(it.0)) {
             assert!(printed.contains(expected), "{line}: {printed}");
@@ -80,7 +80,7 @@ async fn remaining_recipes_work_as_documented() {
         }
     }
     assert_eq!(checked, PRINTED.len());
-    let limit = fixture.limit_now("matlab").await;
+    let limit = fixture.get_limit("matlab").await;
     assert_eq!(limit.spec()["sharing"], "Fair");
     assert_eq!(limit.spec()["allowedNamespaces"]["from"], "Selector");
     fixture.finish().await;

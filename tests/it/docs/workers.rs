@@ -39,9 +39,11 @@ async fn page_behaves_as_documented() {
         fixture.apply(&family).await;
     }
     apply_gated(&fixture, &finetune).await;
-    fixture.granted("finetune").await;
-    fixture.holders("gpu--worker-1", ["finetune"]).await;
-    fixture.used("gpu", 1, 0).await;
+    fixture.wait_for_granted("finetune").await;
+    fixture
+        .wait_for_holders("gpu--worker-1", ["finetune"])
+        .await;
+    fixture.wait_for_held_and_waiting("gpu", 1, 0).await;
 
     // The test's nodes run no containers, so the shell runs their commands.
     for manifest in [&process, &extended, &step] {
@@ -73,7 +75,7 @@ async fn page_behaves_as_documented() {
             let pod = fixture.pod(&format!("{family}-{index}")).slots(family);
             pod.label(label, "big_co").create().await;
         }
-        fixture.used(family, slots, 1).await;
+        fixture.wait_for_held_and_waiting(family, slots, 1).await;
     }
     for command in [get, select] {
         assert!(shell.run(&command).await.contains("big_co"), "{command}");
@@ -88,11 +90,13 @@ async fn page_behaves_as_documented() {
         .worker("worker-1")
         .create()
         .await;
-    fixture.delete("finetune").await;
-    fixture.used("gpu--worker-1", 0, 1).await;
+    fixture.delete_pod("finetune").await;
+    fixture
+        .wait_for_held_and_waiting("gpu--worker-1", 0, 1)
+        .await;
     shell.run(&drained).await;
     shell.run(&restore).await;
-    fixture.granted("next").await;
+    fixture.wait_for_granted("next").await;
     fixture.finish().await;
 }
 
@@ -100,17 +104,17 @@ async fn page_behaves_as_documented() {
 async fn servicing_an_idle_worker_leaves_its_size_as_it_was() {
     let fixture = Fixture::new("workers-service").await;
     let spec = json!({"slots": 4, "perWorker": {"overrides": {"Small_1": 1}}});
-    fixture.limit_with("gpu", spec).await;
-    let before = fixture.limit_now("gpu").await;
+    fixture.create_limit("gpu", spec).await;
+    let before = fixture.get_limit("gpu").await;
     let shell = Shell::open(fixture.plane(), fixture.namespace()).await;
     let first_command = |text: &str| text.split('`').nth(1).unwrap().to_owned();
 
     for (worker, slots) in [("Small_1", 1), ("usual", 4)] {
-        let advice = fixture.sluice_fails(&format!("pause gpu:{worker}"));
+        let advice = fixture.assert_sluice_fails(&format!("pause gpu:{worker}"));
         let drained = shell.run(&first_command(&advice)).await;
         assert!(drained.contains(&format!("was {slots})")), "{drained}");
         shell.run(&first_command(&drained)).await;
-        assert_eq!(fixture.limit_now("gpu").await.spec(), before.spec());
+        assert_eq!(fixture.get_limit("gpu").await.spec(), before.spec());
 
         let details = crate::cli::output_json(&fixture, &format!("get gpu:{worker}"));
         assert_eq!(
@@ -122,7 +126,7 @@ async fn servicing_an_idle_worker_leaves_its_size_as_it_was() {
             ("holders", "no holders"),
             ("queue", "no pods"),
         ] {
-            let output = fixture.sluice(&format!("{command} gpu:{worker}"));
+            let output = fixture.run_sluice(&format!("{command} gpu:{worker}"));
             assert!(output.contains(expected), "{command}: {output}");
         }
     }
@@ -152,15 +156,15 @@ async fn readme_manifests_produce_its_lease() {
     fixture.apply(limit).await;
     fixture.apply(lock).await;
     apply_gated(&fixture, pod).await;
-    fixture.granted("train").await;
-    fixture.used("gpu", 1, 0).await;
+    fixture.wait_for_granted("train").await;
+    fixture.wait_for_held_and_waiting("gpu", 1, 0).await;
 
     let shell = Shell::open(fixture.plane(), fixture.namespace()).await;
     let (table, status) = block("```text\n$ ").split_once("\n$ ").unwrap();
     let (command, documented) = table.split_once('\n').unwrap();
     let matches =
         async || cells_without_ages(&shell.run(command).await) == cells_without_ages(documented);
-    fixture.eventually("the README's table", matches).await;
+    fixture.wait_for("the README's table", matches).await;
 
     let (command, documented) = status.split_once("\n...\n").unwrap();
     let printed = shell.run(command).await;

@@ -45,7 +45,9 @@ async fn measure(fixture: &Fixture, replicas: &Replicas, fault: Fault) -> (Durat
     let grant = async |number| {
         let pod = format!("gated-{name}-{number}");
         fixture.pod(&pod).slots("gpu").run_for("0s").create().await;
-        fixture.pod_is(&pod, "granted", |it| !it.is_gated()).await;
+        fixture
+            .wait_for_pod(&pod, "granted", |it| !it.is_gated())
+            .await;
     };
     let (grants, bindings, ()) = tokio::join!(
         longest_gap(&is_over, grant),
@@ -91,7 +93,7 @@ async fn bind(fixture: &Fixture, scheduler: &str, number: usize) {
         .await
         .unwrap();
     fixture
-        .pod_is(&name, "bound", |it| {
+        .wait_for_pod(&name, "bound", |it| {
             it.spec.as_ref().unwrap().node_name.is_some()
         })
         .await;
@@ -125,8 +127,8 @@ mod long {
         let replicas = fixture.plane().start_replicas(3).await.unwrap();
         fixture.connect_through(&replicas.balancer);
         fixture.start_controller();
-        fixture.limit("gpu", 1).await;
-        fixture.lock("door").await;
+        fixture.create_ready_limit("gpu", 1).await;
+        fixture.create_ready_lock("door").await;
         let mut config = fixture.plane().config();
         config.cluster_url = replicas.balancer.url().parse().unwrap();
         let client = Client::builder()

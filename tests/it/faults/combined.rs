@@ -35,7 +35,7 @@ mod long {
                 fixture.start_controller();
             }
         }
-        rng.drain(&fixture, TIMEOUT_SECONDS).await;
+        rng.drain_within_seconds(&fixture, TIMEOUT_SECONDS).await;
         fixture.finish().await;
     }
 }

@@ -31,16 +31,16 @@ async fn every_crash_point(
         fixture.start_controller();
         setup(&fixture).await;
         fixture
-            .eventually("a crash or completion", async || {
-                fixture.crashed() || done(&fixture).await
+            .wait_for("a crash or completion", async || {
+                fixture.has_crashed() || done(&fixture).await
             })
             .await;
-        let crashed = fixture.crashed();
+        let crashed = fixture.has_crashed();
         // The scenario may still need writes. From here on the controller has no faults.
         fixture.clear_controller_faults();
         fixture.restart_controller().await;
         fixture
-            .eventually(&format!("completion after crash {count}"), async || {
+            .wait_for(&format!("completion after crash {count}"), async || {
                 done(&fixture).await
             })
             .await;
@@ -64,7 +64,7 @@ async fn every_crash_point(
 
 async fn all_succeeded(fixture: &Fixture) -> bool {
     fixture
-        .all_pods()
+        .list_pods()
         .await
         .iter()
         .all(|pod| pod.phase() == "Succeeded")
@@ -76,8 +76,8 @@ mod long {
     #[tokio::test]
     async fn crash_during_grant_and_release() {
         let setup = async |fixture: &Fixture| {
-            fixture.limit_with("left", json!({"slots": 1})).await;
-            fixture.limit_with("right", json!({"slots": 2})).await;
+            fixture.create_limit("left", json!({"slots": 1})).await;
+            fixture.create_limit("right", json!({"slots": 2})).await;
             for (name, slots) in [
                 ("a", "left, right"),
                 ("b", "right, left"),
@@ -98,7 +98,7 @@ mod long {
     #[tokio::test]
     async fn crash_during_name_assignment() {
         let setup = async |fixture: &Fixture| {
-            fixture.limit_with("env", three_names()).await;
+            fixture.create_limit("env", three_names()).await;
             for (name, slots) in [("a", "env"), ("b", "env=2"), ("c", "env=2"), ("d", "env")] {
                 fixture
                     .pod(name)
@@ -129,7 +129,7 @@ mod long {
                 .run_for("300ms");
             ungated.label("sluice.dev/managed", "true").create().await;
             for (name, slots) in [("left", 1), ("right", 2)] {
-                fixture.limit_with(name, json!({"slots": slots})).await;
+                fixture.create_limit(name, json!({"slots": slots})).await;
             }
         };
         every_crash_point("crash-recount", setup, all_succeeded).await;
@@ -140,7 +140,7 @@ mod long {
         let setup = async |fixture: &Fixture| {
             let spec =
                 json!({"slots": 1, "releasePolicy": "Confirmed", "perWorker": {"idleSeconds": 0}});
-            fixture.limit_with("build", spec).await;
+            fixture.create_limit("build", spec).await;
             for (name, worker) in [("a", "w1"), ("b", "w1"), ("c", "w2")] {
                 fixture
                     .pod(name)
@@ -152,9 +152,9 @@ mod long {
             }
         };
         let done = async |fixture: &Fixture| {
-            let pods = fixture.all_pods().await;
+            let pods = fixture.list_pods().await;
             let free = pods.iter().all(|pod| pod.metadata.finalizers.is_none());
-            let children = fixture.all_limits().await.len() - 1;
+            let children = fixture.list_limits().await.len() - 1;
             free && children == 0 && all_succeeded(fixture).await
         };
         every_crash_point("crash-family", setup, done).await;

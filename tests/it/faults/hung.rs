@@ -24,21 +24,21 @@ mod timed {
             .await;
         fixture.set_controller_fault(Fault::HangAt("hang"));
         fixture.start_controller();
-        fixture.leader().await;
+        fixture.wait_for_leader().await;
         fixture.clear_controller_faults();
         fixture.start_controller();
-        fixture.ready().await;
-        fixture.limit("other", 1).await;
-        fixture.one_runs_one_waits().await;
+        fixture.wait_for_controllers().await;
+        fixture.create_ready_limit("other", 1).await;
+        fixture.create_holder_and_waiter().await;
         assert!(fixture.controllers()[0].is_healthy());
         fixture.pod("hang").slots("other").create().await;
         let hung = Instant::now();
-        fixture.end("a").await;
+        fixture.terminate_pod("a").await;
         fixture
-            .within(
-                FAILOVER_SECONDS,
+            .wait_at_most(
+                Duration::from_secs(FAILOVER_SECONDS),
                 "another controller to grant",
-                async || !fixture.get("b").await.is_gated(),
+                async || !fixture.get_pod("b").await.is_gated(),
             )
             .await;
         eprintln!(

@@ -9,9 +9,9 @@ const PODS: usize = 16;
 
 /// Runs a batch of pods through two limits and a family. One of the limits is created after the pods.
 async fn run_pods(fixture: &Fixture) {
-    fixture.limit_with("left", json!({"slots": 2})).await;
+    fixture.create_limit("left", json!({"slots": 2})).await;
     fixture
-        .limit_with(
+        .create_limit(
             "build",
             json!({"slots": 1, "releasePolicy": "Confirmed", "perWorker": {"idleSeconds": 1}}),
         )
@@ -24,8 +24,8 @@ async fn run_pods(fixture: &Fixture) {
             .worker(&format!("w{}", index % 3));
         pod.run_for("20ms").create().await;
     }
-    fixture.limit_with("right", json!({"slots": 3})).await;
-    fixture.all_succeeded().await;
+    fixture.create_limit("right", json!({"slots": 3})).await;
+    fixture.wait_for_all_succeeded().await;
 }
 
 /// Checks that every pod succeeds despite these controller faults.
@@ -51,15 +51,15 @@ async fn continuously_relabelled_limit_still_grants() {
     };
     let run = async {
         fixture
-            .job(
+            .create_job(
                 "work",
                 10,
                 fixture.pod("unused").slots("gpu").run_for("10ms"),
             )
             .await;
         fixture
-            .eventually("the job to be complete", async || {
-                fixture.succeeded_of("work").await == 10
+            .wait_for("the job to be complete", async || {
+                fixture.get_succeeded_count("work").await == 10
             })
             .await;
     };

@@ -19,27 +19,35 @@ mod timed {
             .fault(Fault::Conflicts(3))
             .fault(Fault::LoseResponses(4));
         let fixture = builder.start().await;
-        fixture.granting("staging", three_names()).await;
-        let held = fixture.named_holder("holder", "staging").await;
+        fixture
+            .create_ready_limit_with("staging", three_names())
+            .await;
+        let held = fixture.create_named_holder("holder", "staging").await;
 
         let pods: Vec<String> = (0..2 * PODS).map(|index| format!("p{index}")).collect();
         for (index, pod) in pods.iter().enumerate() {
             if index == PODS {
-                fixture.granted("p0").await;
-                fixture.kill_nth(fixture.leader().await);
+                fixture.wait_for_granted("p0").await;
+                fixture.kill_nth(fixture.wait_for_leader().await);
             }
             let slots = ["staging", "staging", "staging=2"][index % 3];
             fixture.pod(pod).slots(slots).run_for("20ms").create().await;
         }
         for (index, pod) in pods.iter().enumerate() {
-            fixture.succeeded(pod).await;
-            let names = fixture.pod_names(pod, "staging").await;
+            fixture.wait_for_succeeded(pod).await;
+            let names = fixture.wait_for_pod_names(pod, "staging").await;
             assert_eq!(names.split(',').count(), [1, 1, 2][index % 3], "{pod}");
             assert!(!names.contains(&held), "{pod} was granted {names}");
         }
-        fixture.lease_has_names("staging", "holder", &held).await;
-        fixture.counted("sluice_unknown_outcomes_total").await;
-        fixture.counted("sluice_status_conflicts_total").await;
+        fixture
+            .wait_for_lease_names("staging", "holder", &held)
+            .await;
+        fixture
+            .wait_for_metric("sluice_unknown_outcomes_total")
+            .await;
+        fixture
+            .wait_for_metric("sluice_status_conflicts_total")
+            .await;
         // The history checker verifies that the other two names never had overlapping holders.
         fixture.finish().await;
     }

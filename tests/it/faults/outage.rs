@@ -32,8 +32,8 @@ async fn start_behind(proxy: &Proxy, fixture: &Fixture, controllers: usize) {
     for _ in 0..controllers {
         fixture.start_controller();
     }
-    fixture.ready().await;
-    fixture.one_runs_one_waits().await;
+    fixture.wait_for_controllers().await;
+    fixture.create_holder_and_waiter().await;
 }
 
 /// Simulates an outage during which `a` terminates. The next grant must follow soon after the server recovers.
@@ -42,10 +42,10 @@ async fn recovers_from(builder: FixtureBuilder, controllers: usize, link: Link, 
     let proxy = Proxy::to_server(&fixture);
     start_behind(&proxy, &fixture, controllers).await;
     proxy.set(link);
-    fixture.end("a").await;
+    fixture.terminate_pod("a").await;
     // The length of the outage is part of the test, so this sleep waits for no condition.
     tokio::time::sleep(outage).await;
-    assert!(fixture.get("b").await.is_gated());
+    assert!(fixture.get_pod("b").await.is_gated());
     proxy.set(Link::Healthy);
     let recovered = Instant::now();
     let seconds = match link {
@@ -53,8 +53,8 @@ async fn recovers_from(builder: FixtureBuilder, controllers: usize, link: Link, 
         _ => RECOVERY_SECONDS,
     };
     fixture
-        .within(seconds, "the next grant", async || {
-            !fixture.get("b").await.is_gated()
+        .wait_at_most(Duration::from_secs(seconds), "the next grant", async || {
+            !fixture.get_pod("b").await.is_gated()
         })
         .await;
     let took = recovered.elapsed().as_secs_f64();
@@ -104,9 +104,11 @@ mod timed {
         let proxy = Proxy::to_server(&fixture);
         start_behind(&proxy, &fixture, 1).await;
         proxy.drop_connections().await;
-        fixture.end("a").await;
-        let is_granted = async || !fixture.get("b").await.is_gated();
-        fixture.within(20, "the next grant", is_granted).await;
+        fixture.terminate_pod("a").await;
+        let is_granted = async || !fixture.get_pod("b").await.is_gated();
+        fixture
+            .wait_at_most(Duration::from_secs(20), "the next grant", is_granted)
+            .await;
         fixture.finish().await;
     }
 }
@@ -136,9 +138,9 @@ mod long {
             let before = holder().await;
             proxy.set(Link::Slow);
             let end = Instant::now() + outage_duration();
-            fixture.end("a").await;
+            fixture.terminate_pod("a").await;
             let slow = Instant::now();
-            fixture.granted("b").await;
+            fixture.wait_for_granted("b").await;
             eprintln!(
                 "a grant while responses are slow: {:.1} s",
                 slow.elapsed().as_secs_f64()
@@ -148,7 +150,7 @@ mod long {
                 tokio::time::sleep(Duration::from_secs(1)).await;
             }
             proxy.set(Link::Healthy);
-            assert!(!fixture.crashed());
+            assert!(!fixture.has_crashed());
             fixture.finish().await;
         }
 
@@ -159,20 +161,22 @@ mod long {
             let fixture = builder.controllers(0).start().await;
             let proxy = Proxy::to_server(&fixture);
             start_behind(&proxy, &fixture, 1).await;
-            fixture.limit("db", 2).await;
+            fixture.create_ready_limit("db", 2).await;
             for name in ["alive", "dead"] {
                 let claim = fixture.claim(name).slots("db", 1).short_lease();
                 claim.create().await;
-                fixture.claim_granted(name).await;
+                fixture.wait_for_claim_granted(name).await;
             }
             proxy.set(Link::Reset);
-            fixture.end("a").await;
+            fixture.terminate_pod("a").await;
             // Both leases of 15 s elapse during the outage, so this sleep waits for no condition.
             tokio::time::sleep(Duration::from_secs(OUTAGE_SECONDS)).await;
             proxy.set(Link::Healthy);
-            fixture.granted("b").await;
+            fixture.wait_for_granted("b").await;
             assert!(fixture.renew_claim("alive", 1).await, "it was revoked");
-            fixture.claim_is("dead", ClaimPhase::Revoked).await;
+            fixture
+                .wait_for_claim_phase("dead", ClaimPhase::Revoked)
+                .await;
             fixture.finish().await;
         }
     }

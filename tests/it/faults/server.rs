@@ -4,7 +4,7 @@
 use serde_json::json;
 use sluice_testenv::{Component, ControlPlane, FakeNodes, NodeOptions, Options};
 
-use crate::support::{Fixture, PodFacts as _, crds_are_served};
+use crate::support::{Fixture, PodFacts as _, wait_for_crds};
 
 const PODS: usize = 40;
 
@@ -23,11 +23,11 @@ mod long {
             .on(plane, Some(nodes))
             .start()
             .await;
-        fixture.limit("gpu", 3).await;
+        fixture.create_ready_limit("gpu", 3).await;
         fixture
-            .limit_with("db", json!({"slots": 2, "settleSeconds": 1}))
+            .create_limit("db", json!({"slots": 2, "settleSeconds": 1}))
             .await;
-        fixture.lock("door").await;
+        fixture.create_ready_lock("door").await;
         for index in 0..PODS {
             let slots = ["gpu", "gpu, db", "db", "gpu=2"][index % 4];
             let pod = fixture
@@ -43,9 +43,9 @@ mod long {
         }
         for share in [PODS / 4, PODS / 2] {
             fixture
-                .eventually(&format!("{share} pods to terminate"), async || {
+                .wait_for(&format!("{share} pods to terminate"), async || {
                     fixture
-                        .all_pods()
+                        .list_pods()
                         .await
                         .iter()
                         .filter(|pod| pod.is_terminal())
@@ -59,11 +59,11 @@ mod long {
                 .start_component(Component::ApiServer)
                 .await
                 .unwrap();
-            crds_are_served(&fixture.client()).await;
+            wait_for_crds(&fixture.client()).await;
         }
-        fixture.all_succeeded().await;
+        fixture.wait_for_all_succeeded().await;
         assert!(
-            !fixture.crashed(),
+            !fixture.has_crashed(),
             "the controller exited when the API server was killed"
         );
         fixture.finish().await;

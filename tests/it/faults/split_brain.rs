@@ -30,11 +30,11 @@ mod long {
     #[tokio::test]
     async fn two_controllers_serve_one_namespace() {
         let fixture = Fixture::builder("rivals").controllers(2).start().await;
-        fixture.limit_with("left", json!({"slots": 2})).await;
-        fixture.limit_with("right", json!({"slots": 3})).await;
-        fixture.lock_with("door", json!({})).await;
+        fixture.create_limit("left", json!({"slots": 2})).await;
+        fixture.create_limit("right", json!({"slots": 3})).await;
+        fixture.create_lock("door", json!({})).await;
         create_pods(&fixture).await;
-        fixture.all_succeeded().await;
+        fixture.wait_for_all_succeeded().await;
         fixture.finish().await;
     }
 
@@ -52,16 +52,16 @@ mod long {
                 .run_for("30ms");
             pod.worker(&format!("w{}", index % 2)).create().await;
         }
-        fixture.limit_with("left", json!({"slots": 2})).await;
+        fixture.create_limit("left", json!({"slots": 2})).await;
         fixture
-            .limit_with(
+            .create_limit(
                 "build",
                 json!({"slots": 1, "perWorker": {"idleSeconds": 0}}),
             )
             .await;
-        fixture.lock_with("door", json!({})).await;
-        fixture.limit_with("right", json!({"slots": 3})).await;
-        fixture.all_succeeded().await;
+        fixture.create_lock("door", json!({})).await;
+        fixture.create_limit("right", json!({"slots": 3})).await;
+        fixture.wait_for_all_succeeded().await;
         fixture.finish().await;
     }
 
@@ -71,19 +71,19 @@ mod long {
             .controllers(2)
             .start()
             .await;
-        fixture.limit_with("left", json!({"slots": 2})).await;
-        fixture.limit_with("right", json!({"slots": 3})).await;
-        fixture.lock_with("door", json!({})).await;
+        fixture.create_limit("left", json!({"slots": 2})).await;
+        fixture.create_limit("right", json!({"slots": 3})).await;
+        fixture.create_lock("door", json!({})).await;
         for _ in 0..3 {
             fixture.start_controller();
             fixture.kill_first();
-            fixture.ready().await;
-            let existing = fixture.all_pods().await.len();
+            fixture.wait_for_controllers().await;
+            let existing = fixture.list_pods().await.len();
             if existing == 0 {
                 create_pods(&fixture).await;
             }
         }
-        fixture.all_succeeded().await;
+        fixture.wait_for_all_succeeded().await;
         fixture.finish().await;
     }
 }

@@ -9,10 +9,10 @@ async fn controller_exits_cleanly_on_sigterm() {
     for name in ["a", "b"] {
         fixture.pod(name).slots("gpu").create().await;
     }
-    fixture.waiting("gpu", 1).await;
+    fixture.wait_for_queue_length("gpu", 1).await;
     fixture.controllers()[0].terminate();
     fixture
-        .eventually("the controller to exit", async || fixture.crashed())
+        .wait_for("the controller to exit", async || fixture.has_crashed())
         .await;
     assert_eq!(fixture.exit_codes(), [Some(0)]);
     fixture.restart_controller().await;

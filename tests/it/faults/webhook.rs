@@ -56,10 +56,14 @@ mod timed {
         api.create(&params, &configuration).await.unwrap();
         // Sooner than the regular check, which runs every ten seconds.
         fixture
-            .within(7, "the certificate to be published", async || {
-                let webhooks = api.get(name).await.unwrap().webhooks.unwrap();
-                webhooks[0].client_config.ca_bundle.is_some()
-            })
+            .wait_at_most(
+                Duration::from_secs(7),
+                "the certificate to be published",
+                async || {
+                    let webhooks = api.get(name).await.unwrap().webhooks.unwrap();
+                    webhooks[0].client_config.ca_bundle.is_some()
+                },
+            )
             .await;
         api.delete(name, &DeleteParams::default()).await.unwrap();
         fixture.finish().await;
@@ -78,8 +82,8 @@ mod long {
             let _machine = machine::reserve().await;
             let fixture = Fixture::builder("webhook").namespaces(2).start().await;
             let (affected, other) = (fixture.nth_namespace(0), fixture.nth_namespace(1));
-            affected.limit("gpu", 0).await;
-            other.limit("gpu", 1).await;
+            affected.create_ready_limit("gpu", 0).await;
+            other.create_ready_limit("gpu", 1).await;
             futures::stream::iter(0..HANGING)
                 .for_each_concurrent(16, async |number| {
                     affected
@@ -90,7 +94,7 @@ mod long {
                 })
                 .await;
             affected
-                .waiting("gpu", i64::try_from(HANGING).unwrap())
+                .wait_for_queue_length("gpu", i64::try_from(HANGING).unwrap())
                 .await;
             // The kernel accepts connections to this listener, but nothing ever responds.
             let silent = TcpListener::bind("127.0.0.1:0").unwrap();
@@ -115,10 +119,10 @@ mod long {
                 .await
                 .unwrap();
             fixture
-                .eventually("writes to hang", async || {
+                .wait_for("writes to hang", async || {
                     let started = Instant::now();
                     affected
-                        .annotate("p0", "example.com/touched", Some("yes"))
+                        .annotate_pod("p0", "example.com/touched", Some("yes"))
                         .await;
                     started.elapsed().as_secs() >= WEBHOOK_TIMEOUT_SECONDS / 2
                 })
@@ -127,15 +131,15 @@ mod long {
                 .patch_limit("gpu", json!({"spec": {"slots": HANGING}}))
                 .await;
             affected
-                .limit_is("gpu", "full", |limit| limit.number("inUse") > 100)
+                .wait_for_limit("gpu", "full", |limit| limit.number("inUse") > 100)
                 .await;
             let started = Instant::now();
             other.pod("a").slots("gpu").create().await;
             other
-                .within(
-                    UNGATE_SECONDS,
+                .wait_at_most(
+                    Duration::from_secs(UNGATE_SECONDS),
                     "the pod in the other namespace to be ungated",
-                    async || !other.get("a").await.is_gated(),
+                    async || !other.get_pod("a").await.is_gated(),
                 )
                 .await;
             eprintln!(

@@ -6,7 +6,7 @@ use kube::api::{Api, DeleteParams, ListParams};
 use serde_json::json;
 
 use super::cluster::{PolicyCluster, policy_cluster, workload};
-use crate::chart::helm::eventually;
+use crate::chart::helm::wait_for;
 use crate::support::PodFacts as _;
 
 impl PolicyCluster {
@@ -15,7 +15,7 @@ impl PolicyCluster {
         let request = json!({"annotations": {"sluice.dev/slots": "gpu"}});
         let work = workload(kind, "work", &request);
         self.create(&self.dev(), &work).await.unwrap();
-        eventually("a pod of the workload", async || {
+        wait_for("a pod of the workload", async || {
             let mut pods = self.all_pods().await?;
             pods.pop().ok_or_else(|| "no pod".to_owned())
         })
@@ -26,7 +26,7 @@ impl PolicyCluster {
     /// it. The garbage collector deletes, rather than orphans, a pod that it observes too late.
     async fn create_replica_set(&self) -> String {
         let pod = self.create_workload("ReplicaSet").await;
-        eventually("the ReplicaSet to count its pod", async || {
+        wait_for("the ReplicaSet to count its pod", async || {
             let set = self.replica_sets().get("work").await;
             match set.map_err(|error| error.to_string())?.status {
                 Some(status) if status.replicas == 1 => Ok(()),
@@ -40,7 +40,7 @@ impl PolicyCluster {
     /// Deletes the ReplicaSet, and waits until the garbage collector has removed its finalizer.
     async fn delete_replica_set(&self, params: &DeleteParams) {
         self.replica_sets().delete("work", params).await.unwrap();
-        eventually("the ReplicaSet to be deleted", async || {
+        wait_for("the ReplicaSet to be deleted", async || {
             match self.replica_sets().get_opt("work").await {
                 Ok(None) => Ok(()),
                 Ok(Some(set)) => Err(format!("{:?}", set.metadata.finalizers)),
@@ -65,7 +65,7 @@ impl PolicyCluster {
 }
 
 async fn pods_are_gone(cluster: &PolicyCluster) {
-    eventually("the pods to be gone", async || {
+    wait_for("the pods to be gone", async || {
         let left = cluster.all_pods().await?.len();
         (left == 0).then_some(()).ok_or(format!("{left} left"))
     })

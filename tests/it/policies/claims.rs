@@ -10,7 +10,7 @@ use sluice_testenv::ControlPlane;
 use super::cluster::{
     ApiResult, PolicyCluster, create, create_dry, delete_at, expect_denial, patch_at,
 };
-use crate::chart::helm::eventually;
+use crate::chart::helm::wait_for;
 
 /// Builds a claim as a user writes it.
 pub(super) fn claim(name: &str, spec: Value) -> Value {
@@ -85,7 +85,7 @@ pub(super) async fn wait_for_claim_policies(
     let dev = plane.client_as("dev", &[]).unwrap();
     let eve = plane.client_as("eve", &[]).unwrap();
     let probe = claim("probe", one_slot_spec());
-    eventually("admission to set spec.user of claims", async || {
+    wait_for("admission to set spec.user of claims", async || {
         let created = create_dry(&dev, namespace, &probe).await?;
         match &created.data["spec"]["user"] {
             Value::String(user) if user == "dev" => Ok(()),
@@ -98,7 +98,7 @@ pub(super) async fn wait_for_claim_policies(
     forged["spec"]["user"] = "eve".into();
     let path = path(namespace, "probe");
     let status = format!("{path}/status");
-    eventually("invalid claim writes to be denied", async || {
+    wait_for("invalid claim writes to be denied", async || {
         expect_denial("claim", create_dry(&dev, namespace, &forged).await)?;
         expect_denial("claim-guard", delete_at(&eve, &path, true).await)?;
         expect_denial("claim-cage", delete_at(controller, &path, true).await)?;

@@ -12,7 +12,7 @@ use tokio::sync::OnceCell;
 use super::claims::wait_for_claim_policies;
 pub(super) use super::manifests::{annotated, labelled, pod, requesting_pod, workload};
 use super::replicas::Replicas;
-use crate::chart::helm::{Helm, NAMESPACE, RELEASE, eventually};
+use crate::chart::helm::{Helm, NAMESPACE, RELEASE, wait_for};
 
 /// Name of the scheduling gate.
 pub(super) const GATE: &str = "sluice.dev/slots";
@@ -112,7 +112,7 @@ async fn wait_for_policies(plane: &ControlPlane) {
     let limit = json!({"apiVersion": "sluice.dev/v1alpha1", "kind": "ConcurrencyLimit",
         "metadata": {"name": "probe"}, "spec": {"slots": 1}});
     let waiting = requesting_pod("waiting");
-    eventually("pods to be gated and labelled", async || {
+    wait_for("pods to be gated and labelled", async || {
         let created = create_dry(&dev, &namespace, &waiting).await?;
         is_gated(&created)
             .then_some(())
@@ -121,7 +121,7 @@ async fn wait_for_policies(plane: &ControlPlane) {
     .await;
     create(&dev, &namespace, &waiting).await.unwrap();
     create(&dev, &namespace, &limit).await.unwrap();
-    eventually("edits to increment the attempt", async || {
+    wait_for("edits to increment the attempt", async || {
         let edit = annotated("sluice.dev/slots", "db");
         let edited = patch(&dev, &namespace, "waiting", "", &edit, true).await?;
         let attempt = annotation(&edited, "sluice.dev/attempt");
@@ -136,7 +136,7 @@ async fn wait_for_policies(plane: &ControlPlane) {
     let label = labelled("sluice.dev/worker", "x");
     let open = json!({"spec": {"schedulingGates": null}});
     let status = json!({"status": {"waiting": 1}});
-    eventually("invalid writes to be denied", async || {
+    wait_for("invalid writes to be denied", async || {
         expect_denial(
             "request",
             create_dry(&dev, &namespace, &pod("bad", bad.clone())).await,
@@ -191,7 +191,7 @@ impl PolicyCluster {
             .delete(&self.namespace, &DeleteParams::default())
             .await;
         deleted.unwrap();
-        eventually("the namespace to be deleted", async || {
+        wait_for("the namespace to be deleted", async || {
             let found = namespaces.get_opt(&self.namespace).await;
             let left = found.map_err(|error| error.to_string())?;
             left.map_or(Ok(()), |left| Err(format!("{:?}", left.status)))

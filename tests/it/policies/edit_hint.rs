@@ -4,7 +4,7 @@
 use serde_json::json;
 
 use super::cluster::{PolicyCluster, annotated, assert_denied, labelled, pod, workload};
-use crate::chart::helm::eventually;
+use crate::chart::helm::wait_for;
 
 by_policy_and_webhook! {
     late_annotations_are_reported,
@@ -52,7 +52,7 @@ async fn late_annotations_are_reported(cluster: PolicyCluster) {
         ("pod/plain", "sluice.io/slots=db", unknown),
         ("job/plain", "sluice.dev/slots=db", "an existing Job wait"),
     ] {
-        eventually(warning, async || {
+        wait_for(warning, async || {
             let stderr = annotate(&cluster, "operator", object, annotation);
             let is_only_warning = stderr.starts_with("Warning:") && stderr.lines().count() == 1;
             let is_expected = is_only_warning && stderr.contains(warning);

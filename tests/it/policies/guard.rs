@@ -7,7 +7,7 @@ use super::cluster::{
     PolicyCluster, annotated, annotation, assert_denied, bind, create, denial_message, is_gated,
     labelled, limit_status, patch_at, pod, policy_cluster,
 };
-use crate::chart::helm::eventually;
+use crate::chart::helm::wait_for;
 use crate::support::tools::{run_to_exit, words};
 
 /// Returns patches that no user can apply to an ungated pod, each with its denial message.
@@ -100,7 +100,7 @@ async fn namespaced_bypass_has_no_effect() {
     }
     let open = json!({"spec": {"schedulingGates": null}});
     let team = cluster.plane.client_as("team", &[]).unwrap();
-    eventually("the role bindings to take effect", async || {
+    wait_for("the role bindings to take effect", async || {
         denial_message("guard", cluster.edit(&team, "pod", &open).await).map(|_| ())
     })
     .await;

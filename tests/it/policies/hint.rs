@@ -14,7 +14,7 @@ use sluice_testenv::{ControlPlane, Options};
 
 use super::cluster::{PolicyCluster, create, create_dry, pod, policy_cluster, workload};
 use super::grammar::{WORKLOADS, whole_job};
-use crate::chart::helm::{Helm, eventually};
+use crate::chart::helm::{Helm, wait_for};
 use crate::support::SLUICE;
 use crate::support::tools::run_to_exit;
 
@@ -58,7 +58,7 @@ impl PolicyCluster {
     pub(super) async fn with_warnings(prefix: &str) -> Self {
         let cluster = policy_cluster(prefix).await;
         let typo = pod("typo", json!({"annotations": {"sluice.dev/slot": "gpu"}}));
-        eventually("warnings", async || match cluster.apply_warnings(&typo) {
+        wait_for("warnings", async || match cluster.apply_warnings(&typo) {
             warnings if warnings.contains("Warning:") => Ok(()),
             warnings => Err(warnings),
         })
@@ -154,7 +154,7 @@ async fn requests_of_a_scheduling_gang_cause_a_warning() {
             None,
         ),
     ] {
-        eventually("the expected warnings", async || {
+        wait_for("the expected warnings", async || {
             // Until the mutating policies are loaded, the validating ones may deny the object.
             create_dry(&plane.client(), &cluster.namespace, &object).await?;
             let warnings = cluster.apply_warnings(&object);
@@ -367,7 +367,7 @@ async fn misplaced_third_party_annotations_cause_a_warning() {
                 "names": {"plural": plural, "kind": kind},
                 "versions": [{"name": "v1", "served": true, "storage": true, "schema": {"openAPIV3Schema": free}}]}});
         create(&admin, "", &crd).await.unwrap();
-        eventually("the third-party CRD to be served", async || {
+        wait_for("the third-party CRD to be served", async || {
             let object = third_party_object(tool, [&nothing, &nothing, &nothing]);
             create_dry(&admin, &cluster.namespace, &object)
                 .await
@@ -436,7 +436,7 @@ fn limit(spec: &Value) -> Value {
 async fn slot_names_without_effect_cause_a_warning() {
     let cluster = policy_cluster("hint-names").await;
     let list = json!(["amber", "birch", "cedar"]);
-    eventually("the warning", async || {
+    wait_for("the warning", async || {
         match cluster.apply_warnings(&limit(&json!({"slotNames": list}))) {
             text if text.contains("3 names but 1 slot: set spec.slots: 3") => Ok(()),
             text => Err(text),
@@ -472,7 +472,7 @@ async fn pause_is_never_dropped_silently() {
     let mut spec = json!({"slots": 2, "slotNames": ["amber", "birch"]});
     let unpaused = limit(&spec);
     spec["pausedNames"] = json!({"amber": "a \"full\" disk", "birch": null});
-    eventually("the warning", async || {
+    wait_for("the warning", async || {
         match cluster.apply_warnings(&limit(&spec)) {
             text if text.contains("an entry of spec.pausedNames has no value") => Ok(()),
             text => Err(text),
@@ -508,7 +508,7 @@ async fn update_repeats_name_warning_only_if_cause_changes() {
         spec[field] = value;
         cluster.apply_warnings(&limit(&spec))
     };
-    eventually("the warning", async || match update("slots", json!(1)) {
+    wait_for("the warning", async || match update("slots", json!(1)) {
         text if text.contains("3 names but 1 slot") => Ok(()),
         text => Err(text),
     })
@@ -541,7 +541,7 @@ async fn permanent_manifest_for_a_lock_created_on_demand_causes_a_warning() {
     let expected = "still has spec.idleSeconds";
     for flag in ["--server-side=false", "--server-side"] {
         let warnings = |spec| cluster.apply_warnings_with(flag, &lock(spec));
-        eventually("the warning", async || match warnings(json!({})) {
+        wait_for("the warning", async || match warnings(json!({})) {
             text if text.contains(expected) => Ok(()),
             text => Err(text),
         })
@@ -567,7 +567,7 @@ async fn capped_priority_causes_a_warning() {
         sluice.args(["--timeout", "2s", "--priority", priority, "--", "true"]);
         run_to_exit(&mut sluice).2
     };
-    eventually("the warning", async || match stderr("10") {
+    wait_for("the warning", async || match stderr("10") {
         text if text.contains("warning: --priority:") && text.contains("lowered to 0") => Ok(()),
         text => Err(text),
     })
@@ -595,7 +595,7 @@ async fn unmatched_family_setting_has_the_same_warning_as_its_event() {
         ("a/b/c", "w"),
         ("kubernetes.io/hostname", "w"),
     ] {
-        eventually("the warning", async || match warnings(label, worker) {
+        wait_for("the warning", async || match warnings(label, worker) {
             (text, Some(expected)) if text.contains(&expected) => Ok(()),
             other => Err(format!("{other:?}")),
         })

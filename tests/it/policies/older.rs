@@ -16,7 +16,7 @@ use super::cluster::{
     denial_message, is_gated, patch, patch_at, pod, requesting_pod,
 };
 use super::replicas::{CONFIGURATION, Replicas, wait_until_gating};
-use crate::chart::helm::{Helm, NAMESPACE, RELEASE, eventually};
+use crate::chart::helm::{Helm, NAMESPACE, RELEASE, wait_for};
 use crate::support::SLUICE;
 use crate::support::tools::run_to_exit;
 
@@ -59,7 +59,7 @@ impl WebhookRelease {
             json!([{"op": "copy", "from": "/webhooks/0", "path": "/webhooks/-"},
                 {"op": "replace", "path": "/webhooks/5/name", "value": "more.sluice.dev"}]),
         ] {
-            eventually(&format!("{edit} to be denied"), async || {
+            wait_for(&format!("{edit} to be denied"), async || {
                 let result = patch_at(&account, CONFIGURATION, &edit, true).await;
                 denial_message("webhook-cage", result).map(|_| ())
             })
@@ -80,7 +80,7 @@ impl WebhookRelease {
         let admin = self.plane.client();
         let edited = patch_at(&admin, CONFIGURATION, &edits.collect(), false).await;
         edited.unwrap();
-        eventually(
+        wait_for(
             "a denial due to the untrusted certificate",
             async || match self.create_dry_run(&requesting_pod("asking")).await {
                 Err(error) if error.contains("failed calling webhook") => Ok(()),
@@ -172,7 +172,7 @@ impl WebhookRelease {
     async fn uninstall_without_hooks_blocks_no_pods(&self) {
         let uninstall = ["uninstall", RELEASE, "-n", NAMESPACE, "--no-hooks"];
         self.helm.run(&uninstall).await.unwrap();
-        eventually("pods to be created without a gate", async || {
+        wait_for("pods to be created without a gate", async || {
             match self.create_dry_run(&requesting_pod("asking")).await? {
                 created if is_gated(&created) => Err("gated".to_owned()),
                 _ => Ok(()),
@@ -189,7 +189,7 @@ impl WebhookRelease {
         let notes = self.helm.install(&values).await.unwrap();
         assert!(notes.contains("WARNING: admission.policy"), "{notes}");
         // A pod with a request but without a gate would start without being counted.
-        let message = eventually("the policies to be active", async || {
+        let message = wait_for("the policies to be active", async || {
             denial_message("request", self.create_dry_run(&requesting_pod("pod")).await)
         })
         .await;
@@ -206,7 +206,7 @@ impl WebhookRelease {
         self.manual_edits().await;
 
         let mut manual = claim("claim", json!({"locks": [{"lock": "deploy"}]}));
-        let message = eventually("the claim policy to be active", async || {
+        let message = wait_for("the claim policy to be active", async || {
             denial_message("claim", self.create_dry_run(&manual).await)
         })
         .await;
@@ -224,7 +224,7 @@ impl WebhookRelease {
             patch(&self.dev, &self.namespace, "pod", "", &edit, dry).await
         };
         let open = json!({"spec": {"schedulingGates": null}});
-        eventually("the guard to be active", async || {
+        wait_for("the guard to be active", async || {
             denial_message("guard", edit(open.clone(), true).await).map(|_| ())
         })
         .await;

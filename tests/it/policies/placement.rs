@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde_json::{Value, json};
 
 use super::cluster::{PolicyCluster, annotated, create, create_dry, is_gated, pod, workload};
-use crate::chart::helm::eventually;
+use crate::chart::helm::wait_for;
 
 const REQUESTS: [(&str, &str); 3] = [
     ("sluice.dev/slots", "db"),
@@ -283,7 +283,7 @@ async fn edit_of_a_whole_job_gets_a_warning_only_after_its_grant() {
         annotated("sluice.dev/granted", "{}"),
     )
     .await;
-    eventually("the warning", async || match &grow().await[..] {
+    wait_for("the warning", async || match &grow().await[..] {
         [warning] if warning.contains("already has its slots") => Ok(()),
         other => Err(format!("{other:?}")),
     })

@@ -14,7 +14,7 @@ use sluice_testenv::{ControlPlane, Options};
 use self::table::Table;
 use super::cluster::{OLDEST, annotation, create_dry, is_gated, pod, workload};
 use super::replicas::Replicas;
-use crate::chart::helm::{Helm, eventually};
+use crate::chart::helm::{Helm, wait_for};
 use crate::chart::running_release::RunningRelease;
 use crate::support::tools::{run_to_exit, words};
 use crate::support::{Fixture, SLUICE};
@@ -67,7 +67,7 @@ async fn by_webhook() {
 
 /// Waits until a tenant's new pod gets this request, or none.
 async fn expect_request(plane: &ControlPlane, slots: Option<&str>) {
-    eventually("the rules to take effect", async || {
+    wait_for("the rules to take effect", async || {
         let created = create_dry(&plane.client(), "tenant", &pod("probe", json!({}))).await?;
         let actual = (annotation(&created, "sluice.dev/slots"), is_gated(&created));
         (actual == (slots, slots.is_some()))
@@ -151,7 +151,7 @@ async fn workloads_wait_like_pods(fixture: &Fixture) {
     job["metadata"]["annotations"] = json!({"sluice.dev/slots": "shared/movers"});
     sluice(plane, "set slots shared/batch 9");
     create("shared", job).await;
-    let name = eventually("the Job's pod", async || {
+    let name = wait_for("the Job's pod", async || {
         let names = kubectl(plane, "get pods -n shared -o name");
         names.lines().next().map(str::to_owned).ok_or(names.clone())
     })
@@ -166,7 +166,7 @@ async fn workloads_wait_like_pods(fixture: &Fixture) {
 
 /// Waits until a `sluice` command prints `expected`, and returns its output.
 async fn expect_output(plane: &ControlPlane, line: &str, expected: &str) -> String {
-    eventually(
+    wait_for(
         &format!("`sluice {line}` to print {expected:?}"),
         async || {
             let (_, stdout, stderr) = run_to_exit(&mut sluice_command(plane, line));

@@ -12,7 +12,7 @@ use serde_json::json;
 use sluice_testenv::ControlPlane;
 
 use super::cluster::{create_dry, is_gated, patch_at, requesting_pod};
-use crate::chart::helm::{NAMESPACE, eventually};
+use crate::chart::helm::{NAMESPACE, wait_for};
 use crate::chart::process::{Process, Program};
 use crate::support::Proxy;
 
@@ -61,7 +61,7 @@ impl Replicas {
     /// Starts another replica, and routes requests to it once it is ready.
     pub(super) async fn add(&mut self, plane: &ControlPlane) {
         let mut process = self.program.clone().start(plane.directory());
-        process.ready().await;
+        process.wait_for_ready().await;
         self.running.push(process);
         self.proxy.set_upstreams(&self.addresses());
     }
@@ -92,7 +92,7 @@ impl Replicas {
 async fn controller_pod(client: &Client) -> Pod {
     let pods: Api<Pod> = Api::namespaced(client.clone(), NAMESPACE);
     let ours = ListParams::default().labels("app.kubernetes.io/component=controller");
-    eventually("a pod of the Deployment with a webhook", async || {
+    wait_for("a pod of the Deployment with a webhook", async || {
         let found = pods.list(&ours).await.map_err(|error| error.to_string())?;
         let serves = |pod: &Pod| {
             let arguments = pod.spec.as_ref()?.containers[0].args.as_ref()?;
@@ -108,7 +108,7 @@ async fn controller_pod(client: &Client) -> Pod {
 /// Waits until the webhook gates a pod that requests slots.
 pub(super) async fn wait_until_gating(client: &Client, namespace: &str) {
     let probe = requesting_pod("asking");
-    eventually("pods to be gated", async || {
+    wait_for("pods to be gated", async || {
         match create_dry(client, namespace, &probe).await? {
             created if is_gated(&created) => Ok(()),
             created => Err(format!("{created:?}")),

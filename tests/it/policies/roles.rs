@@ -4,7 +4,7 @@
 use std::process::Command;
 
 use super::cluster::{PolicyCluster, policy_cluster};
-use crate::chart::helm::eventually;
+use crate::chart::helm::wait_for;
 use crate::support::SLUICE;
 use crate::support::tools::{run_to_exit, words};
 
@@ -38,7 +38,7 @@ async fn admin_changes_limits_and_viewer_only_reads_them() {
         let mut kubectl = cluster.plane.kubectl(&words(&bind)[1..]).unwrap();
         let (code, _, stderr) = run_to_exit(kubectl.args(["-n", &cluster.namespace]));
         assert_eq!(code, Some(0), "{stderr}");
-        eventually("the role to apply", async || run_as(&cluster, user, read)).await;
+        wait_for("the role to apply", async || run_as(&cluster, user, read)).await;
     }
 
     for line in [

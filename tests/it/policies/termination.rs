@@ -10,7 +10,7 @@ use sluice_testenv::kubelet::recordings;
 use super::cluster::{
     PolicyCluster, assert_denied, bind, delete_at, denial_message, patch_at, policy_cluster,
 };
-use crate::chart::helm::eventually;
+use crate::chart::helm::wait_for;
 
 const FINALIZER: &str = "sluice.dev/confirm-end";
 
@@ -75,7 +75,7 @@ async fn kubelet_confirms_pod_termination() {
     cluster.create_bound_pod("succeeded", true).await;
     let succeeded = status("Succeeded", &terminated());
     // The API server loads the policy shortly after its install.
-    eventually("termination to be confirmed", async || {
+    wait_for("termination to be confirmed", async || {
         if cluster
             .has_finalizer_after_report("succeeded", &succeeded)
             .await
@@ -125,7 +125,7 @@ async fn policy_accepts_only_proofs_from_kubelet_recordings() {
         );
         patch_at(&kubelet, &path, status, true).await.unwrap()
     };
-    eventually("the policy to be active", async || {
+    wait_for("the policy to be active", async || {
         if has_finalizer(&dry_run("live", &status("Failed", &terminated())).await) {
             Err("the finalizer is still present".to_owned())
         } else {
@@ -180,7 +180,7 @@ async fn unscheduled_pod_needs_no_confirmation() {
     cluster.edited(&controller, "pod", &open_gate).await;
     cluster.delete("pod", "").await;
     let path = format!("/api/v1/namespaces/{}/pods/pod", cluster.namespace);
-    eventually("the pod to be gone", async || {
+    wait_for("the pod to be gone", async || {
         match patch_at(&cluster.plane.client(), &path, &json!({}), true).await {
             Ok(pod) => Err(format!("{:?}", pod.metadata.finalizers)),
             Err(_) => Ok(()),

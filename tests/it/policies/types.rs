@@ -6,13 +6,13 @@ use kube::Api;
 use kube::api::ListParams;
 
 use super::cluster::policy_cluster;
-use crate::chart::helm::eventually;
+use crate::chart::helm::wait_for;
 
 #[tokio::test]
 async fn policies_have_no_type_check_warnings() {
     let admin = policy_cluster("types").await.plane.client();
     let policies: Api<ValidatingAdmissionPolicy> = Api::all(admin);
-    eventually("checked policies without warnings", async || {
+    wait_for("checked policies without warnings", async || {
         let listed = policies.list(&ListParams::default()).await;
         let listed = listed.map_err(|error| error.to_string())?.items;
         assert!(listed.len() > 10, "{} policies", listed.len());

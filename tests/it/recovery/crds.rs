@@ -21,21 +21,21 @@ async fn commands_name_a_missing_crd() {
         .on(plane.await.unwrap(), None)
         .start()
         .await;
-    fixture.limit("gpu", 1).await;
-    fixture.lock("a").await;
+    fixture.create_ready_limit("gpu", 1).await;
+    fixture.create_ready_lock("a").await;
 
     // First the API group remains, and then it is gone too.
     for crds in [
         "slotclaims.sluice.dev",
         "concurrencylimits.sluice.dev locks.sluice.dev",
     ] {
-        fixture.kubectl(&format!("delete crd {crds}"));
+        fixture.run_kubectl(&format!("delete crd {crds}"));
         for (line, code) in [
             ("run --slots gpu --if-unavailable proceed -- true", 123),
             ("hold lock/a --for 1h", 123),
             ("release claim/a --ignore-not-found", 1),
         ] {
-            let (found, _, stderr) = run_to_exit(&mut fixture.sluice_here(line));
+            let (found, _, stderr) = run_to_exit(&mut fixture.sluice_command(line));
             assert_eq!(found, Some(code), "{line}: {stderr}");
             let cause = "CRD slotclaims.sluice.dev is not installed";
             assert!(stderr.contains(cause), "{line}: {stderr}");
@@ -47,17 +47,17 @@ async fn commands_name_a_missing_crd() {
 async fn outdated_crd_is_reported(fixture: &Fixture) {
     fixture.remove_from_crd("maxSlotsPerNamespace");
     fixture
-        .eventually(
+        .wait_for(
             "the field to disappear from the served schema",
             async || {
-                let document = fixture.kubectl(&format!("get --raw {DOCUMENT}"));
+                let document = fixture.run_kubectl(&format!("get --raw {DOCUMENT}"));
                 !document.contains("maxSlotsPerNamespace")
             },
         )
         .await;
     fixture.restart_controller().await;
     fixture
-        .limit_is("gpu", "reporting an outdated CRD", |it| {
+        .wait_for_limit("gpu", "reporting an outdated CRD", |it| {
             let lacks = "ConcurrencyLimit.spec.maxSlotsPerNamespace";
             it.has_condition("Unguarded", ["True", "CrdsOutdated"], lacks)
         })
@@ -73,20 +73,20 @@ async fn outdated_crd_is_reported(fixture: &Fixture) {
     }
     fixture.plane().install_crds().await.unwrap();
     fixture
-        .limit_is("gpu", "no longer reporting an outdated CRD", |it| {
-            it.holds("Unguarded").is_none()
+        .wait_for_limit("gpu", "no longer reporting an outdated CRD", |it| {
+            it.true_condition_reason("Unguarded").is_none()
         })
         .await;
 }
 
 async fn invalid_stored_spec_quarantines_only_that_limit(fixture: &Fixture) {
-    fixture.limit("sane", 1).await;
-    fixture.limit("odd", 1).await;
-    fixture.holder("holder", "odd").await;
+    fixture.create_ready_limit("sane", 1).await;
+    fixture.create_ready_limit("odd", 1).await;
+    fixture.create_granted_pod("holder", "odd").await;
     fixture.remove_from_crd("settleSeconds/minimum");
     let invalid = json!({"metadata": {"labels": {"try": "1"}}, "spec": {"settleSeconds": -5}});
     fixture
-        .eventually("the server to accept the invalid spec", async || {
+        .wait_for("the server to accept the invalid spec", async || {
             fixture
                 .try_patch_limit("odd", invalid.clone())
                 .await
@@ -94,17 +94,17 @@ async fn invalid_stored_spec_quarantines_only_that_limit(fixture: &Fixture) {
         })
         .await;
     fixture
-        .limit_is("odd", "quarantined", |it| {
-            it.holds("Quarantined") == Some("NotUnderstood")
+        .wait_for_limit("odd", "quarantined", |it| {
+            it.true_condition_reason("Quarantined") == Some("NotUnderstood")
         })
         .await;
     fixture.pod("waits").slots("odd").create().await;
-    fixture.holder("fine", "sane").await;
-    fixture.event("waits", "LimitQuarantined").await;
-    fixture.holders("odd", ["holder"]).await;
+    fixture.create_granted_pod("fine", "sane").await;
+    fixture.wait_for_event("waits", "LimitQuarantined").await;
+    fixture.wait_for_holders("odd", ["holder"]).await;
     let sane = json!({"slots": 2, "settleSeconds": 5});
     fixture.edit_limit("odd", sane).await;
-    fixture.granted("waits").await;
+    fixture.wait_for_granted("waits").await;
 }
 
 mod long {
@@ -120,39 +120,39 @@ mod long {
             .on(plane, Some(nodes))
             .start()
             .await;
-        fixture.one_runs_one_waits().await;
+        fixture.create_holder_and_waiter().await;
 
-        fixture.kubectl("delete crd concurrencylimits.sluice.dev locks.sluice.dev");
+        fixture.run_kubectl("delete crd concurrencylimits.sluice.dev locks.sluice.dev");
         let crds: Api<CustomResourceDefinition> = Api::all(fixture.client());
         fixture
-            .eventually("the CRD to be gone", async || {
+            .wait_for("the CRD to be gone", async || {
                 let found = crds.get_opt("concurrencylimits.sluice.dev").await;
                 found.unwrap().is_none()
             })
             .await;
-        fixture.event("gpu", "GoneWhileHeld").await;
-        fixture.event("b", "LimitNotFound").await;
+        fixture.wait_for_event("gpu", "GoneWhileHeld").await;
+        fixture.wait_for_event("b", "LimitNotFound").await;
         fixture
-            .counted("sluice_watch_errors_total{kind=\"limit\"}")
+            .wait_for_metric("sluice_watch_errors_total{kind=\"limit\"}")
             .await;
         fixture.pod("c").slots("gpu").create().await;
 
         fixture.plane().install_crds().await.unwrap();
-        fixture.limit_with("gpu", json!({"slots": 1})).await;
+        fixture.create_limit("gpu", json!({"slots": 1})).await;
         fixture
-            .within(
-                WATCH_RECOVERY_SECONDS,
+            .wait_at_most(
+                Duration::from_secs(WATCH_RECOVERY_SECONDS),
                 "the limit to be fenced",
-                async || fixture.limit_now("gpu").await.is_fenced(),
+                async || fixture.get_limit("gpu").await.is_fenced(),
             )
             .await;
-        assert!(!fixture.crashed(), "the controller crashed");
-        fixture.holders("gpu", ["a"]).await;
-        fixture.is_gated("b").await;
-        fixture.is_gated("c").await;
-        fixture.end("a").await;
-        fixture.granted("b").await;
-        fixture.is_gated("c").await;
+        assert!(!fixture.has_crashed(), "the controller crashed");
+        fixture.wait_for_holders("gpu", ["a"]).await;
+        fixture.assert_gated("b").await;
+        fixture.assert_gated("c").await;
+        fixture.terminate_pod("a").await;
+        fixture.wait_for_granted("b").await;
+        fixture.assert_gated("c").await;
         outdated_crd_is_reported(&fixture).await;
         invalid_stored_spec_quarantines_only_that_limit(&fixture).await;
         fixture.finish().await;

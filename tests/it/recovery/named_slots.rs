@@ -30,20 +30,23 @@ async fn recreated_limit_adopts_pod_and_claim_names() {
     let fixture = Fixture::new("names-recreated").await;
     let mut spec = three_names();
     spec["pausedNames"] = json!({"amber": "disk full"});
-    fixture.granting("staging", spec).await;
-    assert_eq!(fixture.named_holder("pod", "staging").await, "birch");
+    fixture.create_ready_limit_with("staging", spec).await;
+    assert_eq!(fixture.create_named_holder("pod", "staging").await, "birch");
     fixture.claim("claim").slots("staging", 1).create().await;
-    assert_eq!(fixture.claim_names("claim").await, "cedar");
+    assert_eq!(fixture.wait_for_claim_names("claim").await, "cedar");
     fixture.pod("waiter").slots("staging").create().await;
-    fixture.waiting("staging", 1).await;
+    fixture.wait_for_queue_length("staging", 1).await;
 
     // The new manifest starts with the held names, and pauses another name than the old one.
     fixture.delete_limit("staging").await;
     let spec = json!({
         "slots": 4, "slotNames": ["cedar", "birch", "dune", "amber"], "pausedNames": {"dune": ""},
     });
-    fixture.granting("staging", spec).await;
-    assert_eq!(fixture.pod_names("waiter", "staging").await, "amber");
+    fixture.create_ready_limit_with("staging", spec).await;
+    assert_eq!(
+        fixture.wait_for_pod_names("waiter", "staging").await,
+        "amber"
+    );
     names_are_as_recorded(&fixture).await;
 
     vanished_leases_return_with_their_names(&fixture).await;
@@ -53,7 +56,7 @@ async fn recreated_limit_adopts_pod_and_claim_names() {
 
 async fn names_are_as_recorded(fixture: &Fixture) {
     for (holder, name) in [("pod", "birch"), ("claim", "cedar"), ("waiter", "amber")] {
-        fixture.lease_has_names("staging", holder, name).await;
+        fixture.wait_for_lease_names("staging", holder, name).await;
     }
 }
 
@@ -63,7 +66,7 @@ async fn vanished_leases_return_with_their_names(fixture: &Fixture) {
 }
 
 async fn lease_is_rewritten_to_match_its_record(fixture: &Fixture) {
-    let limit = fixture.limit_now("staging").await;
+    let limit = fixture.get_limit("staging").await;
     let swapped = [("pod", "cedar"), ("claim", "birch"), ("waiter", "amber")];
     let swapped = swapped.map(|(holder, name)| {
         let mut lease = limit.lease(holder).unwrap().clone();
@@ -77,38 +80,54 @@ async fn lease_is_rewritten_to_match_its_record(fixture: &Fixture) {
 #[tokio::test]
 async fn duplicate_name_is_unavailable_until_both_holders_finish() {
     let fixture = Fixture::new("names-conflict").await;
-    fixture.granting("staging", three_names()).await;
-    assert_eq!(fixture.named_holder("original", "staging").await, "amber");
-    let record = fixture.running("original").await.granted().unwrap();
+    fixture
+        .create_ready_limit_with("staging", three_names())
+        .await;
+    assert_eq!(
+        fixture.create_named_holder("original", "staging").await,
+        "amber"
+    );
+    let record = fixture
+        .wait_for_running("original")
+        .await
+        .granted()
+        .unwrap();
     pod_with_record(&fixture, "copy", &record).await;
 
-    fixture.lease_has_names("staging", "copy", "amber").await;
-    let limit = fixture.limit_now("staging").await;
+    fixture
+        .wait_for_lease_names("staging", "copy", "amber")
+        .await;
+    let limit = fixture.get_limit("staging").await;
     assert_eq!(limit.names("leases"), ["original".to_owned()].into());
     assert_eq!(limit.names("adopted"), ["copy".to_owned()].into());
-    let message = fixture.event("staging", "NameConflict").await;
+    let message = fixture.wait_for_event("staging", "NameConflict").await;
     for part in ["amber", "original", "copy"] {
         assert!(message.contains(part), "{message}");
     }
 
     // Both holders fit, so only the conflict prevents the recount from making both leases.
     fixture.delete_limit("staging").await;
-    fixture.granting("staging", three_names()).await;
+    fixture
+        .create_ready_limit_with("staging", three_names())
+        .await;
     for pod in ["original", "copy"] {
-        fixture.lease_has_names("staging", pod, "amber").await;
-        fixture.running(pod).await;
+        fixture.wait_for_lease_names("staging", pod, "amber").await;
+        fixture.wait_for_running(pod).await;
     }
-    let adopted = fixture.limit_now("staging").await.names("adopted");
+    let adopted = fixture.get_limit("staging").await.names("adopted");
     assert!(!adopted.is_empty());
 
-    fixture.end("original").await;
-    fixture.holders("staging", ["copy"]).await;
-    fixture.holder("pair", "staging=2").await;
-    assert_eq!(fixture.pod_names("pair", "staging").await, "birch,cedar");
+    fixture.terminate_pod("original").await;
+    fixture.wait_for_holders("staging", ["copy"]).await;
+    fixture.create_granted_pod("pair", "staging=2").await;
+    assert_eq!(
+        fixture.wait_for_pod_names("pair", "staging").await,
+        "birch,cedar"
+    );
     fixture.pod("next").slots("staging").create().await;
-    fixture.waiting("staging", 1).await;
-    fixture.end("copy").await;
-    assert_eq!(fixture.pod_names("next", "staging").await, "amber");
+    fixture.wait_for_queue_length("staging", 1).await;
+    fixture.terminate_pod("copy").await;
+    assert_eq!(fixture.wait_for_pod_names("next", "staging").await, "amber");
 
     record_with_too_many_names_counts_as_unnamed(&fixture, record).await;
     fixture.finish().await;
@@ -116,15 +135,18 @@ async fn duplicate_name_is_unavailable_until_both_holders_finish() {
 
 /// Adds a holder while `pair` and `next` hold all names.
 async fn record_with_too_many_names_counts_as_unnamed(fixture: &Fixture, mut record: Value) {
-    fixture.end("pair").await;
-    fixture.holders("staging", ["next"]).await;
+    fixture.terminate_pod("pair").await;
+    fixture.wait_for_holders("staging", ["next"]).await;
     record["leases"][0]["slotNames"] = json!(["birch", "cedar"]);
     pod_with_record(fixture, "invalid", &record).await;
-    fixture.lease_has_names("staging", "invalid", "").await;
+    fixture.wait_for_lease_names("staging", "invalid", "").await;
     fixture.pod("blocked").slots("staging").create().await;
-    fixture.event("blocked", "UnnamedHolders").await;
-    fixture.is_gated("blocked").await;
-    fixture.running("invalid").await;
-    fixture.end("invalid").await;
-    assert_eq!(fixture.pod_names("blocked", "staging").await, "birch");
+    fixture.wait_for_event("blocked", "UnnamedHolders").await;
+    fixture.assert_gated("blocked").await;
+    fixture.wait_for_running("invalid").await;
+    fixture.terminate_pod("invalid").await;
+    assert_eq!(
+        fixture.wait_for_pod_names("blocked", "staging").await,
+        "birch"
+    );
 }

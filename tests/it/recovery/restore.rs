@@ -19,50 +19,50 @@ mod long {
         let nodes = FakeNodes::start(fixture.plane(), &[NODE], NodeOptions::default());
         let nodes = nodes.await.unwrap();
         fixture.start_controller();
-        fixture.ready().await;
-        fixture.one_runs_one_waits().await;
+        fixture.wait_for_controllers().await;
+        fixture.create_holder_and_waiter().await;
         let backup = fixture.plane().snapshot().unwrap();
 
         // The backup lacks these changes: the slot has a new holder, and there is another limit.
-        fixture.end("a").await;
-        fixture.granted("b").await;
-        fixture.limit("late", 1).await;
-        let lost = fixture.limit_now("gpu").await.number("lastToken");
+        fixture.terminate_pod("a").await;
+        fixture.wait_for_granted("b").await;
+        fixture.create_ready_limit("late", 1).await;
+        let lost = fixture.get_limit("gpu").await.number("lastToken");
 
         fixture.kill_controllers();
         drop(nodes);
         fixture.plane().restore(&backup).await.unwrap();
         let nodes = FakeNodes::take_over(fixture.plane(), &[NODE], NodeOptions::default()).unwrap();
-        let printed = fixture.sluice("quarantine --all --reason 'etcd restored'");
+        let printed = fixture.run_sluice("quarantine --all --reason 'etcd restored'");
         assert!(printed.contains("1 object quarantined"), "{printed}");
         fixture.start_controller();
-        fixture.ready().await;
+        fixture.wait_for_controllers().await;
         fixture
-            .limit_is("gpu", "quarantined", |it| {
-                it.holds("Quarantined") == Some("SetAside")
+            .wait_for_limit("gpu", "quarantined", |it| {
+                it.true_condition_reason("Quarantined") == Some("SetAside")
             })
             .await;
-        fixture.event("gpu", "Quarantined").await;
-        fixture.counted("sluice_quarantined{").await;
-        fixture.event("b", "LimitQuarantined").await;
+        fixture.wait_for_event("gpu", "Quarantined").await;
+        fixture.wait_for_metric("sluice_quarantined{").await;
+        fixture.wait_for_event("b", "LimitQuarantined").await;
 
         // Pods that finished after the backup finish again, and release their slots.
-        fixture.end("a").await;
-        fixture.holders("gpu", []).await;
-        fixture.is_gated("b").await;
+        fixture.terminate_pod("a").await;
+        fixture.wait_for_holders("gpu", []).await;
+        fixture.assert_gated("b").await;
 
-        let printed = fixture.sluice("quarantine --all --end");
+        let printed = fixture.run_sluice("quarantine --all --end");
         assert!(
             printed.contains("1 object released from quarantine"),
             "{printed}"
         );
-        fixture.event("gpu", "QuarantineEnded").await;
-        fixture.granted("b").await;
+        fixture.wait_for_event("gpu", "QuarantineEnded").await;
+        fixture.wait_for_granted("b").await;
         // New tokens are higher than those that were lost.
-        let limit = fixture.limit_now("gpu").await;
+        let limit = fixture.get_limit("gpu").await;
         let token = limit.lease("b").unwrap()["token"].as_i64().unwrap();
         assert!(token > lost, "{token} after {lost}");
-        fixture.limit("late", 1).await;
+        fixture.create_ready_limit("late", 1).await;
         fixture.finish().await;
         drop(nodes);
     }

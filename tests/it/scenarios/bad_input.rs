@@ -22,28 +22,28 @@ async fn invalid_annotation_is_reported() {
         .annotation("sluice.dev/attempt", "many")
         .create()
         .await;
-    fixture.holder("fine", "gpu").await;
-    let message = fixture.event("weight", "BadAnnotation").await;
+    fixture.create_granted_pod("fine", "gpu").await;
+    let message = fixture.wait_for_event("weight", "BadAnnotation").await;
     assert!(
         message.contains("sluice.dev/slots") && message.contains("\"gpu=0\""),
         "{message}"
     );
-    fixture.event("nothing", "BadAnnotation").await;
-    let message = fixture.event("attempt", "BadAnnotation").await;
+    fixture.wait_for_event("nothing", "BadAnnotation").await;
+    let message = fixture.wait_for_event("attempt", "BadAnnotation").await;
     assert!(message.contains("sluice.dev/attempt"), "{message}");
-    let message = fixture.event("huge", "BadAnnotation").await;
+    let message = fixture.wait_for_event("huge", "BadAnnotation").await;
     assert!(
         message.contains("at most 4096 bytes are allowed"),
         "{message}"
     );
     assert!(message.len() < 1024, "{message}");
     for name in ["weight", "nothing", "attempt", "huge"] {
-        fixture.is_gated(name).await;
+        fixture.assert_gated(name).await;
     }
     fixture
-        .annotate("weight", "sluice.dev/slots", Some("gpu"))
+        .annotate_pod("weight", "sluice.dev/slots", Some("gpu"))
         .await;
-    fixture.granted("weight").await;
+    fixture.wait_for_granted("weight").await;
     fixture.finish().await;
 }
 
@@ -52,15 +52,15 @@ async fn request_for_the_maximum_number_of_limits_is_granted() {
     let fixture = Fixture::new("longest").await;
     let keys: Vec<String> = (0..64).map(|index| format!("limit-{index}")).collect();
     for key in &keys {
-        fixture.limit_with(key, json!({"slots": 1})).await;
+        fixture.create_limit(key, json!({"slots": 1})).await;
     }
     let all = keys.join(",");
     for name in ["a", "b"] {
         fixture.pod(name).slots(&all).run_for("10ms").create().await;
     }
-    fixture.succeeded("a").await;
-    fixture.succeeded("b").await;
-    let leases = fixture.get("a").await.granted().unwrap()["leases"]
+    fixture.wait_for_succeeded("a").await;
+    fixture.wait_for_succeeded("b").await;
+    let leases = fixture.get_pod("a").await.granted().unwrap()["leases"]
         .as_array()
         .unwrap()
         .len();
@@ -72,10 +72,10 @@ async fn request_for_the_maximum_number_of_limits_is_granted() {
 async fn oversized_request_waits_until_the_limit_grows() {
     let fixture = Fixture::with_limit("exceeds", "gpu", 2).await;
     fixture.pod("big").slots("gpu=3").create().await;
-    fixture.holder("fine", "gpu=2").await;
-    let message = fixture.event("big", "ExceedsLimit").await;
+    fixture.create_granted_pod("fine", "gpu=2").await;
+    let message = fixture.wait_for_event("big", "ExceedsLimit").await;
     assert!(message.contains("gpu"), "{message}");
     fixture.edit_limit("gpu", json!({"slots": 5})).await;
-    fixture.granted("big").await;
+    fixture.wait_for_granted("big").await;
     fixture.finish().await;
 }

@@ -17,15 +17,15 @@ fn lease(uid: &str, name: &str, token: &Value) -> Value {
 async fn lease_of_a_nonexistent_pod_is_released_after_settling() {
     let fixture = Fixture::new("ghost").await;
     fixture
-        .granting("gpu", json!({"slots": 1, "settleSeconds": 1}))
+        .create_ready_limit_with("gpu", json!({"slots": 1, "settleSeconds": 1}))
         .await;
-    let token = fixture.limit_now("gpu").await.status()["lastToken"].clone();
+    let token = fixture.get_limit("gpu").await.status()["lastToken"].clone();
     let ghost = lease("00000000-0000-0000-0000-000000000000", "ghost", &token);
     let revision = fixture.forge_leases("gpu", json!([ghost])).await;
     fixture.assume(|it| it.written_by_hand(revision));
     fixture.pod("a").slots("gpu").create().await;
-    fixture.event("gpu", "PresumedRelease").await;
-    fixture.granted("a").await;
+    fixture.wait_for_event("gpu", "PresumedRelease").await;
+    fixture.wait_for_granted("a").await;
     fixture.finish().await;
 }
 
@@ -33,10 +33,10 @@ async fn lease_of_a_nonexistent_pod_is_released_after_settling() {
 async fn manually_deleted_leases_are_restored() {
     let fixture = Fixture::with_limit("wiped", "gpu", 2).await;
     for name in ["a", "b"] {
-        fixture.holder(name, "gpu").await;
+        fixture.create_granted_pod(name, "gpu").await;
     }
     fixture.pod("c").slots("gpu").create().await;
-    fixture.waiting("gpu", 1).await;
+    fixture.wait_for_queue_length("gpu", 1).await;
     let overcommitted = fixture.pod_ref("c");
     let none = json!({"leases": []});
     let error = fixture
@@ -53,81 +53,81 @@ async fn manually_deleted_leases_are_restored() {
             .except(sluice_checker::Invariant::Physical, overcommitted)
     });
     fixture
-        .limit_is("gpu", "counting both pods again", |it| {
+        .wait_for_limit("gpu", "counting both pods again", |it| {
             it.holders()
                 .is_superset(&["a".to_owned(), "b".to_owned()].into())
         })
         .await;
     for name in ["a", "b"] {
-        fixture.end(name).await;
+        fixture.terminate_pod(name).await;
     }
-    fixture.granted("c").await;
+    fixture.wait_for_granted("c").await;
     fixture.finish().await;
 }
 
 #[tokio::test]
 async fn status_with_a_newer_schema_is_not_modified() {
     let fixture = Fixture::with_limit("newer", "gpu", 1).await;
-    fixture.limit("other", 1).await;
+    fixture.create_ready_limit("other", 1).await;
     let revision = fixture
         .patch_limit_status("gpu", json!({"schema": 99}))
         .await;
     fixture.assume(|it| it.written_by_hand(revision));
-    let before = fixture.limit_now("gpu").await;
+    let before = fixture.get_limit("gpu").await;
     fixture.pod("a").slots("gpu").create().await;
-    fixture.holder("b", "other").await;
-    fixture.event("a", "LimitQuarantined").await;
+    fixture.create_granted_pod("b", "other").await;
+    fixture.wait_for_event("a", "LimitQuarantined").await;
     fixture
-        .limit_is("gpu", "quarantined", |it| {
-            it.holds("Quarantined") == Some("NotUnderstood")
+        .wait_for_limit("gpu", "quarantined", |it| {
+            it.true_condition_reason("Quarantined") == Some("NotUnderstood")
         })
         .await;
-    let limit = fixture.limit_now("gpu").await;
+    let limit = fixture.get_limit("gpu").await;
     for field in ["schema", "batch", "lastToken", "leases"] {
         assert_eq!(limit.status()[field], before.status()[field]);
     }
-    let output = fixture.sluice("get gpu");
+    let output = fixture.run_sluice("get gpu");
     assert!(output.contains("in format 99"), "{output}");
-    fixture.is_gated("a").await;
+    fixture.assert_gated("a").await;
     let revision = fixture
         .patch_limit_status("gpu", json!({"schema": 1}))
         .await;
     fixture.assume(|it| it.written_by_hand(revision));
-    fixture.granted("a").await;
+    fixture.wait_for_granted("a").await;
     fixture.finish().await;
 }
 
 #[tokio::test]
 async fn edited_informational_status_is_restored() {
     let fixture = Fixture::with_limit("unknown", "gpu", 1).await;
-    fixture.holder("a", "gpu").await;
+    fixture.create_granted_pod("a", "gpu").await;
     let revision = fixture
         .patch_limit_status("gpu", json!({"conditions": [], "waiting": 41}))
         .await;
     fixture.assume(|it| it.written_by_hand(revision));
     fixture
-        .limit_is("gpu", "reporting its conditions again", |it| {
-            it.holds("Ready") == Some("Granting") && it.number("waiting") == 0
+        .wait_for_limit("gpu", "reporting its conditions again", |it| {
+            it.true_condition_reason("Ready") == Some("Granting") && it.number("waiting") == 0
         })
         .await;
-    fixture.holders("gpu", ["a"]).await;
+    fixture.wait_for_holders("gpu", ["a"]).await;
     fixture.finish().await;
 }
 
 #[tokio::test]
 async fn limit_recounts_when_its_status_is_no_longer_fenced() {
     let fixture = Fixture::with_limit("unfenced", "gpu", 1).await;
-    fixture.holder("a", "gpu").await;
+    fixture.create_granted_pod("a", "gpu").await;
     fixture.pod("b").slots("gpu").create().await;
-    fixture.waiting("gpu", 1).await;
+    fixture.wait_for_queue_length("gpu", 1).await;
     let revision = fixture
         .patch_limit_status("gpu", json!({"fenced": false}))
         .await;
     fixture.assume(|it| it.written_by_hand(revision));
-    fixture.fenced("gpu").await;
-    fixture.holders("gpu", ["a"]).await;
-    fixture.is_gated("b").await;
-    fixture.end("a").await;
-    fixture.granted("b").await;
+    fixture.wait_for_recount("gpu").await;
+    fixture.wait_for_holders("gpu", ["a"]).await;
+    fixture.assert_gated("b").await;
+    fixture.terminate_pod("a").await;
+    fixture.wait_for_granted("b").await;
     fixture.finish().await;
 }

@@ -8,7 +8,7 @@ use crate::support::Fixture;
 async fn flapping_spec_blocks_no_pod() {
     let fixture = Fixture::with_limit("flapping", "gpu", 2).await;
     fixture
-        .job(
+        .create_job(
             "work",
             12,
             fixture.pod("unused").slots("gpu").run_for("10ms"),
@@ -21,11 +21,11 @@ async fn flapping_spec_blocks_no_pod() {
         fixture
             .edit_limit("gpu", json!({"slots": slots, "mode": mode}))
             .await;
-        if fixture.succeeded_of("work").await == 12 {
+        if fixture.get_succeeded_count("work").await == 12 {
             break;
         }
         fixture
-            .limit_is("gpu", "up to date with the edit", |it| {
+            .wait_for_limit("gpu", "up to date with the edit", |it| {
                 it.status()["observedGeneration"] == it.object().metadata.generation.unwrap()
             })
             .await;

@@ -14,7 +14,7 @@ const EXPIRY: Duration = Duration::from_millis(SHORT_LEASE_SECONDS as u64 * 1050
 /// instant just before `a` was created.
 async fn holder_and_waiter(prefix: &str) -> (Fixture, Instant) {
     let fixture = Fixture::new(prefix).await;
-    fixture.limit("gpu", 1).await;
+    fixture.create_ready_limit("gpu", 1).await;
     let since = Instant::now();
     fixture
         .claim("a")
@@ -22,9 +22,9 @@ async fn holder_and_waiter(prefix: &str) -> (Fixture, Instant) {
         .short_lease()
         .create()
         .await;
-    fixture.claim_granted("a").await;
+    fixture.wait_for_claim_granted("a").await;
     fixture.claim("b").slots("gpu", 1).create().await;
-    fixture.waiting("gpu", 1).await;
+    fixture.wait_for_queue_length("gpu", 1).await;
     (fixture, since)
 }
 
@@ -38,17 +38,13 @@ mod timed {
         let (fixture, since) = holder_and_waiter("claim-renews").await;
         for seq in 1..=6 {
             let next = Duration::from_secs(3 * seq);
-            fixture
-                .eventually("the time of the next renewal", async || {
-                    since.elapsed() >= next
-                })
-                .await;
+            sleep_until(since + next).await;
             assert!(fixture.renew_claim("a", i64::try_from(seq).unwrap()).await);
         }
         assert!(since.elapsed() > EXPIRY);
-        fixture.holders("gpu", ["a"]).await;
-        fixture.claim_granted("a").await;
-        fixture.claim_waits("b").await;
+        fixture.wait_for_holders("gpu", ["a"]).await;
+        fixture.wait_for_claim_granted("a").await;
+        fixture.assert_claim_pending("b").await;
         fixture.finish().await;
     }
 }
@@ -64,28 +60,26 @@ mod long {
         async fn unconfirmed_grant_expires_after_a_long_wait() {
             let _machine = machine::share().await;
             let fixture = Fixture::with_limit("claim-lapses", "gpu", 2).await;
-            fixture.holder("p", "gpu=2").await;
+            fixture.create_granted_pod("p", "gpu=2").await;
             for name in ["dead", "alive"] {
                 let claim = fixture.claim(name).slots("gpu", 1);
                 claim.with("leaseDurationSeconds", 20).create().await;
             }
             let since = Instant::now();
             // The claims wait for more than half of their lease.
-            fixture
-                .eventually("a long wait", async || {
-                    since.elapsed() > Duration::from_secs(11)
-                })
-                .await;
-            fixture.end("p").await;
-            fixture.claim_granted("alive").await;
+            sleep_until(since + Duration::from_secs(11)).await;
+            fixture.terminate_pod("p").await;
+            fixture.wait_for_claim_granted("alive").await;
             assert!(fixture.renew_claim("alive", 1).await);
-            fixture.claim_granted("dead").await;
+            fixture.wait_for_claim_granted("dead").await;
             let granted = Instant::now();
-            fixture.claim_is("dead", ClaimPhase::Revoked).await;
+            fixture
+                .wait_for_claim_phase("dead", ClaimPhase::Revoked)
+                .await;
             let lapsed = granted.elapsed();
             assert!(lapsed < Duration::from_secs(20), "{lapsed:?}");
-            fixture.claim_granted("alive").await;
-            fixture.holders("gpu", ["alive"]).await;
+            fixture.wait_for_claim_granted("alive").await;
+            fixture.wait_for_holders("gpu", ["alive"]).await;
             fixture.finish().await;
         }
 
@@ -101,26 +95,22 @@ mod long {
                 .with("priority", -1)
                 .create()
                 .await;
-            fixture.waiting("gpu", 2).await;
-            fixture
-                .eventually("half of the lease", async || {
-                    since.elapsed() > Duration::from_secs(8)
-                })
-                .await;
-            let before = fixture.limit_now("gpu").await.lease("a").unwrap().clone();
+            fixture.wait_for_queue_length("gpu", 2).await;
+            sleep_until(since + Duration::from_secs(8)).await;
+            let before = fixture.get_limit("gpu").await.lease("a").unwrap().clone();
             fixture.kill_controllers();
             let restarted = Instant::now();
             fixture.start_controller();
-            fixture.ready().await;
-            fixture.waiting("gpu", 2).await;
-            assert_eq!(fixture.limit_now("gpu").await.lease("a"), Some(&before));
-            let claim = fixture.claim_is("a", ClaimPhase::Revoked).await;
+            fixture.wait_for_controllers().await;
+            fixture.wait_for_queue_length("gpu", 2).await;
+            assert_eq!(fixture.get_limit("gpu").await.lease("a"), Some(&before));
+            let claim = fixture.wait_for_claim_phase("a", ClaimPhase::Revoked).await;
             assert_eq!(reason_of(&claim), "Expired");
             assert!(restarted.elapsed() >= EXPIRY, "{:?}", restarted.elapsed());
-            fixture.claim_granted("b").await;
-            fixture.claim_waits("c").await;
+            fixture.wait_for_claim_granted("b").await;
+            fixture.assert_claim_pending("c").await;
             fixture.release_claim("b").await;
-            fixture.claim_granted("c").await;
+            fixture.wait_for_claim_granted("c").await;
             fixture.finish().await;
         }
     }

@@ -21,7 +21,9 @@ async fn holders(prefix: &str, count: usize, lease_seconds: i32) -> Fixture {
         .flag("--events=false")
         .start()
         .await;
-    fixture.limit("gpu", i32::try_from(count).unwrap()).await;
+    fixture
+        .create_ready_limit("gpu", i32::try_from(count).unwrap())
+        .await;
     stream::iter(0..count)
         .for_each_concurrent(CONCURRENCY, async |index| {
             let name = name(index);
@@ -33,8 +35,8 @@ async fn holders(prefix: &str, count: usize, lease_seconds: i32) -> Fixture {
         })
         .await;
     fixture
-        .eventually("all claims to be granted", async || {
-            let claims = fixture.all_claims().await;
+        .wait_for("all claims to be granted", async || {
+            let claims = fixture.list_claims().await;
             claims.iter().all(|it| phase_of(it) == ClaimPhase::Granted)
         })
         .await;
@@ -56,19 +58,15 @@ async fn renewals_do_not_write_the_limit_status() {
     const COUNT: usize = 50;
     const ROUNDS: i64 = 4;
     let fixture = holders("claims-renew", COUNT, 60).await;
-    fixture.quiescent().await;
-    let before = fixture.limit_now("gpu").await;
+    fixture.wait_for_quiescence().await;
+    let before = fixture.get_limit("gpu").await;
     let since = Instant::now();
     for seq in 1..=ROUNDS {
         assert_eq!(renew_all(&fixture, COUNT, seq).await, 0);
     }
     // Longer than the controller may delay informational status fields.
-    fixture
-        .eventually("some seconds", async || {
-            since.elapsed() > Duration::from_secs(8)
-        })
-        .await;
-    let after = fixture.limit_now("gpu").await;
+    sleep_until(since + Duration::from_secs(8)).await;
+    let after = fixture.get_limit("gpu").await;
     assert_eq!(after.object(), before.object());
     fixture.finish().await;
 }
@@ -103,16 +101,12 @@ mod long {
                 "renewal {seq} was rejected"
             );
             let next = Duration::from_secs(3 * u64::try_from(seq).unwrap());
-            fixture
-                .eventually("the time of the next renewal", async || {
-                    since.elapsed() >= next
-                })
-                .await;
+            sleep_until(since + next).await;
         }
         assert_eq!((killed, started), (2, 2));
-        fixture.ready().await;
-        let held = fixture.limit_now("gpu").await.holders().len();
-        let granted = fixture.all_claims().await;
+        fixture.wait_for_controllers().await;
+        let held = fixture.get_limit("gpu").await.holders().len();
+        let granted = fixture.list_claims().await;
         let granted = granted
             .iter()
             .filter(|it| phase_of(it) == ClaimPhase::Granted);

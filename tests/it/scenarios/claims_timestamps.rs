@@ -35,14 +35,16 @@ async fn claim_expires_regardless_of_its_renewal_timestamp() {
             .short_lease()
             .create()
             .await;
-        fixture.claim_granted(name).await;
+        fixture.wait_for_claim_granted(name).await;
         renew(&fixture, name, time).await;
     }
     for name in ["long", "small"] {
-        let claim = fixture.claim_is(name, ClaimPhase::Revoked).await;
+        let claim = fixture
+            .wait_for_claim_phase(name, ClaimPhase::Revoked)
+            .await;
         assert_eq!(reason_of(&claim), "Expired");
     }
-    fixture.holders("gpu", []).await;
+    fixture.wait_for_holders("gpu", []).await;
     fixture.finish().await;
 }
 
@@ -71,7 +73,7 @@ mod long {
         let builder = Fixture::builder("claim-former").on_api_server().await;
         let fixture = builder.start().await;
         install_old_schema(&fixture).await;
-        fixture.limit("gpu", 2).await;
+        fixture.create_ready_limit("gpu", 2).await;
         for (name, time) in [("long", LONG), ("small", LOWERCASE)] {
             fixture
                 .claim(name)
@@ -79,31 +81,35 @@ mod long {
                 .short_lease()
                 .create()
                 .await;
-            fixture.claim_granted(name).await;
+            fixture.wait_for_claim_granted(name).await;
             fixture
-                .eventually("the old schema to be served", async || {
+                .wait_for("the old schema to be served", async || {
                     renew(&fixture, name, time).await
                 })
                 .await;
         }
-        fixture.claim_is("long", ClaimPhase::Revoked).await;
+        fixture
+            .wait_for_claim_phase("long", ClaimPhase::Revoked)
+            .await;
         // The server cannot compare this time with itself, so it rejects every write to the claim. An operator can still free
         // the slot.
-        let small = fixture.claim_granted("small").await;
-        fixture.holders("gpu", ["small"]).await;
+        let small = fixture.wait_for_claim_granted("small").await;
+        fixture.wait_for_holders("gpu", ["small"]).await;
         let release = json!({"metadata": {"annotations": {(names::RELEASE): small.metadata.uid.clone().unwrap()}}});
         fixture.patch_limit("gpu", release).await;
         fixture
-            .within(60, "its slot to be free", async || {
-                fixture.limit_now("gpu").await.holders().is_empty()
+            .wait_at_most(Duration::from_secs(60), "its slot to be free", async || {
+                fixture.get_limit("gpu").await.holders().is_empty()
             })
             .await;
-        fixture.claim_granted("small").await;
+        fixture.wait_for_claim_granted("small").await;
         let limit = ObjectRef::new(Kind::Limit, fixture.namespace(), "gpu");
         fixture.assume(|it| it.except(Invariant::Release, limit));
         // With the current schema, the claim is revoked as well.
         fixture.plane().install_crds().await.unwrap();
-        fixture.claim_is("small", ClaimPhase::Revoked).await;
+        fixture
+            .wait_for_claim_phase("small", ClaimPhase::Revoked)
+            .await;
         fixture.finish().await;
     }
 }

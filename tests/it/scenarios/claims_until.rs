@@ -17,27 +17,27 @@ async fn hold_gets_a_day_and_its_deletion_shortens_the_linger_time() {
             .with("renew", json!({"until": until}))
             .create()
             .await;
-        let claim = fixture.claim_granted(name).await;
+        let claim = fixture.wait_for_claim_granted(name).await;
         uids.extend(claim.metadata.uid.clone());
         assert_eq!(reason_of(&claim), "Hold");
         assert_eq!(claim.status.unwrap().lease_duration_seconds, Some(86_400));
     }
-    let table = fixture.kubectl("get sclaim valid");
+    let table = fixture.run_kubectl("get sclaim valid");
     assert!(table.contains("UNTIL") && table.contains(&end), "{table}");
     let linger = |name: &str| {
         let path = format!("{{.status.leases[?(@.name==\"{name}\")].lingerSeconds}}");
-        let text = fixture.kubectl(&format!("get climit gpu -o jsonpath={path}"));
+        let text = fixture.run_kubectl(&format!("get climit gpu -o jsonpath={path}"));
         text.trim().parse::<u32>().unwrap()
     };
     fixture.delete_claim("invalid").await;
     fixture.delete_claim("valid").await;
     let is_shortened = async || (540..=602).contains(&linger("valid"));
     fixture
-        .eventually("a shorter linger time", is_shortened)
+        .wait_for("a shorter linger time", is_shortened)
         .await;
     assert!(linger("invalid") > 86_400);
     let uids = uids.join(",");
-    fixture.kubectl(&format!("annotate climit gpu sluice.dev/release={uids}"));
-    fixture.holders("gpu", []).await;
+    fixture.run_kubectl(&format!("annotate climit gpu sluice.dev/release={uids}"));
+    fixture.wait_for_holders("gpu", []).await;
     fixture.finish().await;
 }

@@ -10,39 +10,39 @@ use crate::support::{Fixture, TestNamespace};
 /// Sets up `a` and then `b` waiting for the only slot of `gpu`, which is held.
 async fn two_waiters(name: &str) -> Fixture {
     let fixture = Fixture::with_limit(name, "gpu", 1).await;
-    fixture.holder("first", "gpu").await;
+    fixture.create_granted_pod("first", "gpu").await;
     let first = fixture.pod("a").slots("gpu").create().await;
-    fixture.a_second_after(&first).await;
+    fixture.wait_for_second_after(&first).await;
     fixture.pod("b").slots("gpu").create().await;
-    fixture.waiting("gpu", 2).await;
+    fixture.wait_for_queue_length("gpu", 2).await;
     fixture
 }
 
 /// `a` keeps the slot, because a patch that starts it may still arrive. An event and a metric name the denier.
 async fn assert_denier_is_named(fixture: &TestNamespace, denier: &str) {
-    let message = fixture.event("a", "AbortRefused").await;
+    let message = fixture.wait_for_event("a", "AbortRefused").await;
     assert!(message.contains(denier), "{message}");
-    let why = fixture.sluice("why a");
+    let why = fixture.run_sluice("why a");
     assert!(
         why.contains("AbortRefused") && why.contains(denier),
         "{why}"
     );
     let series = format!("sluice_refusals_total{{by=\"{denier}\"}}");
     fixture
-        .eventually("a metric that names the denier", async || {
+        .wait_for("a metric that names the denier", async || {
             let controllers = fixture.controllers();
             controllers.iter().any(|it| it.metrics().contains(&series))
         })
         .await;
     for name in ["a", "b"] {
-        fixture.is_gated(name).await;
+        fixture.assert_gated(name).await;
     }
 }
 
 async fn wait_for_one_running(fixture: &TestNamespace) {
     fixture
-        .eventually("one pod to run", async || {
-            fixture.in_progress().await.len() == 1
+        .wait_for("one pod to run", async || {
+            fixture.get_active_pods().await.len() == 1
         })
         .await;
 }
@@ -52,10 +52,10 @@ async fn pod_denied_by_a_policy_keeps_its_slot_and_names_it() {
     let fixture = two_waiters("denied").await;
     let message = "hands off, says another team";
     let others = "object.metadata.name != 'a'";
-    fixture.policy_of_edits("a", others, message).await;
-    fixture.end("first").await;
+    fixture.create_edit_policy("a", others, message).await;
+    fixture.terminate_pod("first").await;
     assert_denier_is_named(&fixture, fixture.namespace()).await;
-    fixture.no_policy_of_edits("a").await;
+    fixture.delete_edit_policy("a").await;
     wait_for_one_running(&fixture).await;
     fixture.finish().await;
 }
@@ -65,8 +65,8 @@ async fn unavailable_webhook_is_named_in_the_pods_event() {
     let fixture = two_waiters("mesh").await;
     let webhook = mesh(fixture.namespace());
     fixture.apply_json(webhook).await;
-    fixture.can_be_edited("a", false).await;
-    fixture.end("first").await;
+    fixture.wait_for_editable("a", false).await;
+    fixture.terminate_pod("first").await;
     assert_denier_is_named(&fixture, "injector.example.com").await;
     let webhooks: Api<MutatingWebhookConfiguration> = Api::all(fixture.client());
     let params = DeleteParams::default();

@@ -11,25 +11,25 @@ use crate::support::Fixture;
 async fn worker_limit_can_be_scaled_with_kubectl() {
     let fixture = Fixture::new("family-scaled").await;
     let brief = json!({"slots": 1, "perWorker": {"idleSeconds": 1}});
-    fixture.limit_with("build", brief).await;
+    fixture.create_limit("build", brief).await;
     for name in ["a", "b", "c"] {
         let pod = fixture.pod(name).slots("build").worker("w");
         pod.create().await;
     }
-    fixture.waiting("build--w", 2).await;
-    fixture.kubectl("scale climit/build--w --replicas=2");
-    fixture.waiting("build--w", 1).await;
+    fixture.wait_for_queue_length("build--w", 2).await;
+    fixture.run_kubectl("scale climit/build--w --replicas=2");
+    fixture.wait_for_queue_length("build--w", 1).await;
     // The override survives a change to the whole family, and keeps an idle limit from being deleted.
     fixture.edit_limit("build", json!({"slots": 5})).await;
     fixture
-        .limit_is("build--w", "up to date", |it| {
+        .wait_for_limit("build--w", "up to date", |it| {
             it.object().annotations()[names::PARENT_SLOTS] == "5"
         })
         .await;
-    assert_eq!(fixture.limit_now("build--w").await.spec()["slots"], 2);
+    assert_eq!(fixture.get_limit("build--w").await.spec()["slots"], 2);
     for name in ["a", "b", "c"] {
-        fixture.end(name).await;
-        fixture.succeeded(name).await;
+        fixture.terminate_pod(name).await;
+        fixture.wait_for_succeeded(name).await;
     }
     fixture
         .pod("other")
@@ -37,20 +37,20 @@ async fn worker_limit_can_be_scaled_with_kubectl() {
         .worker("x")
         .create()
         .await;
-    fixture.granted("other").await;
-    fixture.end("other").await;
+    fixture.wait_for_granted("other").await;
+    fixture.terminate_pod("other").await;
     fixture
-        .eventually("another worker's idle limit to be deleted", async || {
-            fixture.limit_if_any("build--x").await.is_none()
+        .wait_for("another worker's idle limit to be deleted", async || {
+            fixture.get_limit_opt("build--x").await.is_none()
         })
         .await;
-    assert_eq!(fixture.limit_now("build--w").await.spec()["slots"], 2);
+    assert_eq!(fixture.get_limit("build--w").await.spec()["slots"], 2);
     // The family's override for this worker takes precedence.
     let overrides = json!({"perWorker": {"overrides": {"w": 3}, "idleSeconds": 1}});
     fixture.edit_limit("build", overrides).await;
     fixture
-        .eventually("the idle limit to be deleted", async || {
-            fixture.limit_if_any("build--w").await.is_none()
+        .wait_for("the idle limit to be deleted", async || {
+            fixture.get_limit_opt("build--w").await.is_none()
         })
         .await;
     fixture.finish().await;
@@ -60,20 +60,20 @@ async fn worker_limit_can_be_scaled_with_kubectl() {
 #[tokio::test]
 async fn restored_worker_limit_is_adopted() {
     let fixture = Fixture::new("family-restored").await;
-    fixture.family("build", 1).await;
+    fixture.create_family("build", 1).await;
     fixture.pod("a").slots("build").worker("w").create().await;
-    fixture.granted("a").await;
-    let mut child = fixture.limit_now("build--w").await.object().clone();
-    fixture.end("a").await;
-    fixture.succeeded("a").await;
+    fixture.wait_for_granted("a").await;
+    let mut child = fixture.get_limit("build--w").await.object().clone();
+    fixture.terminate_pod("a").await;
+    fixture.wait_for_succeeded("a").await;
     // In this order, because the garbage collector deletes the limits of a family that is gone.
     for name in ["build--w", "build"] {
         fixture.delete_limit(name).await;
     }
     fixture
-        .eventually("both to be gone", async || {
-            fixture.limit_if_any("build--w").await.is_none()
-                && fixture.limit_if_any("build").await.is_none()
+        .wait_for("both to be gone", async || {
+            fixture.get_limit_opt("build--w").await.is_none()
+                && fixture.get_limit_opt("build").await.is_none()
         })
         .await;
     child.metadata = ObjectMeta {
@@ -85,11 +85,11 @@ async fn restored_worker_limit_is_adopted() {
     fixture
         .apply_json(serde_json::to_value(&child).unwrap())
         .await;
-    fixture.family("build", 1).await;
+    fixture.create_family("build", 1).await;
     fixture.pod("b").slots("build").worker("w").create().await;
-    fixture.granted("b").await;
+    fixture.wait_for_granted("b").await;
     fixture
-        .limit_is("build--w", "owned by the family again", |it| {
+        .wait_for_limit("build--w", "owned by the family again", |it| {
             it.object().metadata.owner_references.is_some()
         })
         .await;
@@ -99,13 +99,13 @@ async fn restored_worker_limit_is_adopted() {
 #[tokio::test]
 async fn manual_edits_of_a_worker_limit_are_reverted() {
     let fixture = Fixture::new("family-edit").await;
-    fixture.family("build", 1).await;
+    fixture.create_family("build", 1).await;
     fixture.pod("a").slots("build").worker("w").create().await;
-    fixture.granted("a").await;
+    fixture.wait_for_granted("a").await;
     fixture.pod("b").slots("build").worker("w").create().await;
-    fixture.waiting("build--w", 1).await;
+    fixture.wait_for_queue_length("build--w", 1).await;
     let before = fixture
-        .limit_now("build--w")
+        .get_limit("build--w")
         .await
         .object()
         .metadata
@@ -114,18 +114,18 @@ async fn manual_edits_of_a_worker_limit_are_reverted() {
         .edit_limit("build--w", json!({"slots": 1, "order": "Strict"}))
         .await;
     fixture
-        .limit_is("build--w", "as derived", |it| {
+        .wait_for_limit("build--w", "as derived", |it| {
             it.spec()["order"] == "Backfill" && it.object().metadata.generation > before
         })
         .await;
     // Changes of the family still reach the worker's limit.
     fixture.edit_limit("build", json!({"slots": 2})).await;
-    fixture.granted("b").await;
+    fixture.wait_for_granted("b").await;
     fixture
         .edit_limit("build", json!({"perWorker": {"overrides": {"w": 5}}}))
         .await;
     fixture
-        .limit_is("build--w", "overridden", |it| it.spec()["slots"] == 5)
+        .wait_for_limit("build--w", "overridden", |it| it.spec()["slots"] == 5)
         .await;
     fixture.finish().await;
 }
@@ -133,41 +133,41 @@ async fn manual_edits_of_a_worker_limit_are_reverted() {
 #[tokio::test]
 async fn deleted_worker_limit_is_recreated_with_its_holders() {
     let fixture = Fixture::new("family-deleted").await;
-    fixture.family("build", 1).await;
+    fixture.create_family("build", 1).await;
     fixture.pod("a").slots("build").worker("w").create().await;
-    fixture.granted("a").await;
+    fixture.wait_for_granted("a").await;
     fixture.pod("b").slots("build").worker("w").create().await;
-    fixture.waiting("build--w", 1).await;
-    let previous = fixture.limit_now("build--w").await.id();
+    fixture.wait_for_queue_length("build--w", 1).await;
+    let previous = fixture.get_limit("build--w").await.id();
     fixture.delete_limit("build--w").await;
     fixture
-        .limit_is("build--w", "recreated with its holder", |it| {
+        .wait_for_limit("build--w", "recreated with its holder", |it| {
             it.id() != previous && it.holders().contains("a")
         })
         .await;
-    fixture.end("a").await;
-    fixture.granted("b").await;
+    fixture.terminate_pod("a").await;
+    fixture.wait_for_granted("b").await;
     fixture.finish().await;
 }
 
 #[tokio::test]
 async fn family_is_deleted_with_its_children() {
     let fixture = Fixture::new("family-gone").await;
-    fixture.family("build", 1).await;
+    fixture.create_family("build", 1).await;
     fixture.pod("a").slots("build").worker("w").create().await;
-    fixture.granted("a").await;
+    fixture.wait_for_granted("a").await;
     fixture.pod("b").slots("build").worker("w").create().await;
-    fixture.waiting("build--w", 1).await;
+    fixture.wait_for_queue_length("build--w", 1).await;
     fixture.delete_limit("build").await;
     fixture
-        .eventually("the child to be collected", async || {
-            fixture.limit_if_any("build--w").await.is_none()
+        .wait_for("the child to be collected", async || {
+            fixture.get_limit_opt("build--w").await.is_none()
         })
         .await;
-    fixture.is_gated("b").await;
-    fixture.family("build", 1).await;
-    fixture.holders("build--w", ["a"]).await;
-    fixture.end("a").await;
-    fixture.granted("b").await;
+    fixture.assert_gated("b").await;
+    fixture.create_family("build", 1).await;
+    fixture.wait_for_holders("build--w", ["a"]).await;
+    fixture.terminate_pod("a").await;
+    fixture.wait_for_granted("b").await;
     fixture.finish().await;
 }

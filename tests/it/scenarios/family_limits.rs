@@ -7,7 +7,7 @@ use crate::support::Fixture;
 #[tokio::test]
 async fn pod_without_a_worker_waits_with_an_event() {
     let fixture = Fixture::new("no-worker").await;
-    fixture.family("build", 9).await;
+    fixture.create_family("build", 9).await;
     fixture.pod("none").slots("build").create().await;
     fixture
         .pod("empty")
@@ -21,31 +21,31 @@ async fn pod_without_a_worker_waits_with_an_event() {
         .worker("w")
         .create()
         .await;
-    fixture.granted("fine").await;
-    let message = fixture.event("none", "WorkerUnknown").await;
+    fixture.wait_for_granted("fine").await;
+    let message = fixture.wait_for_event("none", "WorkerUnknown").await;
     assert!(
         message.contains("sluice.dev/worker") && message.contains("missing"),
         "{message}"
     );
-    let message = fixture.event("empty", "WorkerUnknown").await;
+    let message = fixture.wait_for_event("empty", "WorkerUnknown").await;
     assert!(message.contains("sluice.dev/worker is empty"), "{message}");
-    fixture.is_gated("none").await;
+    fixture.assert_gated("none").await;
     fixture
-        .edit(
+        .patch_pod(
             "none",
             json!({"metadata": {"labels": {"sluice.dev/worker": "w"}}}),
         )
         .await;
-    fixture.granted("none").await;
+    fixture.wait_for_granted("none").await;
     fixture.finish().await;
 }
 
 #[tokio::test]
 async fn user_created_limit_is_never_adopted() {
     let fixture = Fixture::new("name-taken").await;
-    fixture.limit("build--w", 7).await;
-    let theirs = fixture.limit_now("build--w").await;
-    fixture.family("build", 1).await;
+    fixture.create_ready_limit("build--w", 7).await;
+    let theirs = fixture.get_limit("build--w").await;
+    fixture.create_family("build", 1).await;
     fixture.pod("a").slots("build").worker("w").create().await;
     fixture
         .pod("elsewhere")
@@ -53,14 +53,14 @@ async fn user_created_limit_is_never_adopted() {
         .worker("other")
         .create()
         .await;
-    fixture.granted("elsewhere").await;
-    let message = fixture.event("a", "NameTaken").await;
+    fixture.wait_for_granted("elsewhere").await;
+    let message = fixture.wait_for_event("a", "NameTaken").await;
     assert!(message.contains("build--w"), "{message}");
-    let now = fixture.limit_now("build--w").await;
+    let now = fixture.get_limit("build--w").await;
     assert_eq!((now.id(), now.spec()), (theirs.id(), theirs.spec()));
-    fixture.is_gated("a").await;
+    fixture.assert_gated("a").await;
     fixture.delete_limit("build--w").await;
-    fixture.granted("a").await;
+    fixture.wait_for_granted("a").await;
     fixture.finish().await;
 }
 
@@ -68,12 +68,12 @@ async fn user_created_limit_is_never_adopted() {
 async fn many_workers_run_concurrently() {
     let fixture = Fixture::new("many-workers").await;
     fixture
-        .limit_with(
+        .create_limit(
             "build",
             json!({"slots": 1, "perWorker": {"idleSeconds": 1}}),
         )
         .await;
-    fixture.lock("tools").await;
+    fixture.create_ready_lock("tools").await;
     for index in 0..24 {
         let pod = fixture
             .pod(&format!("p{index}"))
@@ -82,10 +82,10 @@ async fn many_workers_run_concurrently() {
         pod.locks("tools:shared").run_for("50ms").create().await;
     }
     for index in 0..24 {
-        fixture.succeeded(&format!("p{index}")).await;
+        fixture.wait_for_succeeded(&format!("p{index}")).await;
     }
     fixture
-        .limit_is("build", "without workers", |it| {
+        .wait_for_limit("build", "without workers", |it| {
             it.status().get("workers").is_none()
         })
         .await;
@@ -100,7 +100,7 @@ async fn worker_limit_creation_failure_is_reported() {
     });
     let message = "every object needs the label team";
     fixture
-        .policy(
+        .create_policy(
             creations,
             "has(object.metadata.labels) && has(object.metadata.labels.team)",
             message,
@@ -112,7 +112,7 @@ async fn worker_limit_creation_failure_is_reported() {
         json!({"apiVersion": "sluice.dev/v1alpha1", "kind": "ConcurrencyLimit", "metadata": metadata, "spec": spec})
     };
     fixture
-        .eventually("the policy to be in force", async || {
+        .wait_for("the policy to be in force", async || {
             !fixture.may_create(limit("probe", Value::Null)).await
         })
         .await;
@@ -120,12 +120,12 @@ async fn worker_limit_creation_failure_is_reported() {
         .apply_json(limit("build", json!({"team": "red"})))
         .await;
     fixture.pod("a").slots("build").worker("w").create().await;
-    let message = fixture.event("a", "LimitNotCreated").await;
+    let message = fixture.wait_for_event("a", "LimitNotCreated").await;
     assert!(message.contains("needs the label team"), "{message}");
-    fixture.is_gated("a").await;
+    fixture.assert_gated("a").await;
     // This pod would never be granted, so the test deletes it.
-    fixture.delete("a").await;
-    fixture.gone("a").await;
+    fixture.delete_pod("a").await;
+    fixture.wait_for_pod_deleted("a").await;
     fixture.finish().await;
 }
 
@@ -134,12 +134,12 @@ async fn overlong_worker_name_does_not_count_towards_max_workers() {
     let fixture = Fixture::new("worker-name").await;
     let family = "f".repeat(240);
     let one = json!({"slots": 1, "perWorker": {"maxWorkers": 1}});
-    fixture.limit_with(&family, one).await;
+    fixture.create_limit(&family, one).await;
     let pod = |name, worker: &str| fixture.pod(name).slots(&family).worker(worker);
     pod("long", &"w".repeat(20)).create().await;
-    let message = fixture.event("long", "WorkerUnknown").await;
+    let message = fixture.wait_for_event("long", "WorkerUnknown").await;
     assert!(message.contains("the maximum is 253"), "{message}");
     pod("short", "w").create().await;
-    fixture.granted("short").await;
+    fixture.wait_for_granted("short").await;
     fixture.finish().await;
 }

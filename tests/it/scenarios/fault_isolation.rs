@@ -29,14 +29,14 @@ async fn continuously_edited_limit_still_grants() {
             .create()
             .await;
     }
-    fixture.limit_with("gpu", json!({"slots": 3})).await;
+    fixture.create_limit("gpu", json!({"slots": 3})).await;
     let slots = AtomicI32::new(3);
     fixture
-        .eventually("a grant between two edits", async || {
+        .wait_for("a grant between two edits", async || {
             let next = 7 - slots.load(Ordering::Relaxed);
             slots.store(next, Ordering::Relaxed);
             fixture.edit_limit("gpu", json!({"slots": next})).await;
-            !fixture.in_progress().await.is_empty()
+            !fixture.get_active_pods().await.is_empty()
         })
         .await;
     fixture.finish().await;
@@ -48,14 +48,14 @@ async fn clock_skew_does_not_time_out_pods() {
         .fault(Fault::ClockAheadSeconds(7_200))
         .start()
         .await;
-    fixture.limit("gpu", 1).await;
-    fixture.holder("holder", "gpu").await;
+    fixture.create_ready_limit("gpu", 1).await;
+    fixture.create_granted_pod("holder", "gpu").await;
     let pod = |name, time| fixture.pod(name).slots("gpu").waits_at_most(time);
     pod("patient", "1h").create().await;
     pod("impatient", "3s").create().await;
-    fixture.failed("impatient").await;
-    fixture.end("holder").await;
-    fixture.granted("patient").await;
+    fixture.wait_for_failed("impatient").await;
+    fixture.terminate_pod("holder").await;
+    fixture.wait_for_granted("patient").await;
     fixture.finish().await;
 }
 
@@ -78,25 +78,29 @@ mod timed {
         other.pod("a").slots("gpu").create().await;
         // A recount raises only the attempts of pods that predate its list, which may be the leader's first.
         fixture.restart_controller().await;
-        tenant.limit_with("own", json!({"slots": 1})).await;
+        tenant.create_limit("own", json!({"slots": 1})).await;
         tenant
-            .limit_is("own", "being fenced", |it| it.status()["batch"].is_string())
+            .wait_for_limit("own", "being fenced", |it| it.status()["batch"].is_string())
             .await;
-        other.limit_with("gpu", json!({"slots": 1})).await;
+        other.create_limit("gpu", json!({"slots": 1})).await;
         let is_granted =
-            async |namespace: &TestNamespace, name: &str| !namespace.get(name).await.is_gated();
+            async |namespace: &TestNamespace, name: &str| !namespace.get_pod(name).await.is_gated();
         other
-            .within(5, "a grant in the other namespace", async || {
-                is_granted(other, "a").await
-            })
+            .wait_at_most(
+                Duration::from_secs(5),
+                "a grant in the other namespace",
+                async || is_granted(other, "a").await,
+            )
             .await;
         tenant
-            .within(15, "a grant despite unpatchable pods", async || {
-                is_granted(tenant, "ordinary").await
-            })
+            .wait_at_most(
+                Duration::from_secs(15),
+                "a grant despite unpatchable pods",
+                async || is_granted(tenant, "ordinary").await,
+            )
             .await;
         for name in &names {
-            tenant.delete(name).await;
+            tenant.delete_pod(name).await;
         }
         fixture.finish().await;
     }

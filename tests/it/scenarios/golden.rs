@@ -177,7 +177,7 @@ impl Runner<'_> {
             }
             if Instant::now() > deadline {
                 let missing: Vec<_> = steps[0].reasons.difference(&reported).collect();
-                let claims = self.home.all_claims().await.into_iter();
+                let claims = self.home.list_claims().await.into_iter();
                 let messages: Vec<String> =
                     claims.filter_map(|it| Some(it.status?.message)).collect();
                 let expected = &steps[0].outcome;
@@ -214,7 +214,7 @@ impl Runner<'_> {
     async fn observe(&self) -> (Outcome, Tokens) {
         let mut now = Outcome::default();
         let mut tokens = Tokens::new();
-        for limit in self.home.all_limits().await {
+        for limit in self.home.list_limits().await {
             let name = limit.object().name_any();
             let mut held = Held {
                 in_use: limit.number("inUse"),
@@ -229,12 +229,12 @@ impl Runner<'_> {
             now.limits.insert(name, held);
         }
         for namespace in [Some(self.home), self.guests].into_iter().flatten() {
-            let pods = namespace.all_pods().await;
+            let pods = namespace.list_pods().await;
             let open = pods.iter().filter(|pod| !pod.is_gated());
             now.open.extend(open.map(kube::ResourceExt::name_any));
         }
         if self.scenario.uses(&["claim"]) {
-            for claim in self.home.all_claims().await {
+            for claim in self.home.list_claims().await {
                 now.claims.insert(claim.name_any(), phase(&claim));
             }
         }

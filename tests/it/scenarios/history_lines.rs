@@ -15,12 +15,12 @@ async fn history(format: &str) -> (Vec<String>, Value) {
     let builder = Fixture::builder("history").flag(&format!("--log-format={format}"));
     let fixture = builder.start().await;
     let spec = json!({"slots": 2, "slotNames": ["birch", "cedar"]});
-    fixture.granting("staging", spec).await;
-    fixture.lock("deploy").await;
+    fixture.create_ready_limit_with("staging", spec).await;
+    fixture.create_ready_lock("deploy").await;
     let request = fixture.claim("demo").slots("staging", 1);
     let request = request.lock("deploy", "Shared").with("holder", FORGED);
     request.with("user", "ana").create().await;
-    let claim = fixture.claim_granted("demo").await;
+    let claim = fixture.wait_for_claim_granted("demo").await;
     let log = fixture.controllers()[0].log().to_owned();
     let lines = || -> Vec<String> {
         let text = std::fs::read_to_string(&log).unwrap();
@@ -31,16 +31,16 @@ async fn history(format: &str) -> (Vec<String>, Value) {
     let logged = async |count: usize| {
         let what = format!("{count} history lines");
         fixture
-            .eventually(&what, async || lines().len() >= count)
+            .wait_for(&what, async || lines().len() >= count)
             .await;
     };
     logged(3).await;
-    fixture.kubectl("delete lock deploy");
+    fixture.run_kubectl("delete lock deploy");
     logged(4).await;
-    fixture.lock("deploy").await;
+    fixture.create_ready_lock("deploy").await;
     logged(5).await;
     fixture.release_claim("demo").await;
-    fixture.claim_gone("demo").await;
+    fixture.wait_for_claim_deleted("demo").await;
     fixture.controllers()[0].terminate();
     logged(8).await;
     let tokens: Value = tokens_of(&claim).into_iter().collect();

@@ -11,7 +11,7 @@ mod long {
     async fn limit_is_repeatedly_recreated_under_load() {
         let fixture = Fixture::with_limit("churn", "gpu", 2).await;
         fixture
-            .job(
+            .create_job(
                 "work",
                 16,
                 fixture.pod("unused").slots("gpu").run_for("50ms"),
@@ -19,18 +19,18 @@ mod long {
             .await;
         for round in 1..=4 {
             let finished = || async {
-                let pods = fixture.all_pods().await;
+                let pods = fixture.list_pods().await;
                 pods.iter().filter(|pod| pod.is_terminal()).count()
             };
             fixture
-                .eventually("more pods to finish", async || {
+                .wait_for("more pods to finish", async || {
                     finished().await >= 3 * round
                 })
                 .await;
             fixture.delete_limit("gpu").await;
-            fixture.limit_with("gpu", json!({"slots": 2})).await;
+            fixture.create_limit("gpu", json!({"slots": 2})).await;
         }
-        fixture.all_succeeded().await;
+        fixture.wait_for_all_succeeded().await;
         fixture.finish().await;
     }
 }

@@ -37,7 +37,9 @@ async fn wait_for_job(
     let jobs = fixture.api::<Job>();
     let read = async || jobs.get(name).await.is_ok_and(|job| condition(&job));
     let what = format!("job {name} to be {what}");
-    fixture.within(60, &what, read).await;
+    fixture
+        .wait_at_most(Duration::from_secs(60), &what, read)
+        .await;
 }
 
 fn has_condition(job: &Job, condition: &str) -> bool {
@@ -82,17 +84,17 @@ fn slow(spec: &mut Value) {
 #[tokio::test]
 async fn job_starts_when_it_has_all_its_slots() {
     let fixture = Fixture::with_limit("job-slots", "gpu", 8).await;
-    fixture.lock("deploy").await;
+    fixture.create_ready_lock("deploy").await;
     let annotations = json!({"sluice.dev/slots": "gpu=6", "sluice.dev/locks": "deploy"});
     job(&fixture, "a", annotations, slow).await;
     started(&fixture, "a").await;
-    fixture.holders("gpu", ["a"]).await;
-    let lease = fixture.limit_now("gpu").await.status()["leases"][0].clone();
+    fixture.wait_for_holders("gpu", ["a"]).await;
+    let lease = fixture.get_limit("gpu").await.status()["leases"][0].clone();
     assert_eq!(
         (&lease["kind"], &lease["slots"]),
         (&json!("Job"), &json!(6))
     );
-    assert_eq!(fixture.limit_now("gpu").await.status()["schema"], 2);
+    assert_eq!(fixture.get_limit("gpu").await.status()["schema"], 2);
     // A waiting Job has no pods, and its deadline has not started.
     let deadline = |spec: &mut Value| {
         spec["parallelism"] = 3.into();
@@ -100,8 +102,8 @@ async fn job_starts_when_it_has_all_its_slots() {
         spec["activeDeadlineSeconds"] = 8.into();
     };
     job(&fixture, "b", slots("gpu=3"), deadline).await;
-    fixture.waiting("gpu", 1).await;
-    let pods = fixture.all_pods().await;
+    fixture.wait_for_queue_length("gpu", 1).await;
+    let pods = fixture.list_pods().await;
     assert!(
         pods.iter()
             .all(|pod| pod.annotation("sluice.dev/slots").is_none())
@@ -113,18 +115,18 @@ async fn job_starts_when_it_has_all_its_slots() {
             .is_some_and(|it| it == "b")
     };
     assert!(!pods.iter().any(of_b), "the waiting Job has pods");
-    let why = fixture.sluice("why job/b");
+    let why = fixture.run_sluice("why job/b");
     assert!(
         why.contains("has insufficient capacity for 3 more; 6 of 8 slots are held"),
         "{why}"
     );
-    let queue = fixture.sluice("queue gpu");
+    let queue = fixture.run_sluice("queue gpu");
     assert!(queue.contains("job/b"), "{queue}");
-    let holders = fixture.sluice("holders gpu");
+    let holders = fixture.run_sluice("holders gpu");
     assert!(holders.contains("job/a"), "{holders}");
     delete(&fixture, "a", PropagationPolicy::Background).await;
     complete(&fixture, "b").await;
-    fixture.holders("gpu", [""; 0]).await;
+    fixture.wait_for_holders("gpu", [""; 0]).await;
     fixture.finish().await;
 }
 
@@ -132,15 +134,15 @@ async fn job_starts_when_it_has_all_its_slots() {
 async fn deleted_job_keeps_its_slots_while_its_pods_stop() {
     let fixture = Fixture::new("job-deleted").await;
     let spec = json!({"slots": 1, "settleSeconds": 1});
-    fixture.granting("gpu", spec).await;
+    fixture.create_ready_limit_with("gpu", spec).await;
     for (name, propagation) in [
         ("a", PropagationPolicy::Background),
         ("b", PropagationPolicy::Orphan),
     ] {
         job(&fixture, name, slots("gpu"), slow).await;
         fixture
-            .eventually("its pod to run", async || {
-                let pods = fixture.all_pods().await;
+            .wait_for("its pod to run", async || {
+                let pods = fixture.list_pods().await;
                 pods.iter().any(|pod| {
                     pod.phase() == "Running" && pod.metadata.deletion_timestamp.is_none()
                 })
@@ -148,24 +150,26 @@ async fn deleted_job_keeps_its_slots_while_its_pods_stop() {
             .await;
         let next = format!("after-{name}");
         job(&fixture, &next, slots("gpu"), |_| {}).await;
-        fixture.waiting("gpu", 1).await;
+        fixture.wait_for_queue_length("gpu", 1).await;
         delete(&fixture, name, propagation.clone()).await;
         if matches!(propagation, PropagationPolicy::Orphan) {
             // The controller restarts when the Job is gone, while the Job's orphaned pod still runs.
             fixture.restart_controller().await;
-            fixture.holders("gpu", ["b"]).await;
+            fixture.wait_for_holders("gpu", ["b"]).await;
             assert_suspended(&fixture, &next).await;
             for pod in fixture
-                .all_pods()
+                .list_pods()
                 .await
                 .iter()
                 .filter(|pod| !pod.is_terminal())
             {
-                fixture.delete(pod.metadata.name.as_ref().unwrap()).await;
+                fixture
+                    .delete_pod(pod.metadata.name.as_ref().unwrap())
+                    .await;
             }
         }
         started(&fixture, &next).await;
-        let runs = fixture.all_pods().await;
+        let runs = fixture.list_pods().await;
         let old = |pod: &k8s_openapi::api::core::v1::Pod| {
             let labels = pod.metadata.labels.as_ref().unwrap();
             labels
@@ -182,7 +186,7 @@ async fn deleted_job_keeps_its_slots_while_its_pods_stop() {
 #[tokio::test]
 async fn timed_out_job_fails_without_pods() {
     let fixture = Fixture::with_limit("job-timeout", "gpu", 1).await;
-    fixture.holder("a", "gpu").await;
+    fixture.create_granted_pod("a", "gpu").await;
     let annotations = json!({"sluice.dev/slots": "gpu", "sluice.dev/timeout": "1s", "sluice.dev/on-timeout": "Fail"});
     job(&fixture, "b", annotations, |spec| {
         spec["parallelism"] = 3.into()
@@ -190,21 +194,21 @@ async fn timed_out_job_fails_without_pods() {
     .await;
     wait_for_job(&fixture, "b", "failed", |job| has_condition(job, "Failed")).await;
     assert_eq!(
-        fixture.all_pods().await.len(),
+        fixture.list_pods().await.len(),
         1,
         "a timed-out Job must have no pods"
     );
     // The Job itself reports only that its deadline has passed.
     fixture
-        .eventually("an event with the cause of the failure", async || {
-            let messages = fixture.events("b", "SlotTimeout").await;
+        .wait_for("an event with the cause of the failure", async || {
+            let messages = fixture.get_events("b", "SlotTimeout").await;
             messages.iter().any(|it| it.contains("the Job fails"))
         })
         .await;
-    let why = fixture.sluice("why job/b");
+    let why = fixture.run_sluice("why job/b");
     assert!(why.contains("SlotTimeout: no slots within"), "{why}");
-    fixture.waiting("gpu", 0).await;
-    fixture.holders("gpu", ["a"]).await;
+    fixture.wait_for_queue_length("gpu", 0).await;
+    fixture.wait_for_holders("gpu", ["a"]).await;
     fixture.finish().await;
 }
 
@@ -221,12 +225,12 @@ async fn suspended_job_keeps_its_slots() {
             .unwrap();
     };
     suspend(true).await;
-    let message = fixture.event("a", "SlotsKept").await;
+    let message = fixture.wait_for_event("a", "SlotsKept").await;
     assert!(message.contains("keeps its slots"), "{message}");
     job(&fixture, "b", slots("gpu"), |_| {}).await;
-    fixture.waiting("gpu", 1).await;
+    fixture.wait_for_queue_length("gpu", 1).await;
     fixture.restart_controller().await;
-    fixture.holders("gpu", ["a"]).await;
+    fixture.wait_for_holders("gpu", ["a"]).await;
     assert_suspended(&fixture, "b").await;
     suspend(false).await;
     delete(&fixture, "a", PropagationPolicy::Foreground).await;
@@ -242,7 +246,7 @@ async fn stopping_pod_of_a_job_is_not_replaced() {
     let only_pod = async |what: &str, is_wanted: &dyn Fn(&str, bool) -> bool| {
         let found = std::cell::RefCell::new(String::new());
         let is_found = async || {
-            let mut pods = fixture.all_pods().await;
+            let mut pods = fixture.list_pods().await;
             pods.retain(|pod| !pod.is_terminal());
             assert!(pods.len() <= 1, "two pods use one slot: {pods:?}");
             pods.pop().is_some_and(|pod| {
@@ -251,11 +255,13 @@ async fn stopping_pod_of_a_job_is_not_replaced() {
                 is_running && is_wanted(&found.borrow(), pod.metadata.deletion_timestamp.is_some())
             })
         };
-        fixture.within(60, what, is_found).await;
+        fixture
+            .wait_at_most(Duration::from_secs(60), what, is_found)
+            .await;
         found.into_inner()
     };
     let first = only_pod("the first pod", &|_, _| true).await;
-    fixture.kubectl(&format!("delete pod {first} --wait=false"));
+    fixture.run_kubectl(&format!("delete pod {first} --wait=false"));
     let second = only_pod("the second pod", &|name, _| name != first).await;
     let suspend = async |suspend: bool| {
         let patch = Patch::Merge(json!({"spec": {"suspend": suspend}}));
@@ -276,12 +282,12 @@ async fn job_without_pods_gets_an_event() {
         spec["template"]["spec"]["serviceAccountName"] = "nobody".into();
     };
     job(&fixture, "a", slots("gpu"), account).await;
-    let message = fixture.event("a", "NoPods").await;
+    let message = fixture.wait_for_event("a", "NoPods").await;
     assert!(message.contains("ServiceAccount"), "{message}");
-    let why = fixture.sluice("why job/a");
+    let why = fixture.run_sluice("why job/a");
     assert!(why.contains("created none of its pods"), "{why}");
     delete(&fixture, "a", PropagationPolicy::Background).await;
-    fixture.holders("gpu", [""; 0]).await;
+    fixture.wait_for_holders("gpu", [""; 0]).await;
     fixture.finish().await;
 }
 
@@ -289,9 +295,9 @@ async fn job_without_pods_gets_an_event() {
 async fn confirmed_limit_does_not_serve_whole_jobs() {
     let fixture = Fixture::new("job-proof").await;
     let spec = json!({"slots": 1, "releasePolicy": "Confirmed"});
-    fixture.granting("gpu", spec).await;
+    fixture.create_ready_limit_with("gpu", spec).await;
     job(&fixture, "a", slots("gpu"), |_| {}).await;
-    let message = fixture.event("a", "PodsOnly").await;
+    let message = fixture.wait_for_event("a", "PodsOnly").await;
     assert!(message.contains("spec.template.metadata"), "{message}");
     assert_suspended(&fixture, "a").await;
     fixture
@@ -304,8 +310,8 @@ async fn confirmed_limit_does_not_serve_whole_jobs() {
 #[tokio::test]
 async fn jobs_wait_by_priority_without_using_quota() {
     let fixture = Fixture::builder("job-quota").controllers(2).start().await;
-    fixture.limit("gpu", 3).await;
-    let class = fixture.priority_class("urgent", 10).await;
+    fixture.create_ready_limit("gpu", 3).await;
+    let class = fixture.create_priority_class("urgent", 10).await;
     let quota = json!({"apiVersion": "v1", "kind": "ResourceQuota", "metadata": {"name": "few"},
         "spec": {"hard": {"pods": "3"}}});
     fixture.apply_json(quota).await;
@@ -323,7 +329,7 @@ async fn jobs_wait_by_priority_without_using_quota() {
         spec["template"]["spec"]["priorityClassName"] = class.as_str().into();
     };
     job(&fixture, "urgent", slots("gpu=3"), urgent).await;
-    fixture.waiting("gpu", 5).await;
+    fixture.wait_for_queue_length("gpu", 5).await;
     delete(&fixture, "first", PropagationPolicy::Background).await;
     started(&fixture, "urgent").await;
     assert_suspended(&fixture, "a").await;
@@ -337,18 +343,18 @@ async fn jobs_wait_by_priority_without_using_quota() {
 #[tokio::test]
 async fn newer_job_supersedes_a_waiting_one() {
     let fixture = Fixture::with_limit("job-latest", "gpu", 1).await;
-    fixture.holder("holder", "gpu").await;
+    fixture.create_granted_pod("holder", "gpu").await;
     let annotations = json!({"sluice.dev/slots": "gpu", "sluice.dev/only-latest": "report"});
     job(&fixture, "old", annotations.clone(), |_| {}).await;
-    fixture.waiting("gpu", 1).await;
+    fixture.wait_for_queue_length("gpu", 1).await;
     job(&fixture, "new", annotations, |_| {}).await;
     wait_for_job(&fixture, "old", "failed", |job| {
         has_condition(job, "Failed")
     })
     .await;
-    fixture.event("old", "Superseded").await;
+    fixture.wait_for_event("old", "Superseded").await;
     assert_suspended(&fixture, "new").await;
-    fixture.end("holder").await;
+    fixture.terminate_pod("holder").await;
     complete(&fixture, "new").await;
     fixture.finish().await;
 }
@@ -357,7 +363,7 @@ async fn newer_job_supersedes_a_waiting_one() {
 async fn worker_label_comes_from_the_job_or_its_template() {
     let fixture = Fixture::new("job-worker").await;
     fixture
-        .limit_with("gpu", json!({"mode": "Paused", "perWorker": {}}))
+        .create_limit("gpu", json!({"mode": "Paused", "perWorker": {}}))
         .await;
     for name in ["inherits", "overrides"] {
         job(&fixture, name, slots("gpu"), |spec| {
@@ -365,14 +371,14 @@ async fn worker_label_comes_from_the_job_or_its_template() {
         })
         .await;
     }
-    fixture.kubectl("label job overrides sluice.dev/worker=own");
+    fixture.run_kubectl("label job overrides sluice.dev/worker=own");
     fixture.edit_limit("gpu", json!({"mode": "Active"})).await;
     for (name, limit) in [
         ("inherits", "gpu--worker-3-716j0c1"),
         ("overrides", "gpu--own"),
     ] {
         started(&fixture, name).await;
-        fixture.holders(limit, [name]).await;
+        fixture.wait_for_holders(limit, [name]).await;
     }
     for name in ["inherits", "overrides"] {
         delete(&fixture, name, PropagationPolicy::Background).await;
@@ -389,19 +395,21 @@ mod long {
             let crash = Fault::CrashAfterWrites(writes);
             let fixture = Fixture::builder("job-crash").fault(crash).start().await;
             let spec = json!({"slots": 8});
-            fixture.limit_with("gpu", spec).await;
+            fixture.create_limit("gpu", spec).await;
             for name in ["a", "b", "c"] {
                 job(&fixture, name, slots("gpu=4"), |_| {}).await;
             }
             fixture
-                .within(60, "a crash", async || fixture.crashed())
+                .wait_at_most(Duration::from_secs(60), "a crash", async || {
+                    fixture.has_crashed()
+                })
                 .await;
             fixture.clear_controller_faults();
             fixture.restart_controller().await;
             for name in ["a", "b", "c"] {
                 complete(&fixture, name).await;
             }
-            fixture.holders("gpu", [""; 0]).await;
+            fixture.wait_for_holders("gpu", [""; 0]).await;
             fixture.finish().await;
         }
     }

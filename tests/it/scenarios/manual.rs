@@ -106,7 +106,7 @@ impl History {
             self.fail(&violation.to_string());
         }
 
-        let limits = self.fixture.all_limits().await;
+        let limits = self.fixture.list_limits().await;
         let objects: Vec<&DynamicObject> = limits.iter().map(|limit| limit.object()).collect();
         if let Some(object) = objects.iter().find(|object| !is_observed(object, &objects)) {
             return Some(format!("{} has a stale status", object.name_any()));
@@ -132,7 +132,7 @@ impl History {
         let guest = self.fixture.nth_namespace(1);
         match home.pods().get_opt(name).await.unwrap() {
             Some(pod) => (pod, home),
-            None => (guest.get(name).await, guest),
+            None => (guest.get_pod(name).await, guest),
         }
     }
 
@@ -151,10 +151,10 @@ impl History {
             Action::Create(key, spec) => {
                 self.delete(key).await;
                 match key.strip_prefix("lock/") {
-                    Some(name) => self.fixture.lock_with(name, spec.clone()).await,
+                    Some(name) => self.fixture.create_lock(name, spec.clone()).await,
                     None => {
                         self.fixture
-                            .limit_with_api_defaults(&self.locate(key).1, spec.clone())
+                            .create_limit_with_api_defaults(&self.locate(key).1, spec.clone())
                             .await
                     }
                 }
@@ -176,15 +176,15 @@ impl History {
                 let labels = json!({"team": labels.get("team"), "host": labels.get("host")});
                 let (_, namespace) = self.find(name).await;
                 namespace
-                    .edit(name, json!({"metadata": {"labels": labels}}))
+                    .patch_pod(name, json!({"metadata": {"labels": labels}}))
                     .await;
             }
             Action::Submit(request) => self.submit(request).await,
             // The kubelet marks every running pod as Ready.
             Action::MarkReady(_) => {}
             Action::Finish(name) => match self.find(name).await {
-                (pod, namespace) if pod.is_gated() => namespace.delete(name).await,
-                (_, namespace) => namespace.end(name).await,
+                (pod, namespace) if pod.is_gated() => namespace.delete_pod(name).await,
+                (_, namespace) => namespace.terminate_pod(name).await,
             },
         }
     }
@@ -206,7 +206,7 @@ impl History {
         };
         api.delete(&name, &DeleteParams::default()).await.unwrap();
 
-        for limit in self.fixture.all_limits().await {
+        for limit in self.fixture.list_limits().await {
             let mut owners = limit.object().owner_references().iter();
             if owners.any(|owner| Some(&owner.uid) == deleted.metadata.uid.as_ref()) {
                 let name = limit.object().name_any();

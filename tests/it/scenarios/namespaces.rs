@@ -11,21 +11,21 @@ use crate::support::Fixture;
 async fn limit_serves_only_allowed_namespaces() {
     let fixture = Fixture::builder("licences").namespaces(2).start().await;
     let guest = fixture.nth_namespace(1);
-    fixture.limit("matlab", 1).await;
+    fixture.create_ready_limit("matlab", 1).await;
     let qualified = format!("{}/matlab", fixture.namespace());
     guest.pod("guest").slots(&qualified).create().await;
-    fixture.holder("host", "matlab").await;
-    let message = guest.event("guest", "NamespaceNotAllowed").await;
+    fixture.create_granted_pod("host", "matlab").await;
+    let message = guest.wait_for_event("guest", "NamespaceNotAllowed").await;
     assert!(message.contains("allowedNamespaces"), "{message}");
-    fixture.end("host").await;
-    fixture.holders("matlab", []).await;
-    guest.is_gated("guest").await;
+    fixture.terminate_pod("host").await;
+    fixture.wait_for_holders("matlab", []).await;
+    guest.assert_gated("guest").await;
     fixture
         .edit_limit("matlab", json!({"allowedNamespaces": {"from": "All"}}))
         .await;
-    guest.granted("guest").await;
+    guest.wait_for_granted("guest").await;
     let lease = fixture
-        .limit_now("matlab")
+        .get_limit("matlab")
         .await
         .lease("guest")
         .unwrap()
@@ -36,10 +36,10 @@ async fn limit_serves_only_allowed_namespaces() {
         .edit_limit("matlab", json!({"allowedNamespaces": {"from": "Same"}}))
         .await;
     fixture.pod("next").slots("matlab").create().await;
-    fixture.waiting("matlab", 1).await;
-    fixture.holders("matlab", ["guest"]).await;
-    guest.end("guest").await;
-    fixture.granted("next").await;
+    fixture.wait_for_queue_length("matlab", 1).await;
+    fixture.wait_for_holders("matlab", ["guest"]).await;
+    guest.terminate_pod("guest").await;
+    fixture.wait_for_granted("next").await;
     fixture.finish().await;
 }
 
@@ -48,23 +48,23 @@ async fn fair_sharing_serves_a_later_namespace() {
     let fixture = Fixture::builder("fair").namespaces(2).start().await;
     let guest = fixture.nth_namespace(1);
     let shared = json!({"slots": 2, "sharing": "Fair", "allowedNamespaces": {"from": "All"}});
-    fixture.limit_with("gpu", shared).await;
+    fixture.create_limit("gpu", shared).await;
     for name in ["first", "second"] {
-        fixture.holder(name, "gpu").await;
+        fixture.create_granted_pod(name, "gpu").await;
     }
     let third = fixture.pod("third").slots("gpu").create().await;
-    fixture.a_second_after(&third).await;
+    fixture.wait_for_second_after(&third).await;
     let qualified = format!("{}/gpu", fixture.namespace());
     guest.pod("guest").slots(&qualified).create().await;
-    fixture.waiting("gpu", 2).await;
-    let message = fixture.event("third", "WaitingForSlots").await;
+    fixture.wait_for_queue_length("gpu", 2).await;
+    let message = fixture.wait_for_event("third", "WaitingForSlots").await;
     assert!(message.contains("2 by this namespace"), "{message}");
-    fixture.end("first").await;
-    guest.granted("guest").await;
-    fixture.is_gated("third").await;
+    fixture.terminate_pod("first").await;
+    guest.wait_for_granted("guest").await;
+    fixture.assert_gated("third").await;
     // Only `third` is still waiting, so it gets the next slot.
-    fixture.end("second").await;
-    fixture.granted("third").await;
+    fixture.terminate_pod("second").await;
+    fixture.wait_for_granted("third").await;
     fixture.finish().await;
 }
 
@@ -73,20 +73,20 @@ async fn messages_name_no_holders_of_another_namespace() {
     let fixture = Fixture::builder("discreet").namespaces(2).start().await;
     let guest = fixture.nth_namespace(1);
     let all = json!({"slots": 1, "allowedNamespaces": {"from": "All"}});
-    fixture.granting("shared", all).await;
-    fixture.holder("secret-name", "shared").await;
+    fixture.create_ready_limit_with("shared", all).await;
+    fixture.create_granted_pod("secret-name", "shared").await;
     guest
         .pod("guest")
         .slots(&format!("{}/shared", fixture.namespace()))
         .create()
         .await;
     fixture.pod("own").slots("shared").create().await;
-    let message = guest.event("guest", "WaitingForSlots").await;
+    let message = guest.wait_for_event("guest", "WaitingForSlots").await;
     assert!(
         message.contains("1 of 1") && !message.contains("secret-name"),
         "{message}"
     );
-    let message = fixture.event("own", "WaitingForSlots").await;
+    let message = fixture.wait_for_event("own", "WaitingForSlots").await;
     assert!(message.contains("secret-name"), "{message}");
     fixture.finish().await;
 }
@@ -96,7 +96,7 @@ async fn lock_is_shared_across_namespaces() {
     let fixture = Fixture::builder("lock-across").namespaces(2).start().await;
     let guest = fixture.nth_namespace(1);
     fixture
-        .lock_with("door", json!({"allowedNamespaces": {"from": "All"}}))
+        .create_lock("door", json!({"allowedNamespaces": {"from": "All"}}))
         .await;
     let qualified = format!("{}/door", fixture.namespace());
     for index in 0..3 {
@@ -115,8 +115,8 @@ async fn lock_is_shared_across_namespaces() {
             .await;
     }
     for index in 0..3 {
-        fixture.succeeded(&format!("p{index}")).await;
-        guest.succeeded(&format!("p{index}")).await;
+        fixture.wait_for_succeeded(&format!("p{index}")).await;
+        guest.wait_for_succeeded(&format!("p{index}")).await;
     }
     fixture.finish().await;
 }
@@ -128,10 +128,10 @@ async fn cluster_wide_controller_reads_namespace_labels() {
     let guest = fixture.nth_namespace(1);
     let selector = json!({"matchLabels": {"team": "research"}});
     let spec = json!({"slots": 1, "allowedNamespaces": {"from": "Selector", "selector": selector}});
-    fixture.granting("gpu", spec).await;
+    fixture.create_ready_limit_with("gpu", spec).await;
     let qualified = format!("{}/gpu", fixture.namespace());
     guest.pod("guest").slots(&qualified).create().await;
-    guest.event("guest", "NamespaceNotAllowed").await;
+    guest.wait_for_event("guest", "NamespaceNotAllowed").await;
     let namespaces: Api<Namespace> = Api::all(fixture.client());
     let label = async |value: Option<&str>| {
         let patch = Patch::Merge(json!({"metadata": {"labels": {"team": value}}}));
@@ -141,10 +141,10 @@ async fn cluster_wide_controller_reads_namespace_labels() {
             .unwrap();
     };
     label(Some("research")).await;
-    guest.granted("guest").await;
+    guest.wait_for_granted("guest").await;
     label(None).await;
     guest.pod("late").slots(&qualified).create().await;
-    guest.event("late", "NamespaceNotAllowed").await;
-    fixture.holders("gpu", ["guest"]).await;
+    guest.wait_for_event("late", "NamespaceNotAllowed").await;
+    fixture.wait_for_holders("gpu", ["guest"]).await;
     fixture.finish().await;
 }

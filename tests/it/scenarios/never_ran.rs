@@ -19,7 +19,7 @@ const LONG_DURATION: &str = "10m";
 async fn strict(prefix: &str) -> Fixture {
     let fixture = Fixture::new(prefix).await;
     let spec = json!({"slots": 1, "releasePolicy": "Confirmed"});
-    fixture.granting("strict", spec).await;
+    fixture.create_ready_limit_with("strict", spec).await;
     fixture
 }
 
@@ -27,13 +27,16 @@ async fn strict(prefix: &str) -> Fixture {
 /// block deletion.
 async fn assert_slot_is_released(fixture: &Fixture) {
     fixture
-        .pod_is("a", "terminated", |pod| pod.is_terminal())
+        .wait_for_pod("a", "terminated", |pod| pod.is_terminal())
         .await;
-    fixture.holder("next", "strict").await;
-    assert_eq!(fixture.events("strict", "PresumedRelease").await, [""; 0]);
+    fixture.create_granted_pod("next", "strict").await;
+    assert_eq!(
+        fixture.get_events("strict", "PresumedRelease").await,
+        [""; 0]
+    );
     for name in ["a", "next"] {
-        fixture.delete(name).await;
-        fixture.gone(name).await;
+        fixture.delete_pod(name).await;
+        fixture.wait_for_pod_deleted(name).await;
     }
 }
 
@@ -44,7 +47,7 @@ async fn pod_that_never_ran_releases_its_slot() {
     let late = pod().initializes().annotation(INIT_FOR, LONG_DURATION);
     for pod in [
         pod().initializes().annotation(INIT_EXIT_CODE, "1"),
-        late.active_for(1),
+        late.active_deadline_seconds(1),
         pod().annotation(REFUSE, "OutOfcpu"),
     ] {
         pod.create().await;
@@ -57,7 +60,7 @@ async fn pod_that_never_ran_releases_its_slot() {
 async fn unstarted_ephemeral_container_does_not_block_release() {
     let fixture = strict("no-debug-image").await;
     fixture.pod("a").slots("strict").create().await;
-    fixture.running("a").await;
+    fixture.wait_for_running("a").await;
     let debugger = json!({"name": "debugger", "image": "missing"});
     let patch = Patch::Strategic(json!({"spec": {"ephemeralContainers": [debugger]}}));
     let (pods, params) = (fixture.pods(), PatchParams::default());
@@ -65,12 +68,12 @@ async fn unstarted_ephemeral_container_does_not_block_release() {
         .await
         .unwrap();
     fixture
-        .pod_is("a", "with a waiting debugger", |pod| {
+        .wait_for_pod("a", "with a waiting debugger", |pod| {
             let status = pod.status.as_ref();
             status.is_some_and(|it| it.ephemeral_container_statuses.is_some())
         })
         .await;
-    fixture.end("a").await;
+    fixture.terminate_pod("a").await;
     assert_slot_is_released(&fixture).await;
     fixture.finish().await;
 }
@@ -82,17 +85,20 @@ async fn pod_deleted_during_init_releases_its_slot() {
     let pod = fixture.pod("a").slots("strict").initializes().restarts();
     pod.annotation(INIT_FOR, LONG_DURATION).create().await;
     fixture
-        .pod_is("a", "initializing", |pod| {
+        .wait_for_pod("a", "initializing", |pod| {
             let status = pod.status.as_ref();
             status.is_some_and(|it| it.init_container_statuses.is_some())
         })
         .await;
     fixture.pod("next").slots("strict").create().await;
-    fixture.waiting("strict", 1).await;
-    fixture.delete("a").await;
-    fixture.gone("a").await;
-    fixture.granted("next").await;
-    assert_eq!(fixture.events("strict", "PresumedRelease").await, [""; 0]);
+    fixture.wait_for_queue_length("strict", 1).await;
+    fixture.delete_pod("a").await;
+    fixture.wait_for_pod_deleted("a").await;
+    fixture.wait_for_granted("next").await;
+    assert_eq!(
+        fixture.get_events("strict", "PresumedRelease").await,
+        [""; 0]
+    );
     fixture.finish().await;
 }
 
@@ -103,7 +109,7 @@ async fn namespace_whose_pods_never_ran_can_be_deleted() {
     let guests = fixture.nth_namespace(1);
     let spec =
         json!({"slots": 3, "releasePolicy": "Confirmed", "allowedNamespaces": {"from": "All"}});
-    fixture.granting("strict", spec).await;
+    fixture.create_ready_limit_with("strict", spec).await;
     let strict = format!("{}/strict", fixture.namespace());
     let pod = |name| guests.pod(name).slots(&strict).initializes();
     pod("failed").annotation(INIT_EXIT_CODE, "1").create().await;
@@ -114,7 +120,7 @@ async fn namespace_whose_pods_never_ran_can_be_deleted() {
         .await;
     for name in ["failed", "refused", "busy"] {
         guests
-            .pod_is(name, "acknowledged by its kubelet", |pod| {
+            .wait_for_pod(name, "acknowledged by its kubelet", |pod| {
                 let status = pod.status.as_ref();
                 status.is_some_and(|it| it.start_time.is_some())
             })
@@ -126,11 +132,15 @@ async fn namespace_whose_pods_never_ran_can_be_deleted() {
         .await
         .unwrap();
     fixture
-        .within(60, "the namespace to be deleted", async || {
-            let found = namespaces.get_opt(guests.namespace()).await;
-            found.unwrap().is_none()
-        })
+        .wait_at_most(
+            Duration::from_secs(60),
+            "the namespace to be deleted",
+            async || {
+                let found = namespaces.get_opt(guests.namespace()).await;
+                found.unwrap().is_none()
+            },
+        )
         .await;
-    fixture.holders("strict", []).await;
+    fixture.wait_for_holders("strict", []).await;
     fixture.finish().await;
 }

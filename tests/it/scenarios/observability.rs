@@ -11,12 +11,12 @@ use crate::support::Fixture;
 async fn waiting_pod_gets_one_event_with_cause_and_position() {
     let fixture = Fixture::with_limit("told", "gpu", 2).await;
     for name in ["a", "b"] {
-        fixture.holder(name, "gpu").await;
+        fixture.create_granted_pod(name, "gpu").await;
     }
     let c = fixture.pod("c").slots("gpu").create().await;
-    fixture.a_second_after(&c).await;
+    fixture.wait_for_second_after(&c).await;
     let d = fixture.pod("d").slots("gpu").create().await;
-    let message = fixture.event("d", "WaitingForSlots").await;
+    let message = fixture.wait_for_event("d", "WaitingForSlots").await;
     for part in [
         "gpu",
         "2 of 2 slots are held",
@@ -36,12 +36,12 @@ async fn waiting_pod_gets_one_event_with_cause_and_position() {
     let waited = emitted.duration_since(created).as_secs();
     assert!(waited >= 2, "the event was emitted after {waited} s");
     // A pod gets no event when only its queue position changes.
-    fixture.end("a").await;
-    fixture.granted("c").await;
+    fixture.terminate_pod("a").await;
+    fixture.wait_for_granted("c").await;
     // A pod gets an event when the cause changes.
     fixture.edit_limit("gpu", json!({"mode": "Paused"})).await;
-    fixture.event("d", "LimitPaused").await;
-    assert_eq!(fixture.events("d", "WaitingForSlots").await.len(), 1);
+    fixture.wait_for_event("d", "LimitPaused").await;
+    assert_eq!(fixture.get_events("d", "WaitingForSlots").await.len(), 1);
     // A pod that never waited long gets no event.
     let all = events
         .list(&ListParams::default().fields("involvedObject.name=a"))
@@ -60,28 +60,28 @@ async fn waiting_pod_gets_one_event_with_cause_and_position() {
 async fn claim_status_reports_the_wait_reason() {
     let fixture = Fixture::with_limit("told-claim", "gpu", 1).await;
     fixture.claim("a").slots("gpu", 1).create().await;
-    fixture.claim_granted("a").await;
+    fixture.wait_for_claim_granted("a").await;
     fixture.claim("b").slots("gpu", 1).create().await;
-    let message = fixture.event("b", "WaitingForSlots").await;
+    let message = fixture.wait_for_event("b", "WaitingForSlots").await;
     let has_status = async |reason: &str, message: &str| {
-        let status = fixture.claim_now("b").await.status.unwrap_or_default();
+        let status = fixture.get_claim("b").await.status.unwrap_or_default();
         status.reason == reason && status.message == message
     };
     fixture
-        .eventually("the claim's status to match the event", async || {
+        .wait_for("the claim's status to match the event", async || {
             has_status("WaitingForSlots", &message).await
         })
         .await;
     fixture.edit_limit("gpu", json!({"mode": "Paused"})).await;
-    let message = fixture.event("b", "LimitPaused").await;
+    let message = fixture.wait_for_event("b", "LimitPaused").await;
     fixture
-        .eventually("the claim to report that its limit is paused", async || {
+        .wait_for("the claim to report that its limit is paused", async || {
             has_status("LimitPaused", &message).await
         })
         .await;
     fixture.edit_limit("gpu", json!({"mode": "Active"})).await;
     fixture.release_claim("a").await;
-    let status = fixture.claim_granted("b").await.status.unwrap();
+    let status = fixture.wait_for_claim_granted("b").await.status.unwrap();
     assert_eq!((status.reason.as_str(), status.message.as_str()), ("", ""));
     fixture.finish().await;
 }
@@ -91,9 +91,9 @@ async fn event_names_a_stuck_holder_and_the_description_of_a_claim() {
     let fixture = Fixture::with_limit("told-holders", "gpu", 2).await;
     let claim = fixture.claim("claim-z6tg").slots("gpu", 1);
     claim.with("holder", "nightly export").create().await;
-    fixture.claim_granted("claim-z6tg").await;
-    fixture.holder("web", "gpu").await;
-    let mut web = serde_json::to_value(fixture.running("web").await).unwrap();
+    fixture.wait_for_claim_granted("claim-z6tg").await;
+    fixture.create_granted_pod("web", "gpu").await;
+    let mut web = serde_json::to_value(fixture.wait_for_running("web").await).unwrap();
     let mut container = web["status"]["containerStatuses"][0].take();
     container["state"] = json!({"waiting": {"reason": "CrashLoopBackOff"}});
     container["restartCount"] = 3.into();
@@ -101,7 +101,7 @@ async fn event_names_a_stuck_holder_and_the_description_of_a_claim() {
     let (pods, params) = (fixture.pods(), PatchParams::default());
     pods.patch_status("web", &params, &crashed).await.unwrap();
     fixture.pod("waiter").slots("gpu").create().await;
-    let message = fixture.event("waiter", "WaitingForSlots").await;
+    let message = fixture.wait_for_event("waiter", "WaitingForSlots").await;
     let holders = r#"held in this namespace by web (stuck: CrashLoopBackOff), "nightly export""#;
     let fix = format!("kubectl delete pod web -n {}", fixture.namespace());
     let end = format!("{holders}; web is stuck: fix it, or run `{fix}`");
@@ -114,16 +114,16 @@ async fn pod_with_the_longest_name_gets_events() {
     let fixture = Fixture::with_limit("told-long", "gpu", 0).await;
     let name = "a".repeat(253);
     fixture.pod(&name).slots("gpu").create().await;
-    fixture.event(&name, "ExceedsLimit").await;
+    fixture.wait_for_event(&name, "ExceedsLimit").await;
     fixture.finish().await;
 }
 
 #[tokio::test]
 async fn unchanged_cause_is_reported_once() {
     let fixture = Fixture::with_limit("told-once", "gpu", 1).await;
-    fixture.holder("a", "gpu").await;
+    fixture.create_granted_pod("a", "gpu").await;
     let b = fixture.pod("b").slots("gpu").create().await;
-    fixture.a_second_after(&b).await;
+    fixture.wait_for_second_after(&b).await;
     // This timeout is longer than the controller's recheck interval, so its event serves as this test's clock.
     fixture
         .pod("clock")
@@ -131,11 +131,11 @@ async fn unchanged_cause_is_reported_once() {
         .annotation("sluice.dev/timeout", "15s")
         .create()
         .await;
-    fixture.event("clock", "SlotTimeout").await;
-    assert_eq!(fixture.events("b", "WaitingForSlots").await.len(), 1);
-    fixture.end("a").await;
-    fixture.granted("b").await;
-    let message = fixture.event("b", "SlotsGranted").await;
+    fixture.wait_for_event("clock", "SlotTimeout").await;
+    assert_eq!(fixture.get_events("b", "WaitingForSlots").await.len(), 1);
+    fixture.terminate_pod("a").await;
+    fixture.wait_for_granted("b").await;
+    let message = fixture.wait_for_event("b", "SlotsGranted").await;
     assert!(message.contains("the pod can be scheduled"), "{message}");
     fixture.finish().await;
 }
@@ -159,7 +159,7 @@ async fn kubectl_get_displays_usage_columns() {
             .await;
     }
     fixture
-        .limit_is("gpu", "full", |it| it.number("inUse") == 3)
+        .wait_for_limit("gpu", "full", |it| it.number("inUse") == 3)
         .await;
     fixture.pod("alone").locks("door").create().await;
     // The fourth pod requests the limit and the lock, and waits for the limit.
@@ -170,8 +170,8 @@ async fn kubectl_get_displays_usage_columns() {
         lock.sluice.dev/door 3 1 Active True";
     let expected: Vec<&str> = expected.split_whitespace().collect();
     fixture
-        .eventually("the columns of both", async || {
-            let output = fixture.kubectl("get climit,lock");
+        .wait_for("the columns of both", async || {
+            let output = fixture.run_kubectl("get climit,lock");
             let is_age = |word: &&str| {
                 word.starts_with(|it: char| it.is_ascii_digit()) && word.ends_with('s')
             };
@@ -179,15 +179,15 @@ async fn kubectl_get_displays_usage_columns() {
             words.eq(expected.iter().copied())
         })
         .await;
-    let all = fixture.kubectl("get sluice -o name");
+    let all = fixture.run_kubectl("get sluice -o name");
     let names = [
         "concurrencylimit.sluice.dev/gpu",
         "concurrencylimit.sluice.dev/tpu",
         "lock.sluice.dev/door",
     ];
     assert_eq!(all.split_whitespace().collect::<Vec<_>>(), names);
-    let held = fixture.limit_now("gpu").await;
-    assert_eq!(held.holds("Saturated"), Some("Full"));
+    let held = fixture.get_limit("gpu").await;
+    assert_eq!(held.true_condition_reason("Saturated"), Some("Full"));
     fixture.finish().await;
 }
 
@@ -197,8 +197,8 @@ async fn metrics_report_waiters_and_usage() {
     for name in ["a", "b", "c"] {
         fixture.pod(name).slots("gpu").create().await;
     }
-    fixture.waiting("gpu", 2).await;
-    fixture.lock("door").await;
+    fixture.wait_for_queue_length("gpu", 2).await;
+    fixture.create_ready_lock("door").await;
     fixture.pod("inside").locks("door").create().await;
     let ns = fixture.namespace();
     let value = |metric: &str, kind: &str, name: &str| {
@@ -206,7 +206,7 @@ async fn metrics_report_waiters_and_usage() {
         fixture.controllers()[0].metric(&format!("{metric}{labels}"))
     };
     fixture
-        .eventually("metrics of the limit", async || {
+        .wait_for("metrics of the limit", async || {
             value("sluice_waiting", "limit", "gpu") == 2
                 && value("sluice_slots_in_use", "limit", "gpu") == 1
                 && value("sluice_slots_in_use", "lock", "door") == 1

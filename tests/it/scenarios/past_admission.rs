@@ -7,14 +7,14 @@ use crate::support::Fixture;
 async fn ungated_unlabelled_pods_are_found_at_startup() {
     let fixture = Fixture::builder("ungated").controllers(0).start().await;
     fixture.pod("ungated").slots("gpu").ungated().create().await;
-    fixture.running("ungated").await;
+    fixture.wait_for_running("ungated").await;
     fixture
-        .limit_with("gpu", serde_json::json!({"slots": 2}))
+        .create_limit("gpu", serde_json::json!({"slots": 2}))
         .await;
     fixture.start_controller();
-    fixture.ready().await;
+    fixture.wait_for_controllers().await;
     fixture
-        .pod_is("ungated", "labelled", |it| {
+        .wait_for_pod("ungated", "labelled", |it| {
             it.metadata
                 .labels
                 .iter()
@@ -22,12 +22,12 @@ async fn ungated_unlabelled_pods_are_found_at_startup() {
                 .any(|(name, _)| name == "sluice.dev/managed")
         })
         .await;
-    fixture.holders("gpu", ["ungated"]).await;
+    fixture.wait_for_holders("gpu", ["ungated"]).await;
     fixture.pod("b").slots("gpu").create().await;
     fixture.pod("c").slots("gpu").create().await;
-    fixture.used("gpu", 2, 1).await;
-    fixture.end("ungated").await;
-    fixture.used("gpu", 2, 0).await;
+    fixture.wait_for_held_and_waiting("gpu", 2, 1).await;
+    fixture.terminate_pod("ungated").await;
+    fixture.wait_for_held_and_waiting("gpu", 2, 0).await;
     fixture.finish().await;
 }
 
@@ -35,21 +35,21 @@ async fn ungated_unlabelled_pods_are_found_at_startup() {
 async fn reinstall_grants_nothing_before_it_counts_ungated_pods() {
     let builder = Fixture::builder("reinstall").leader_election();
     let fixture = builder.start().await;
-    fixture.limit("gpu", 1).await;
+    fixture.create_ready_limit("gpu", 1).await;
     fixture.pod("before").slots("gpu").create().await;
-    fixture.holders("gpu", ["before"]).await;
-    fixture.end("before").await;
-    fixture.used("gpu", 0, 0).await;
+    fixture.wait_for_holders("gpu", ["before"]).await;
+    fixture.terminate_pod("before").await;
+    fixture.wait_for_held_and_waiting("gpu", 0, 0).await;
 
     fixture.kill_controllers();
     fixture.pod("ungated").slots("gpu").ungated().create().await;
-    fixture.running("ungated").await;
+    fixture.wait_for_running("ungated").await;
     fixture.pod("waiting").slots("gpu").create().await;
     fixture.start_controller();
-    fixture.used("gpu", 1, 1).await;
-    fixture.holders("gpu", ["ungated"]).await;
+    fixture.wait_for_held_and_waiting("gpu", 1, 1).await;
+    fixture.wait_for_holders("gpu", ["ungated"]).await;
 
-    fixture.end("ungated").await;
-    fixture.holders("gpu", ["waiting"]).await;
+    fixture.terminate_pod("ungated").await;
+    fixture.wait_for_holders("gpu", ["waiting"]).await;
     fixture.finish().await;
 }

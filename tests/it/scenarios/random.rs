@@ -22,8 +22,8 @@ mod long {
                 rng.random_edit(&fixture, index + 1).await;
             }
         }
-        rng.drain(&fixture, TIMEOUT_SECONDS).await;
-        let summary = fixture.history().await.summary();
+        rng.drain_within_seconds(&fixture, TIMEOUT_SECONDS).await;
+        let summary = fixture.get_history().await.summary();
         assert!(summary.grants > PODS / 2, "{summary}");
         fixture.finish().await;
     }

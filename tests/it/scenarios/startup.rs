@@ -8,7 +8,7 @@ use crate::support::{Fixture, PodFacts as _};
 #[tokio::test]
 async fn unschedulable_pod_times_out_and_unblocks_the_next() {
     let fixture = Fixture::new("startup-timeout").await;
-    let created = fixture.sluice("create warmup --slots 1 --until-ready");
+    let created = fixture.run_sluice("create warmup --slots 1 --until-ready");
     assert!(
         created.ends_with("with 1 slot for starting pods\n"),
         "{created}"
@@ -19,13 +19,13 @@ async fn unschedulable_pod_times_out_and_unblocks_the_next() {
         .fits_no_node()
         .create()
         .await;
-    fixture.granted("stuck").await;
+    fixture.wait_for_granted("stuck").await;
     fixture
-        .deployment("web", 3, fixture.pod("web").slots("warmup"))
+        .create_deployment("web", 3, fixture.pod("web").slots("warmup"))
         .await;
     fixture.pod("next").slots("warmup").create().await;
-    fixture.waiting("warmup", 4).await;
-    let why = fixture.sluice("why next");
+    fixture.wait_for_queue_length("warmup", 4).await;
+    let why = fixture.run_sluice("why next");
     let rule = "a pod releases its slots when it is Ready, or after 10m";
     assert!(
         why.contains("held by starting pods") && why.contains(rule),
@@ -35,17 +35,17 @@ async fn unschedulable_pod_times_out_and_unblocks_the_next() {
     fixture
         .edit_limit("warmup", json!({"startup": {"timeoutSeconds": 5}}))
         .await;
-    let event = fixture.event("stuck", "StartupTimeout").await;
+    let event = fixture.wait_for_event("stuck", "StartupTimeout").await;
     assert!(event.starts_with("pod was not Ready within 5s"), "{event}");
-    fixture.kubectl("rollout status deployment/web --timeout=60s");
-    fixture.running("next").await;
-    fixture.holders("warmup", []).await;
-    let why = fixture.sluice("why next");
+    fixture.run_kubectl("rollout status deployment/web --timeout=60s");
+    fixture.wait_for_running("next").await;
+    fixture.wait_for_holders("warmup", []).await;
+    let why = fixture.run_sluice("why next");
     assert!(why.contains("is running: SlotsGranted"), "{why}");
     assert!(why.contains("counts pods only during startup"), "{why}");
     for kind in ["ready", "timeout"] {
         fixture
-            .counted(&format!("sluice_releases_total{{kind=\"{kind}\"}}"))
+            .wait_for_metric(&format!("sluice_releases_total{{kind=\"{kind}\"}}"))
             .await;
     }
     let log = std::fs::read_to_string(fixture.controllers()[0].log()).unwrap();
@@ -55,9 +55,9 @@ async fn unschedulable_pod_times_out_and_unblocks_the_next() {
     );
 
     // Ready pods hold nothing, so the surge pod does not wait for them.
-    fixture.kubectl("rollout restart deployment/web");
-    fixture.kubectl("rollout status deployment/web --timeout=60s");
-    fixture.kubectl("delete deployment web");
+    fixture.run_kubectl("rollout restart deployment/web");
+    fixture.run_kubectl("rollout status deployment/web --timeout=60s");
+    fixture.run_kubectl("delete deployment web");
     fixture.finish().await;
 }
 
@@ -65,18 +65,18 @@ async fn unschedulable_pod_times_out_and_unblocks_the_next() {
 async fn replica_that_waits_for_its_siblings_gets_no_advice_to_scale_down() {
     let fixture = Fixture::new("startup-advice").await;
     fixture
-        .granting("warmup", json!({"startup": {"until": "Ready"}}))
+        .create_ready_limit_with("warmup", json!({"startup": {"until": "Ready"}}))
         .await;
     fixture
-        .deployment("web", 2, fixture.pod("web").slots("warmup").fits_no_node())
+        .create_deployment("web", 2, fixture.pod("web").slots("warmup").fits_no_node())
         .await;
-    fixture.used("warmup", 1, 1).await;
-    let why = fixture.sluice("why deploy/web");
+    fixture.wait_for_held_and_waiting("warmup", 1, 1).await;
+    let why = fixture.run_sluice("why deploy/web");
     assert!(
         why.contains("is full") && !why.contains("kubectl scale"),
         "{why}"
     );
-    fixture.kubectl("delete deployment web");
+    fixture.run_kubectl("delete deployment web");
     fixture.finish().await;
 }
 
@@ -85,9 +85,9 @@ async fn replica_that_waits_for_its_siblings_gets_no_advice_to_scale_down() {
 async fn stateful_set_replacement_with_a_higher_priority_starts_first() {
     let fixture = Fixture::new("startup-stateful").await;
     fixture
-        .granting("warmup", json!({"startup": {"until": "Ready"}}))
+        .create_ready_limit_with("warmup", json!({"startup": {"until": "Ready"}}))
         .await;
-    let class = fixture.priority_class("database", 10).await;
+    let class = fixture.create_priority_class("database", 10).await;
     let template = fixture
         .pod("db")
         .slots("warmup")
@@ -98,7 +98,7 @@ async fn stateful_set_replacement_with_a_higher_priority_starts_first() {
     let set = json!({"apiVersion": "apps/v1", "kind": "StatefulSet", "metadata": {"name": "db"},
         "spec": {"selector": {"matchLabels": {"app": "db"}}, "template": template}});
     fixture.apply_json(set).await;
-    fixture.kubectl("rollout status statefulset/db --timeout=60s");
+    fixture.run_kubectl("rollout status statefulset/db --timeout=60s");
     for name in ["starting", "older"] {
         fixture
             .pod(name)
@@ -106,14 +106,14 @@ async fn stateful_set_replacement_with_a_higher_priority_starts_first() {
             .fits_no_node()
             .create()
             .await;
-        fixture.holders("warmup", ["starting"]).await;
+        fixture.wait_for_holders("warmup", ["starting"]).await;
     }
-    fixture.kubectl("rollout restart statefulset/db");
-    fixture.used("warmup", 1, 2).await;
-    assert!(fixture.get("db-0").await.is_gated());
-    fixture.delete("starting").await;
-    fixture.holders("warmup", ["older"]).await;
-    assert_eq!(fixture.get("db-0").await.phase(), "Running");
-    fixture.kubectl("delete statefulset db");
+    fixture.run_kubectl("rollout restart statefulset/db");
+    fixture.wait_for_held_and_waiting("warmup", 1, 2).await;
+    assert!(fixture.get_pod("db-0").await.is_gated());
+    fixture.delete_pod("starting").await;
+    fixture.wait_for_holders("warmup", ["older"]).await;
+    assert_eq!(fixture.get_pod("db-0").await.phase(), "Running");
+    fixture.run_kubectl("delete statefulset db");
     fixture.finish().await;
 }

@@ -8,7 +8,7 @@ use crate::support::Fixture;
 #[tokio::test]
 async fn terminating_waiter_is_not_granted() {
     let fixture = Fixture::with_limit("deleting-waiting", "gpu", 1).await;
-    fixture.holder("a", "gpu").await;
+    fixture.create_granted_pod("a", "gpu").await;
     let finalizer = "example.com/keep";
     let b = fixture
         .pod("b")
@@ -16,17 +16,17 @@ async fn terminating_waiter_is_not_granted() {
         .finalizer(finalizer)
         .create()
         .await;
-    fixture.a_second_after(&b).await;
+    fixture.wait_for_second_after(&b).await;
     fixture.pod("c").slots("gpu").create().await;
-    fixture.waiting("gpu", 2).await;
-    fixture.delete("b").await;
-    fixture.end("a").await;
-    fixture.granted("c").await;
-    fixture.is_gated("b").await;
+    fixture.wait_for_queue_length("gpu", 2).await;
+    fixture.delete_pod("b").await;
+    fixture.terminate_pod("a").await;
+    fixture.wait_for_granted("c").await;
+    fixture.assert_gated("b").await;
     fixture
-        .edit("b", json!({"metadata": {"finalizers": null}}))
+        .patch_pod("b", json!({"metadata": {"finalizers": null}}))
         .await;
-    fixture.gone("b").await;
+    fixture.wait_for_pod_deleted("b").await;
     fixture.finish().await;
 }
 
@@ -34,14 +34,14 @@ async fn terminating_waiter_is_not_granted() {
 async fn deleted_unschedulable_pod_releases_immediately() {
     let fixture = Fixture::with_limit("deleted-unscheduled", "gpu", 1).await;
     fixture.pod("a").slots("gpu").fits_no_node().create().await;
-    fixture.granted("a").await;
+    fixture.wait_for_granted("a").await;
     fixture.pod("b").slots("gpu").create().await;
-    fixture.waiting("gpu", 1).await;
-    fixture.is_gated("b").await;
-    fixture.delete("a").await;
+    fixture.wait_for_queue_length("gpu", 1).await;
+    fixture.assert_gated("b").await;
+    fixture.delete_pod("a").await;
     // The pod never had a node, so none of its containers can be running, and its slot needs no settling time.
-    fixture.granted("b").await;
-    assert_eq!(fixture.events("gpu", "PresumedRelease").await, [""; 0]);
+    fixture.wait_for_granted("b").await;
+    assert_eq!(fixture.get_events("gpu", "PresumedRelease").await, [""; 0]);
     fixture.finish().await;
 }
 
@@ -54,10 +54,10 @@ async fn deleted_pod_holds_its_slot_until_it_stops() {
         .annotation(STOP_AFTER, "500ms")
         .create()
         .await;
-    fixture.running("a").await;
+    fixture.wait_for_running("a").await;
     fixture.pod("b").slots("gpu").create().await;
-    fixture.delete("a").await;
-    fixture.granted("b").await;
+    fixture.delete_pod("a").await;
+    fixture.wait_for_granted("b").await;
     assert!(
         fixture
             .pods()
@@ -85,8 +85,8 @@ async fn deployment_is_scaled_down_and_up() {
     .await;
     let wait_for_pods = async |running: usize, pods: usize| {
         fixture
-            .eventually(&format!("{running} of {pods} to run"), async || {
-                let all = fixture.all_pods().await;
+            .wait_for(&format!("{running} of {pods} to run"), async || {
+                let all = fixture.list_pods().await;
                 let running_now = all
                     .iter()
                     .filter(|pod| crate::support::PodFacts::phase(*pod) == "Running")
@@ -96,9 +96,9 @@ async fn deployment_is_scaled_down_and_up() {
             .await;
     };
     wait_for_pods(2, 4).await;
-    fixture.kubectl("scale deployment/web --replicas=1");
+    fixture.run_kubectl("scale deployment/web --replicas=1");
     wait_for_pods(1, 1).await;
-    fixture.kubectl("scale deployment/web --replicas=3");
+    fixture.run_kubectl("scale deployment/web --replicas=3");
     wait_for_pods(2, 3).await;
     fixture.finish().await;
 }

@@ -5,13 +5,13 @@ use crate::support::{Fixture, PodFacts as _};
 #[tokio::test]
 async fn pod_fails_on_timeout() {
     let fixture = Fixture::with_limit("timeout-fail", "gpu", 1).await;
-    fixture.holder("a", "gpu").await;
+    fixture.create_granted_pod("a", "gpu").await;
     let impatient = fixture.pod("b").slots("gpu").waits_at_most("1s");
     impatient.create().await;
-    let pod = fixture.failed("b").await;
+    let pod = fixture.wait_for_failed("b").await;
     let status = pod.status.as_ref().unwrap();
     assert_eq!(status.reason.as_deref(), Some("SlotTimeout"));
-    let message = fixture.event("b", "SlotTimeout").await;
+    let message = fixture.wait_for_event("b", "SlotTimeout").await;
     assert_eq!(status.message.as_ref(), Some(&message));
     for part in [
         "(sluice.dev/timeout); the pod fails: limit ",
@@ -21,43 +21,45 @@ async fn pod_fails_on_timeout() {
         assert!(message.contains(part), "{part:?} is missing: {message}");
     }
     let warnings =
-        fixture.kubectl("get events --field-selector=type=Warning,involvedObject.name=b");
+        fixture.run_kubectl("get events --field-selector=type=Warning,involvedObject.name=b");
     assert!(warnings.contains("SlotTimeout"), "{warnings}");
     assert_eq!(pod.annotation("sluice.dev/attempt"), Some("timed-out"));
     // `kubectl get` does not show the pod as waiting.
-    let list = fixture.kubectl("get pod b --no-headers");
+    let list = fixture.run_kubectl("get pod b --no-headers");
     assert!(list.contains("SlotTimeout"), "{list}");
-    fixture.waiting("gpu", 0).await;
+    fixture.wait_for_queue_length("gpu", 0).await;
     // The pod is no longer granted, even when a slot is free.
-    fixture.end("a").await;
-    fixture.holder("c", "gpu").await;
-    fixture.is_gated("b").await;
+    fixture.terminate_pod("a").await;
+    fixture.create_granted_pod("c", "gpu").await;
+    fixture.assert_gated("b").await;
     fixture.finish().await;
 }
 
 #[tokio::test]
 async fn pod_keeps_waiting_after_timeout_by_default() {
     let fixture = Fixture::with_limit("timeout-wait", "gpu", 1).await;
-    fixture.holder("a", "gpu").await;
+    fixture.create_granted_pod("a", "gpu").await;
     fixture
         .pod("b")
         .slots("gpu")
         .annotation("sluice.dev/timeout", "1s")
         .create()
         .await;
-    let message = fixture.event("b", "SlotTimeout").await;
+    let message = fixture.wait_for_event("b", "SlotTimeout").await;
     assert!(message.contains("keeps waiting"), "{message}");
-    fixture.end("a").await;
-    fixture.granted("b").await;
+    fixture.terminate_pod("a").await;
+    fixture.wait_for_granted("b").await;
     fixture.finish().await;
 }
 
 #[tokio::test]
 async fn shortest_timeout_fails_only_a_blocked_pod() {
     let fixture = Fixture::new("shortest-timeout").await;
-    fixture.family("gpu", 1).await;
+    fixture.create_family("gpu", 1).await;
     fixture
-        .limit_is("gpu", "ready", |it| it.holds("Ready").is_some())
+        .wait_for_limit("gpu", "ready", |it| {
+            it.true_condition_reason("Ready").is_some()
+        })
         .await;
     let pod = |name| {
         fixture
@@ -67,8 +69,8 @@ async fn shortest_timeout_fails_only_a_blocked_pod() {
             .waits_at_most("1ms")
     };
     pod("free").create().await;
-    fixture.running("free").await;
+    fixture.wait_for_running("free").await;
     pod("blocked").create().await;
-    fixture.failed("blocked").await;
+    fixture.wait_for_failed("blocked").await;
     fixture.finish().await;
 }

@@ -6,18 +6,18 @@ use crate::support::Fixture;
 #[tokio::test]
 async fn missing_policies_are_reported_and_ungated_pods_are_counted() {
     let fixture = Fixture::builder("unguarded").guarded().start().await;
-    fixture.limit("gpu", 1).await;
+    fixture.create_ready_limit("gpu", 1).await;
     fixture
-        .limit_is("gpu", "Unguarded", |it| {
+        .wait_for_limit("gpu", "Unguarded", |it| {
             it.has_condition("Unguarded", ["True", "PoliciesMissing"], "sluice-gate")
         })
         .await;
     // The controller listed all pods at startup. It sweeps again within seconds, not after ten minutes.
     for name in ["one", "two"] {
         fixture.pod(name).slots("gpu").ungated().create().await;
-        fixture.running(name).await;
+        fixture.wait_for_running(name).await;
         fixture
-            .limit_is("gpu", &format!("{name} is counted"), |it| {
+            .wait_for_limit("gpu", &format!("{name} is counted"), |it| {
                 it.holders().contains(name)
             })
             .await;
@@ -26,7 +26,7 @@ async fn missing_policies_are_reported_and_ungated_pods_are_counted() {
     let log = || std::fs::read_to_string(fixture.controllers()[0].log()).unwrap();
     let warning = "admission policies are not in force";
     fixture
-        .eventually("the warning", async || log().contains(warning))
+        .wait_for("the warning", async || log().contains(warning))
         .await;
     let log = log();
     let is_warning = |line: &&str| line.contains("WARN") && line.contains(warning);

@@ -10,10 +10,10 @@ const BIG_CO: &str = "gpu--big-co-4322f781";
 #[tokio::test]
 async fn original_name_is_accepted_and_displayed() {
     let fixture = Fixture::new("worker-names").await;
-    fixture.sluice("create gpu --names 0..3 --slots 1 --per-worker --override big_co=3");
-    fixture.sluice("pause gpu:big_co --name 0");
+    fixture.run_sluice("create gpu --names 0..3 --slots 1 --per-worker --override big_co=3");
+    fixture.run_sluice("pause gpu:big_co --name 0");
     fixture
-        .limit_is("gpu", "reconciled", |it| {
+        .wait_for_limit("gpu", "reconciled", |it| {
             it.number("observedGeneration") == 2
         })
         .await;
@@ -26,23 +26,24 @@ async fn original_name_is_accepted_and_displayed() {
             .worker(worker)
             .create()
             .await;
-        fixture.granted(&name).await;
+        fixture.wait_for_granted(&name).await;
     }
-    let names = fixture.sluice("run --slots gpu --worker big_co -- printenv SLUICE_SLOT_NAMES_GPU");
+    let names =
+        fixture.run_sluice("run --slots gpu --worker big_co -- printenv SLUICE_SLOT_NAMES_GPU");
     assert_eq!(names.trim(), "2");
     fixture
         .claim("c")
         .worker_slots("gpu", "big_co", 1)
         .create()
         .await;
-    fixture.holders(BIG_CO, ["p0", "c"]).await;
+    fixture.wait_for_holders(BIG_CO, ["p0", "c"]).await;
     fixture
         .pod("late")
         .slots("gpu")
         .worker("big_co")
         .create()
         .await;
-    fixture.used("gpu", 5, 1).await;
+    fixture.wait_for_held_and_waiting("gpu", 5, 1).await;
     for view in [
         "limits",
         "get gpu",
@@ -51,19 +52,19 @@ async fn original_name_is_accepted_and_displayed() {
         "queue gpu",
         "why late",
     ] {
-        let text = fixture.sluice(view);
+        let text = fixture.run_sluice(view);
         assert!(
             text.contains("big_co") && !text.contains(":big-co-"),
             "{view}: {text}"
         );
     }
-    let row = fixture.kubectl("get climit -l sluice.dev/worker=big_co -o wide --no-headers");
+    let row = fixture.run_kubectl("get climit -l sluice.dev/worker=big_co -o wide --no-headers");
     assert!(
         row.starts_with(BIG_CO) && row.trim().ends_with(" big_co"),
         "{row}"
     );
-    fixture.sluice("resume gpu:big_co --name 0");
-    fixture.granted("late").await;
+    fixture.run_sluice("resume gpu:big_co --name 0");
+    fixture.wait_for_granted("late").await;
     fixture.finish().await;
 }
 
@@ -71,12 +72,12 @@ async fn original_name_is_accepted_and_displayed() {
 async fn command_finds_its_worker_and_reports_a_full_family() {
     let fixture = Fixture::with_limit("worker-command", "plain", 1).await;
     fixture
-        .limit_with("gpu", json!({"perWorker": {"maxWorkers": 1}}))
+        .create_limit("gpu", json!({"perWorker": {"maxWorkers": 1}}))
         .await;
     fixture.pod("a").slots("gpu").worker("w").create().await;
-    fixture.granted("a").await;
+    fixture.wait_for_granted("a").await;
     let run = |options: &str| {
-        let mut command = fixture.sluice_here(&format!("run {options} -- true"));
+        let mut command = fixture.sluice_command(&format!("run {options} -- true"));
         let (code, _, stderr) = run_to_exit(command.env("SLUICE_WORKER", "big_co"));
         (code == Some(0), stderr)
     };
@@ -87,10 +88,10 @@ async fn command_finds_its_worker_and_reports_a_full_family() {
         assert!(!succeeded && stderr.contains("maxWorkers"), "{stderr}");
         assert!(!stderr.contains("does not exist"), "{stderr}");
     }
-    fixture.end("a").await;
+    fixture.terminate_pod("a").await;
     let (succeeded, stderr) = run("--slots gpu,plain --timeout 60s");
     assert!(succeeded, "{stderr}");
-    assert!(fixture.limit_if_any(BIG_CO).await.is_some());
+    assert!(fixture.get_limit_opt(BIG_CO).await.is_some());
     fixture.finish().await;
 }
 
@@ -98,23 +99,23 @@ async fn command_finds_its_worker_and_reports_a_full_family() {
 async fn setting_applies_or_is_reported() {
     let fixture = Fixture::new("worker-settings").await;
     let family = json!({"slots": 2, "perWorker": {"overrides": {"gpu:w": 1}}});
-    fixture.limit_with("gpu", family).await;
-    let warning = fixture.event("gpu", "UnmatchedSetting").await;
+    fixture.create_limit("gpu", family).await;
+    let warning = fixture.wait_for_event("gpu", "UnmatchedSetting").await;
     assert!(warning.contains("\"gpu:w\""), "{warning}");
-    let (_, findings, _) = run_to_exit(&mut fixture.sluice_here("check"));
+    let (_, findings, _) = run_to_exit(&mut fixture.sluice_command("check"));
     assert!(findings.contains(&warning), "{findings}");
 
     fixture.pod("a").slots("gpu").worker("w").create().await;
-    fixture.granted("a").await;
+    fixture.wait_for_granted("a").await;
     fixture
         .edit_limit("gpu--w", json!({"mode": "Paused", "slots": 1}))
         .await;
-    let advice = fixture.event("gpu--w", "EditReverted").await;
+    let advice = fixture.wait_for_event("gpu--w", "EditReverted").await;
     assert!(advice.contains("spec.slots to 0"), "{advice}");
     fixture.pod("b").slots("gpu").worker("w").create().await;
-    fixture.waiting("gpu--w", 1).await;
+    fixture.wait_for_queue_length("gpu--w", 1).await;
     // The override equals the family's count, and must still replace the manual one.
-    fixture.sluice("set slots gpu:w 2");
-    fixture.granted("b").await;
+    fixture.run_sluice("set slots gpu:w 2");
+    fixture.wait_for_granted("b").await;
     fixture.finish().await;
 }

@@ -40,7 +40,7 @@ async fn grant_costs_one_patch_and_its_share_of_a_status_write() {
 }
 
 async fn single_claim_costs_six_writes(fixture: &Fixture) {
-    fixture.limit("one", 1).await;
+    fixture.create_ready_limit("one", 1).await;
     let (_, before) = writes(fixture).await;
     let request = fixture.claim("a").slots("one", 1);
     let default_lease = serde_json::Value::Null;
@@ -48,11 +48,11 @@ async fn single_claim_costs_six_writes(fixture: &Fixture) {
         .with("leaseDurationSeconds", default_lease)
         .create()
         .await;
-    let claim = fixture.claim_granted("a").await;
+    let claim = fixture.wait_for_claim_granted("a").await;
     let status = claim.status.as_ref().unwrap();
     assert_eq!(status.lease_duration_seconds, Some(60));
     assert!(status.granted_at.is_some() && status.expires_at.is_some());
-    let held = fixture.limit_now("one").await;
+    let held = fixture.get_limit("one").await;
     let lease = held.lease("a").unwrap();
     assert_eq!(
         (&lease["kind"], &lease["lingerSeconds"]),
@@ -61,21 +61,21 @@ async fn single_claim_costs_six_writes(fixture: &Fixture) {
     let token = lease["token"].as_i64().unwrap();
     assert_eq!(tokens_of(&claim), [("one".to_owned(), token)]);
     fixture.release_claim("a").await;
-    fixture.claim_gone("a").await;
-    fixture.holders("one", []).await;
+    fixture.wait_for_claim_deleted("a").await;
+    fixture.wait_for_holders("one", []).await;
     // The writes: create the claim, add the lease, grant, release, remove the lease, delete the claim.
     fixture
-        .eventually("all writes to be counted", async || {
+        .wait_for("all writes to be counted", async || {
             writes(fixture).await.1 >= before + 6
         })
         .await;
-    fixture.quiescent().await;
+    fixture.wait_for_quiescence().await;
     assert_eq!(writes(fixture).await.1 - before, 6);
 }
 
 /// Adds slots for all waiting pods. Returns how many events the server counted meanwhile, and how long it took.
 async fn many_pods_are_granted(fixture: &Fixture) -> (u64, Duration) {
-    fixture.limit("gpu", 0).await;
+    fixture.create_ready_limit("gpu", 0).await;
     for index in 0..PODS {
         fixture
             .pod(&format!("p{index}"))
@@ -83,13 +83,15 @@ async fn many_pods_are_granted(fixture: &Fixture) -> (u64, Duration) {
             .create()
             .await;
     }
-    fixture.waiting("gpu", i64::try_from(PODS).unwrap()).await;
+    fixture
+        .wait_for_queue_length("gpu", i64::try_from(PODS).unwrap())
+        .await;
     let start = Instant::now();
     let before = writes(fixture).await;
     fixture.edit_limit("gpu", json!({"slots": PODS})).await;
     fixture
-        .eventually("every gate to be open", async || {
-            fixture.all_pods().await.iter().all(|pod| !pod.is_gated())
+        .wait_for("every gate to be open", async || {
+            fixture.list_pods().await.iter().all(|pod| !pod.is_gated())
         })
         .await;
     let after = writes(fixture).await;

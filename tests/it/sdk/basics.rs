@@ -7,15 +7,15 @@ use kube::Api;
 use kube::api::ListParams;
 use sluice::client::{Client, EventKind, LeaseState};
 
-use super::helpers::{builder, client, empty, finish_empty};
+use super::helpers::{builder, client, finish_empty, wait_for_empty};
 use crate::sdk_shared::EventLog;
 use crate::support::{Fixture, PodFacts as _};
 
 #[tokio::test]
 async fn client_holds_its_slots_until_it_releases_them() {
     let fixture = Fixture::with_limit("sdk-basics", "gpu", 3).await;
-    fixture.limit("db", 1).await;
-    fixture.lock("deploy").await;
+    fixture.create_ready_limit("db", 1).await;
+    fixture.create_ready_lock("deploy").await;
     let event_log = EventLog::default();
     let client = builder(&fixture)
         .on_event(event_log.listener())
@@ -34,7 +34,7 @@ async fn client_holds_its_slots_until_it_releases_them() {
     assert_eq!(slots.check(), Ok(()));
     let tokens = slots.tokens();
     assert_eq!(tokens.len(), 3, "{tokens:?}");
-    let gpu = fixture.limit_now("gpu").await;
+    let gpu = fixture.get_limit("gpu").await;
     assert_eq!(slots.token("gpu"), Some(gpu.number("lastToken")));
     assert_eq!(gpu.number("inUse"), 2);
     let name = slots.claim().unwrap();
@@ -42,13 +42,13 @@ async fn client_holds_its_slots_until_it_releases_them() {
         gpu.holders().into_iter().collect::<Vec<_>>(),
         std::slice::from_ref(&name)
     );
-    let claim = fixture.all_claims().await.remove(0);
+    let claim = fixture.list_claims().await.remove(0);
     assert_eq!(claim.spec.holder, "the night build");
     assert_eq!(claim.metadata.uid, slots.uid());
     slots.release().await.unwrap();
-    empty(&fixture, "gpu").await;
-    empty(&fixture, "db").await;
-    fixture.claim_gone(&name).await;
+    wait_for_empty(&fixture, "gpu").await;
+    wait_for_empty(&fixture, "db").await;
+    fixture.wait_for_claim_deleted(&name).await;
     let is_release = |it: &EventKind| matches!(it, EventKind::Released { .. });
     let events = event_log.wait_for(is_release).await;
     assert_eq!(events.len(), 2, "{events:?}");
@@ -70,17 +70,17 @@ async fn processes_and_pods_wait_in_one_queue() {
     let client = client(&fixture).await;
     let first = client.concurrency("gpu").acquire().await.unwrap();
     fixture.pod("second").slots("gpu").create().await;
-    fixture.waiting("gpu", 1).await;
-    let pod = fixture.get("second").await;
-    fixture.a_second_after(&pod).await;
+    fixture.wait_for_queue_length("gpu", 1).await;
+    let pod = fixture.get_pod("second").await;
+    fixture.wait_for_second_after(&pod).await;
     let third = tokio::spawn(client.concurrency("gpu").acquire());
-    fixture.waiting("gpu", 2).await;
+    fixture.wait_for_queue_length("gpu", 2).await;
     first.release().await.unwrap();
-    fixture.granted("second").await;
+    fixture.wait_for_granted("second").await;
     assert!(!third.is_finished());
-    fixture.end("second").await;
+    fixture.terminate_pod("second").await;
     let third = third.await.unwrap().unwrap();
-    assert!(fixture.get("second").await.is_terminal());
+    assert!(fixture.get_pod("second").await.is_terminal());
     third.release().await.unwrap();
     finish_empty(fixture, "gpu").await;
 }
@@ -98,14 +98,14 @@ async fn empty_request_creates_no_claim() {
         Ok(7)
     );
     slots.release().await.unwrap();
-    assert!(fixture.all_claims().await.is_empty());
+    assert!(fixture.list_claims().await.is_empty());
     fixture.finish().await;
 }
 
 #[tokio::test]
 async fn limit_named_twice_counts_once_and_occupy_applies_to_each() {
     let fixture = Fixture::with_limit("sdk-occupy", "a", 2).await;
-    fixture.limit("b", 2).await;
+    fixture.create_ready_limit("b", 2).await;
     let client = client(&fixture).await;
     let slots = client
         .concurrency(vec!["a", "b", "a"])
@@ -114,7 +114,7 @@ async fn limit_named_twice_counts_once_and_occupy_applies_to_each() {
         .await
         .unwrap();
     for limit in ["a", "b"] {
-        assert_eq!(fixture.limit_now(limit).await.number("inUse"), 2);
+        assert_eq!(fixture.get_limit(limit).await.number("inUse"), 2);
     }
     drop(slots);
     finish_empty(fixture, "a").await;

@@ -13,15 +13,15 @@ use crate::support::{Fixture, phase_of};
 #[tokio::test(flavor = "multi_thread")]
 async fn ten_thousand_waiters_use_few_claims_and_block_no_locks() {
     let fixture = Fixture::with_limit("bursts-waiters", "pool", 1).await;
-    fixture.lock("other").await;
+    fixture.create_ready_lock("other").await;
     let client = client(&fixture).await;
     let held = client.concurrency("pool").acquire().await.unwrap();
     // Distinct holders prevent pooling, so each task wants a claim.
     let request = |task| client.concurrency("pool").holder(format!("task {task}"));
     let mut tasks: JoinSet<_> = (0..10_000).map(|task| request(task).acquire()).collect();
-    fixture.waiting("pool", 16).await;
+    fixture.wait_for_queue_length("pool", 16).await;
     let lock = client.request().lock("other").acquire().await.unwrap();
-    let claims = fixture.all_claims().await;
+    let claims = fixture.list_claims().await;
     let pending = claims
         .iter()
         .filter(|it| phase_of(it) == ClaimPhase::Pending);

@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures::FutureExt as _;
 
 use super::faulty::{Call, FaultyStore};
-use super::helpers::{client, empty, finish_empty};
+use super::helpers::{client, finish_empty, wait_for_empty};
 use crate::support::Fixture;
 
 #[tokio::test]
@@ -20,13 +20,13 @@ async fn dropped_at_every_step_of_the_protocol() {
         let acquisition = client.concurrency("gpu").acquire();
         tokio::select! {
             biased;
-            () = faulty.step(number) => {}
+            () = faulty.wait_for_step(number) => {}
             slots = acquisition => {
                 completed = true;
                 drop(slots.unwrap());
             }
         }
-        empty(&fixture, "gpu").await;
+        wait_for_empty(&fixture, "gpu").await;
         if completed {
             break;
         }
@@ -67,8 +67,8 @@ async fn lost_create_response_yields_one_claim() {
     faulty.creates_lost.store(1, Ordering::Relaxed);
     let client = faulty.builder().connect().await.unwrap();
     let slots = client.concurrency("gpu").acquire().await.unwrap();
-    assert_eq!(fixture.all_claims().await.len(), 1);
-    assert_eq!(fixture.limit_now("gpu").await.number("inUse"), 1);
+    assert_eq!(fixture.list_claims().await.len(), 1);
+    assert_eq!(fixture.get_limit("gpu").await.number("inUse"), 1);
     slots.release().await.unwrap();
     finish_empty(fixture, "gpu").await;
 }
@@ -88,7 +88,7 @@ async fn late_create_is_released_after_cancellation() {
         .timeout(Duration::from_millis(300));
     assert!(request.acquire().await.is_err());
     fixture
-        .eventually("the late claim", async || {
+        .wait_for("the late claim", async || {
             faulty.late_arrived.load(Ordering::Relaxed)
         })
         .await;
@@ -107,7 +107,7 @@ async fn release_is_retried_until_it_succeeds() {
     let releasing = slots.release();
     // The future was polled once and dropped. The SDK sends the release all the same.
     assert!(releasing.now_or_never().is_none());
-    assert_eq!(fixture.limit_now("gpu").await.number("inUse"), 1);
+    assert_eq!(fixture.get_limit("gpu").await.number("inUse"), 1);
     faulty.heal();
     finish_empty(fixture, "gpu").await;
 }
@@ -131,13 +131,13 @@ async fn failing_release_does_not_block_others() {
         })
         .await;
     fixture
-        .eventually("the other slots to be released", async || {
-            fixture.limit_now("gpu").await.holders() == [stuck_name.clone()].into()
+        .wait_for("the other slots to be released", async || {
+            fixture.get_limit("gpu").await.holders() == [stuck_name.clone()].into()
         })
         .await;
     faulty.heal();
-    empty(&fixture, "gpu").await;
-    assert!(!fixture.all_claims().await.iter().any(|claim| {
+    wait_for_empty(&fixture, "gpu").await;
+    assert!(!fixture.list_claims().await.iter().any(|claim| {
         claim.metadata.uid.as_deref() == Some(&*stuck_uid) && !claim.spec.release
     }));
     fixture.finish().await;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::helpers::{client, empty};
+use super::helpers::{client, wait_for_empty};
 use super::holder_log::HolderLog;
 use crate::sdk_shared::Overlap;
 use crate::support::Fixture;
@@ -20,7 +20,9 @@ const SLOTS: u32 = 5;
 async fn fifty_tasks_of_ten_acquisitions_share_five_slots() {
     let count: usize = std::env::var(CROWD).map_or(TASKS, |text| text.parse().unwrap());
     let fixture = Fixture::new("sdk-crowd").await;
-    fixture.limit("gpu", i32::try_from(SLOTS).unwrap()).await;
+    fixture
+        .create_ready_limit("gpu", i32::try_from(SLOTS).unwrap())
+        .await;
     let mut clients = Vec::new();
     for _ in 0..count.div_ceil(TASKS_PER_CLIENT) {
         clients.push(client(&fixture).await);
@@ -48,6 +50,6 @@ async fn fifty_tasks_of_ten_acquisitions_share_five_slots() {
     }
     overlap.assert_counts(i64::from(SLOTS), count * ROUNDS);
     assert!(holder_log.check(SLOTS) >= 1);
-    empty(&fixture, "gpu").await;
+    wait_for_empty(&fixture, "gpu").await;
     fixture.finish_with(&holder_log.for_history()).await;
 }

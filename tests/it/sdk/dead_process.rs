@@ -5,7 +5,7 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use super::helpers::{LEASE, client, finish_empty};
-use super::killed::{Running, child_client, first_message, notify_parent, start};
+use super::killed::{Running, child_client, notify_parent, start, wait_for_first_message};
 use crate::support::Fixture;
 
 /// Deadline for the next process to acquire slots that no process is using.
@@ -58,7 +58,8 @@ async fn subprocess_busy() {
 #[tokio::test(flavor = "multi_thread")]
 async fn busy_claim_of_a_killed_process_lasts_for_its_lease() {
     let fixture = Fixture::with_limit("sdk-kept-busy", "gpu", 1).await;
-    let (child, _) = first_message(start(&fixture, "sdk::dead_process::subprocess_busy")).await;
+    let (child, _) =
+        wait_for_first_message(start(&fixture, "sdk::dead_process::subprocess_busy")).await;
     drop(child);
     let killed = Instant::now();
     let client = client(&fixture).await;
@@ -78,7 +79,7 @@ mod timed {
         let _machine = machine::share().await;
         let fixture = Fixture::with_limit("sdk-kept-hasty", "gpu", 1).await;
         let (mut child, _) =
-            first_message(start(&fixture, "sdk::dead_process::subprocess_aborting")).await;
+            wait_for_first_message(start(&fixture, "sdk::dead_process::subprocess_aborting")).await;
         let client = client(&fixture).await;
         let exited = tokio::task::spawn_blocking(move || child.0.wait().unwrap());
         assert!(!exited.await.unwrap().success());
@@ -97,9 +98,10 @@ mod timed {
     async fn idle_claim_of_a_killed_process_is_reclaimed() {
         let _machine = machine::share().await;
         let fixture = Fixture::with_limit("sdk-kept-killed", "gpu", 1).await;
-        let (child, _) = first_message(start(&fixture, "sdk::dead_process::subprocess_idle")).await;
+        let (child, _) =
+            wait_for_first_message(start(&fixture, "sdk::dead_process::subprocess_idle")).await;
         assert_eq!(
-            fixture.limit_now("gpu").await.holders().len(),
+            fixture.get_limit("gpu").await.holders().len(),
             1,
             "the idle claim must stay pooled"
         );
@@ -117,12 +119,13 @@ mod timed {
     async fn idle_claim_of_a_stopped_process_is_not_reclaimed() {
         let _machine = machine::share().await;
         let fixture = Fixture::with_limit("sdk-kept-stopped", "gpu", 1).await;
-        let (child, _) = first_message(start(&fixture, "sdk::dead_process::subprocess_idle")).await;
+        let (child, _) =
+            wait_for_first_message(start(&fixture, "sdk::dead_process::subprocess_idle")).await;
         signal(&child, "STOP");
         let stopped = Instant::now();
         let client = client(&fixture).await;
         let next = tokio::spawn(client.concurrency("gpu").acquire());
-        fixture.waiting("gpu", 1).await;
+        fixture.wait_for_queue_length("gpu", 1).await;
         let next = next.await.unwrap().unwrap();
         assert!(
             stopped.elapsed() > LEASE.mul_f64(0.6),

@@ -33,7 +33,7 @@ async fn missing_permissions_are_reported() {
         .unwrap();
     let error = client.concurrency("gpu").acquire().await.unwrap_err();
     assert!(matches!(error, AcquireError::Forbidden(_)), "{error:?}");
-    assert!(fixture.all_claims().await.is_empty());
+    assert!(fixture.list_claims().await.is_empty());
     fixture.finish().await;
 }
 

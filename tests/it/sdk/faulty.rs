@@ -96,7 +96,7 @@ impl FaultyStore {
     }
 
     /// Waits until this many call starts and completions have been counted.
-    pub(super) async fn step(&self, number: usize) {
+    pub(super) async fn wait_for_step(&self, number: usize) {
         let mut steps = self.steps.subscribe();
         steps.wait_for(|now| *now >= number).await.unwrap();
     }

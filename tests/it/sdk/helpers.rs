@@ -36,20 +36,20 @@ pub(super) async fn short_lease_client(fixture: &Fixture) -> Client {
 }
 
 /// Waits until a limit has no holders and all claims have finished.
-pub(super) async fn empty(fixture: &Fixture, limit: &str) {
+pub(super) async fn wait_for_empty(fixture: &Fixture, limit: &str) {
     fixture
-        .eventually(&format!("limit {limit} empty, no claim left"), async || {
-            let claims = fixture.all_claims().await;
+        .wait_for(&format!("limit {limit} empty, no claim left"), async || {
+            let claims = fixture.list_claims().await;
             let have_ended = claims.iter().all(|it| phase_of(it).is_final());
-            have_ended && fixture.limit_now(limit).await.holders().is_empty()
+            have_ended && fixture.get_limit(limit).await.holders().is_empty()
         })
         .await;
-    assert!(!fixture.crashed(), "the controller has exited");
+    assert!(!fixture.has_crashed(), "the controller has exited");
 }
 
 /// Finishes a test whose clients have released all slots of a limit.
 pub(super) async fn finish_empty(fixture: Fixture, limit: &str) {
-    empty(&fixture, limit).await;
+    wait_for_empty(&fixture, limit).await;
     fixture.finish().await;
 }
 
@@ -90,7 +90,7 @@ impl LoopingTasks {
     pub(super) async fn wait_for_progress(&self, fixture: &Fixture, times: usize) {
         let enough = self.count() + times;
         fixture
-            .eventually(&format!("{times} more iterations"), async || {
+            .wait_for(&format!("{times} more iterations"), async || {
                 self.count() >= enough
             })
             .await;

@@ -43,9 +43,9 @@ async fn claim_follows_its_holder_to_the_next_login() {
     for login in 1..=4 {
         let user = format!("dev/session-{login}");
         fixture
-            .eventually(&format!("claim of {user}"), async || {
+            .wait_for(&format!("claim of {user}"), async || {
                 fixture
-                    .all_claims()
+                    .list_claims()
                     .await
                     .iter()
                     .all(|claim| claim.spec.user == user)

@@ -6,7 +6,7 @@ use serde_json::json;
 use sluice::api::ClaimPhase;
 use sluice::client::{AcquireError, Loss};
 
-use super::helpers::{LEASE, client, empty, finish_empty, short_lease_client};
+use super::helpers::{LEASE, client, finish_empty, short_lease_client, wait_for_empty};
 use super::holder_log::HolderLog;
 use crate::support::Fixture;
 
@@ -30,7 +30,7 @@ async fn id_is_taken_over_after_the_previous_lease_expires() {
     assert_eq!(second.uid(), first.uid());
     holder_log.end(second_interval);
     second.release().await.unwrap();
-    empty(&fixture, "gpu").await;
+    wait_for_empty(&fixture, "gpu").await;
     fixture.finish_with(&holder_log.for_history()).await;
 }
 
@@ -40,10 +40,12 @@ async fn id_of_a_finished_claim_can_be_reused() {
     let client = client(&fixture).await;
     let request = || client.concurrency("gpu").occupy(2).id("job").acquire();
     assert!(matches!(request().await, Err(AcquireError::Denied { .. })));
-    fixture.claim_gone("job").await;
+    fixture.wait_for_claim_deleted("job").await;
     // An older client leaves its denied claim behind.
     fixture.claim("job").slots("gpu", 2).create().await;
-    fixture.claim_is("job", ClaimPhase::Denied).await;
+    fixture
+        .wait_for_claim_phase("job", ClaimPhase::Denied)
+        .await;
     fixture.edit_limit("gpu", json!({"slots": 2})).await;
     let first = request().await.unwrap();
     let uid = first.uid();

@@ -58,7 +58,7 @@ pub(super) fn start(fixture: &Fixture, test: &str) -> Running {
 }
 
 /// Waits for the child's first message.
-pub(super) async fn first_message(mut child: Running) -> (Running, String) {
+pub(super) async fn wait_for_first_message(mut child: Running) -> (Running, String) {
     let reader = tokio::task::spawn_blocking(move || {
         let output = BufReader::new(child.0.stdout.take().unwrap());
         let lines = output.lines().map(Result::unwrap);
@@ -73,11 +73,12 @@ pub(super) async fn first_message(mut child: Running) -> (Running, String) {
 #[tokio::test(flavor = "multi_thread")]
 async fn slots_of_a_killed_process_are_freed_on_expiry() {
     let fixture = Fixture::with_limit("sdk-killed", "gpu", 1).await;
-    let (child, claim) = first_message(start(&fixture, "sdk::killed::subprocess_holding")).await;
-    assert_eq!(fixture.limit_now("gpu").await.holders(), [claim].into());
+    let (child, claim) =
+        wait_for_first_message(start(&fixture, "sdk::killed::subprocess_holding")).await;
+    assert_eq!(fixture.get_limit("gpu").await.holders(), [claim].into());
     let client = client(&fixture).await;
     let next = tokio::spawn(client.concurrency("gpu").acquire());
-    fixture.waiting("gpu", 1).await;
+    fixture.wait_for_queue_length("gpu", 1).await;
     drop(child);
     let killed = Instant::now();
     let next = next.await.unwrap().unwrap();

@@ -8,7 +8,9 @@ use sluice::client::store::{ClaimAt, Store as _};
 use sluice::client::{Clock, Cluster, LeaseState, Loss, Stamp, SystemClock};
 
 use super::faulty::{Call, FaultyStore};
-use super::helpers::{LEASE, empty, finish_empty, short_lease_builder, short_lease_client};
+use super::helpers::{
+    LEASE, finish_empty, short_lease_builder, short_lease_client, wait_for_empty,
+};
 use crate::support::Fixture;
 
 /// The system clock, with a wall time that can be moved forward.
@@ -41,7 +43,7 @@ async fn lease_is_lost_before_the_next_holder_starts() {
         let slots = other.concurrency("gpu").acquire().await.unwrap();
         (Instant::now(), slots)
     });
-    fixture.waiting("gpu", 1).await;
+    fixture.wait_for_queue_length("gpu", 1).await;
     assert_eq!(slots.lost().await, Loss::Expired);
     let lost_at = Instant::now();
     assert_eq!(slots.state(), LeaseState::Lost);
@@ -92,7 +94,7 @@ async fn renewal_by_a_clone_is_detected_without_a_watch() {
     let started = Instant::now();
     let namespace = Some(fixture.namespace().to_owned());
     let copy = Cluster::connect(fixture.plane().config(), namespace).unwrap();
-    let claim = fixture.all_claims().await.remove(0);
+    let claim = fixture.list_claims().await.remove(0);
     let (name, last) = (claim.metadata.name.unwrap(), claim.spec.renew.seq);
     let at = ClaimAt {
         name: name.clone(),
@@ -123,6 +125,6 @@ fn blocked_runtime_keeps_its_lease() {
         std::thread::sleep(LEASE + Duration::from_secs(3));
         assert_eq!(slots.check(), Ok(()));
         slots.release().await.unwrap();
-        empty(&fixture, "gpu").await;
+        wait_for_empty(&fixture, "gpu").await;
     });
 }

@@ -25,7 +25,11 @@ async fn lock_created_on_demand_is_deleted_after_its_holder_stops_renewing() {
     let is_deleted = async || locks.get_opt(&name).await.unwrap().is_none();
     assert!(!is_deleted().await);
     fixture
-        .within(60, "the lock to be deleted", is_deleted)
+        .wait_at_most(
+            Duration::from_secs(60),
+            "the lock to be deleted",
+            is_deleted,
+        )
         .await;
     request.acquire().await.unwrap().release().await.unwrap();
     fixture.finish().await;
@@ -48,7 +52,7 @@ async fn lock_creation_error_names_the_missing_permission() {
     fixture.api::<Role>().create(&options, &role).await.unwrap();
     let bindings = fixture.api::<RoleBinding>();
     bindings.create(&options, &binding).await.unwrap();
-    fixture.nth_namespace(0).lock("main").await;
+    fixture.nth_namespace(0).create_ready_lock("main").await;
     let claimer = Client::builder().kube(fixture.plane().client_as("claimer", &[]).unwrap());
     let claimer = claimer
         .namespace(fixture.namespace())
@@ -58,7 +62,7 @@ async fn lock_creation_error_names_the_missing_permission() {
     let acquire = async |branch: &str| claimer.request().lock_on_demand(branch).acquire().await;
     let is_usable = async || acquire("main").await.is_ok();
     fixture
-        .eventually("an existing lock to be acquired", is_usable)
+        .wait_for("an existing lock to be acquired", is_usable)
         .await;
     let error = acquire("other").await.unwrap_err();
     assert!(
@@ -76,7 +80,7 @@ async fn lock_creation_error_names_the_missing_permission() {
 #[tokio::test]
 async fn release_that_no_controller_processes_is_an_error() {
     let fixture = Fixture::new("sdk-still-held").await;
-    fixture.nth_namespace(0).lock("report").await;
+    fixture.nth_namespace(0).create_ready_lock("report").await;
     let locks = client(&fixture).await.lock_manager();
     assert_eq!(locks.acquire("report", "a", None, None).await, Ok(true));
     fixture.kill_controllers();
@@ -84,6 +88,6 @@ async fn release_that_no_controller_processes_is_an_error() {
     assert!(matches!(error, LockError::StillHeld { .. }), "{error}");
     fixture.start_controller();
     let is_free = async || locks.is_locked("report").await == Ok(false);
-    fixture.eventually("the lock to be freed", is_free).await;
+    fixture.wait_for("the lock to be freed", is_free).await;
     fixture.finish().await;
 }

@@ -11,7 +11,7 @@ use crate::support::Fixture;
 async fn staging(prefix: &str) -> Fixture {
     let fixture = Fixture::new(prefix).await;
     let spec = json!({"slots": 3, "slotNames": ["amber", "birch", "cedar"]});
-    fixture.granting("staging", spec).await;
+    fixture.create_ready_limit_with("staging", spec).await;
     fixture
 }
 
@@ -40,7 +40,7 @@ async fn loop_reuses_its_claim_and_concurrent_tasks_get_different_names() {
 #[tokio::test]
 async fn restarted_container_gets_the_same_name() {
     let fixture = staging("names-restart").await;
-    let pod = fixture.client_pod("w").await;
+    let pod = fixture.create_client_pod("w").await;
     let connect = || builder(&fixture).pod(pod.clone()).own_claims().connect();
     let previous = connect().await.unwrap();
     let slots = previous.concurrency("staging").acquire().await.unwrap();

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use sluice::client::{Client, Loss, OnLoss, Pod};
 
-use super::helpers::{LEASE, empty, short_lease_builder, short_lease_client};
+use super::helpers::{LEASE, short_lease_builder, short_lease_client, wait_for_empty};
 use super::holder_log::HolderLog;
 use crate::support::{Fixture, Link, PodFacts as _, Proxy};
 
@@ -25,7 +25,7 @@ async fn client_through(fixture: &Fixture, proxy: &Proxy, pod: Option<Pod>) -> C
 /// Partitions a holder from the API server while another process is waiting.
 async fn run_partitioned(name: &str, link: Link) {
     let fixture = Fixture::new(name).await;
-    fixture.limit("gpu", 1).await;
+    fixture.create_ready_limit("gpu", 1).await;
     let proxy = Proxy::to_server(&fixture);
     let (proxied, direct) = (
         client_through(&fixture, &proxy, None).await,
@@ -36,7 +36,7 @@ async fn run_partitioned(name: &str, link: Link) {
     let first = holder_log.begin(&slots.uid().unwrap(), 1);
     let losing = holder_log.end_with(first, slots.lost());
     let next = tokio::spawn(direct.concurrency("gpu").acquire());
-    fixture.waiting("gpu", 1).await;
+    fixture.wait_for_queue_length("gpu", 1).await;
     let started = Instant::now();
     proxy.set(link);
     let next = next.await.unwrap().unwrap();
@@ -52,7 +52,7 @@ async fn run_partitioned(name: &str, link: Link) {
     proxy.set(Link::Healthy);
     assert!(slots.release().await.is_err());
     let again = tokio::spawn(proxied.concurrency("gpu").acquire());
-    fixture.waiting("gpu", 1).await;
+    fixture.wait_for_queue_length("gpu", 1).await;
     assert_eq!(next.check(), Ok(()));
     holder_log.end(second);
     next.release().await.unwrap();
@@ -60,7 +60,7 @@ async fn run_partitioned(name: &str, link: Link) {
     let third = holder_log.begin(&again.uid().unwrap(), 1);
     holder_log.end(third);
     again.release().await.unwrap();
-    empty(&fixture, "gpu").await;
+    wait_for_empty(&fixture, "gpu").await;
     fixture.finish_with(&holder_log.for_history()).await;
 }
 
@@ -79,7 +79,7 @@ async fn stalled_holder_stops_before_the_next_starts() {
 #[tokio::test]
 async fn pod_bound_claim_survives_a_partition() {
     let fixture = Fixture::with_limit("sdk-silent-pod", "gpu", 1).await;
-    let pod = fixture.client_pod("w").await;
+    let pod = fixture.create_client_pod("w").await;
     let proxy = Proxy::to_server(&fixture);
     let proxied = client_through(&fixture, &proxy, Some(pod)).await;
     let holder_log = HolderLog::default();
@@ -91,12 +91,8 @@ async fn pod_bound_claim_survives_a_partition() {
     holder_log.end(first);
     assert!(started.elapsed() < LEASE, "{:?}", started.elapsed());
     // Without the pod, the claim would have expired by now. It still holds its slot.
-    fixture
-        .within(60, "another lease", async || {
-            started.elapsed() > LEASE.mul_f64(1.3)
-        })
-        .await;
-    let held = fixture.limit_now("gpu").await.holders();
+    sleep_until(started + LEASE.mul_f64(1.3)).await;
+    let held = fixture.get_limit("gpu").await.holders();
     assert_eq!(held, [slots.claim().unwrap()].into());
     proxy.set(Link::Healthy);
     // The guard is dropped, so the work has stopped, and the claim is released.
@@ -107,8 +103,8 @@ async fn pod_bound_claim_survives_a_partition() {
     assert_ne!(again.uid(), uid);
     holder_log.end(second);
     again.release().await.unwrap();
-    empty(&fixture, "gpu").await;
-    assert!(fixture.get("w").await.is_bound());
+    wait_for_empty(&fixture, "gpu").await;
+    assert!(fixture.get_pod("w").await.is_bound());
     fixture.finish_with(&holder_log.for_history()).await;
 }
 
@@ -130,12 +126,12 @@ async fn continuing_work_returns_neither_after_a_replacement_nor_after_a_release
     let replaced = acquire(&old, "replaced").await.unwrap();
     let released = acquire(&old, "released").await.unwrap();
     proxy.set(Link::Reset);
-    fixture.holders("gpu", []).await;
+    fixture.wait_for_holders("gpu", []).await;
     let replacement = acquire(&new, "replaced").await.unwrap();
-    fixture.sluice("release claim/released");
+    fixture.run_sluice("release claim/released");
     proxy.set(Link::Healthy);
     let are_lost = async || replaced.check().is_err() && released.check().is_err();
-    fixture.eventually("the old work to stop", are_lost).await;
+    fixture.wait_for("the old work to stop", are_lost).await;
     assert_eq!(
         [replaced.check(), released.check()],
         [Err(Loss::Adopted), Err(Loss::ReleasedByAnother)]
@@ -152,16 +148,16 @@ mod timed {
     async fn dropped_connections_cost_neither_a_lease_nor_a_turn() {
         let _machine = machine::share().await;
         let fixture = Fixture::with_limit("sdk-dropped", "gpu", 1).await;
-        fixture.lock("free").await;
+        fixture.create_ready_lock("free").await;
         let proxy = Proxy::to_server(&fixture);
         let holder = client_through(&fixture, &proxy, None).await;
         let waiter = client_through(&fixture, &proxy, None).await;
         let held = holder.concurrency("gpu").acquire().await.unwrap();
         let older = tokio::spawn(waiter.concurrency("gpu").acquire());
-        fixture.waiting("gpu", 1).await;
+        fixture.wait_for_queue_length("gpu", 1).await;
         // The newer request would keep the slot.
         fixture.pod("newer").slots("gpu").create().await;
-        fixture.event("newer", "WaitingForSlots").await;
+        fixture.wait_for_event("newer", "WaitingForSlots").await;
 
         proxy.drop_connections().await;
         let free = holder
@@ -172,12 +168,12 @@ mod timed {
         proxy.drop_connections().await;
         held.release().await.unwrap();
         fixture
-            .eventually("the older request's grant", async || older.is_finished())
+            .wait_for("the older request's grant", async || older.is_finished())
             .await;
         let held = older.await.unwrap().unwrap();
         proxy.drop_connections().await;
         assert!(tokio::time::timeout(LEASE, held.lost()).await.is_err());
-        fixture.is_gated("newer").await;
+        fixture.assert_gated("newer").await;
         held.release().await.unwrap();
         fixture.finish().await;
     }

@@ -44,7 +44,7 @@ async fn wait_until_name_is_free(name: &str) {
 }
 
 async fn only_claim(fixture: &Fixture) -> SlotClaim {
-    let mut all = fixture.all_claims().await;
+    let mut all = fixture.list_claims().await;
     assert_eq!(all.len(), 1, "{all:?}");
     all.remove(0)
 }
@@ -57,18 +57,14 @@ async fn crash(client: Client) {
 #[tokio::test]
 async fn pod_bound_claim_lasts_until_the_pod_terminates() {
     let fixture = Fixture::with_limit("sdk-pod-end", "gpu", 1).await;
-    let pod = fixture.client_pod("w").await;
+    let pod = fixture.create_client_pod("w").await;
     let inside = client_in(&fixture, &pod).await;
     let slots = inside.concurrency("gpu").acquire().await.unwrap();
     let granted = only_claim(&fixture).await;
     let reference = granted.spec.pod_ref.clone().unwrap();
     assert_eq!(reference.name, "w");
     let started = Instant::now();
-    fixture
-        .eventually("more than a lease later", async || {
-            started.elapsed() > LEASE.mul_f64(1.2)
-        })
-        .await;
+    sleep_until(started + LEASE.mul_f64(1.2)).await;
     assert_eq!(slots.check(), Ok(()));
     let held = only_claim(&fixture).await;
     assert_eq!(
@@ -79,7 +75,7 @@ async fn pod_bound_claim_lasts_until_the_pod_terminates() {
     let lost = slots.lost();
     let outside = short_lease_client(&fixture).await;
     let next = outside.concurrency("gpu").acquire();
-    fixture.end("w").await;
+    fixture.terminate_pod("w").await;
     let (loss, next) = tokio::join!(lost, next);
     assert!(
         matches!(&loss, Loss::Revoked(why) if why.contains("PodEnded")),
@@ -93,7 +89,7 @@ async fn pod_bound_claim_lasts_until_the_pod_terminates() {
 #[tokio::test]
 async fn unrecovered_claims_are_released_after_a_restart() {
     let fixture = Fixture::with_limit("sdk-pod-less", "gpu", 3).await;
-    let pod = fixture.client_pod("w").await;
+    let pod = fixture.create_client_pod("w").await;
     let previous = crashing_client_in(&fixture, &pod).await;
     let acquire = || previous.concurrency("gpu").acquire();
     let (one, two, three) = (acquire().await, acquire().await, acquire().await);
@@ -107,7 +103,7 @@ async fn unrecovered_claims_are_released_after_a_restart() {
     let restarted = client_in(&fixture, &pod).await;
     let slots = restarted.concurrency("gpu").acquire().await.unwrap();
     fixture
-        .limit_is("gpu", "used by one", |it| it.number("inUse") == 1)
+        .wait_for_limit("gpu", "used by one", |it| it.number("inUse") == 1)
         .await;
     assert_eq!(slots.check(), Ok(()));
     drop(slots);
@@ -117,7 +113,7 @@ async fn unrecovered_claims_are_released_after_a_restart() {
 #[tokio::test]
 async fn changed_request_releases_the_previous_claim() {
     let fixture = Fixture::with_limit("sdk-pod-other", "gpu", 3).await;
-    let pod = fixture.client_pod("w").await;
+    let pod = fixture.create_client_pod("w").await;
     let previous = crashing_client_in(&fixture, &pod).await;
     let slots = previous
         .concurrency("gpu")
@@ -136,7 +132,7 @@ async fn changed_request_releases_the_previous_claim() {
         .await
         .unwrap();
     assert_ne!(three.uid(), uid);
-    assert_eq!(fixture.limit_now("gpu").await.number("inUse"), 3);
+    assert_eq!(fixture.get_limit("gpu").await.number("inUse"), 3);
     // Another container of the pod, and an id that the caller chooses, lead to different claim names.
     let name = three.claim().unwrap();
     three.release().await.unwrap();
@@ -153,13 +149,13 @@ async fn changed_request_releases_the_previous_claim() {
 }
 
 async fn only_uid(fixture: &Fixture, pod: &str) -> String {
-    fixture.get(pod).await.uid().unwrap()
+    fixture.get_pod(pod).await.uid().unwrap()
 }
 
 #[tokio::test]
 async fn detached_claim_resumes_only_in_its_pod() {
     let fixture = Fixture::with_limit("sdk-pod-resume", "gpu", 1).await;
-    let pod = fixture.client_pod("w").await;
+    let pod = fixture.create_client_pod("w").await;
     let here = client_in(&fixture, &pod).await;
     let own = here.concurrency("gpu").own_claim();
     let slots = own.acquire().await.unwrap();
@@ -186,7 +182,7 @@ async fn detached_claim_resumes_only_in_its_pod() {
 #[tokio::test]
 async fn force_deleted_pod_holds_until_its_lease_expires() {
     let fixture = Fixture::with_limit("sdk-pod-gone", "gpu", 1).await;
-    let pod = fixture.client_pod("w").await;
+    let pod = fixture.create_client_pod("w").await;
     let faulty = FaultyStore::new(&fixture);
     let inside = faulty.builder().pod(pod).connect().await.unwrap();
     let outside = short_lease_client(&fixture).await;
@@ -198,7 +194,7 @@ async fn force_deleted_pod_holds_until_its_lease_expires() {
         faulty.cut(call);
     }
     let losing = holder_log.end_with(first, slots.lost());
-    fixture.kubectl("delete pod w --force --grace-period=0");
+    fixture.run_kubectl("delete pod w --force --grace-period=0");
     let next = outside.concurrency("gpu").acquire().await.unwrap();
     let second = holder_log.begin(&next.uid().unwrap(), 1);
     assert!(losing.is_finished());
@@ -219,7 +215,7 @@ mod timed {
     async fn restarted_container_recovers_its_claims() {
         let _machine = machine::share().await;
         let fixture = Fixture::with_limit("sdk-pod-again", "gpu", 2).await;
-        let pod = fixture.client_pod("w").await;
+        let pod = fixture.create_client_pod("w").await;
         let previous = crashing_client_in(&fixture, &pod).await;
         let first = previous.concurrency("gpu").acquire().await.unwrap();
         let second = previous.concurrency("gpu").acquire().await.unwrap();

@@ -8,7 +8,9 @@ use std::time::{Duration, Instant};
 use serde_json::json;
 use sluice::client::{Client, Loss};
 
-use super::helpers::{LoopingTasks, builder, client, empty, finish_empty, short_lease_client};
+use super::helpers::{
+    LoopingTasks, builder, client, finish_empty, short_lease_client, wait_for_empty,
+};
 use crate::sdk_shared::Overlap;
 use crate::support::Fixture;
 
@@ -35,10 +37,10 @@ async fn pods_are_granted_while_a_client_uses_all_slots() {
     let client = client(&fixture).await;
     let (busy, overlap) = keep_busy(&client, 8, Duration::from_millis(50));
     for name in ["one", "two", "three", "four", "five"] {
-        let all = async || fixture.limit_now("api").await.number("inUse") == 8;
-        fixture.eventually("the client to use all slots", all).await;
-        fixture.holder(name, "api").await;
-        fixture.end(name).await;
+        let all = async || fixture.get_limit("api").await.number("inUse") == 8;
+        fixture.wait_for("the client to use all slots", all).await;
+        fixture.create_granted_pod(name, "api").await;
+        fixture.terminate_pod(name).await;
     }
     busy.stop().await;
     overlap.assert_peak(8);
@@ -54,19 +56,19 @@ async fn pooling_clients_obey_a_paused_or_smaller_limit() {
     busy.wait_for_progress(&fixture, 100).await;
     fixture.edit_limit("api", json!({"mode": "Paused"})).await;
     fixture
-        .eventually("the paused limit to have no holders", async || {
-            fixture.limit_now("api").await.holders().is_empty()
+        .wait_for("the paused limit to have no holders", async || {
+            fixture.get_limit("api").await.holders().is_empty()
         })
         .await;
     let cycles = busy.count();
     // No acquisition starts while the limit is paused: the controller has observed the pause, and all slots were released.
-    fixture.waiting("api", 8).await;
+    fixture.wait_for_queue_length("api", 8).await;
     assert_eq!(busy.count(), cycles);
     fixture
         .edit_limit("api", json!({"mode": "Active", "slots": 1}))
         .await;
     busy.wait_for_progress(&fixture, 100).await;
-    assert_eq!(fixture.limit_now("api").await.number("inUse"), 1);
+    assert_eq!(fixture.get_limit("api").await.number("inUse"), 1);
     busy.stop().await;
     drop(client);
     finish_empty(fixture, "api").await;
@@ -116,13 +118,13 @@ mod timed {
             slots.release().await.unwrap();
         }
         assert!(names.len() <= 3, "{names:?}");
-        let pooled = fixture.all_claims().await;
+        let pooled = fixture.list_claims().await;
         assert!(pooled.iter().any(|claim| claim.spec.reusable), "{pooled:?}");
         // Another client gets pooled idle slots, even with a single attempt.
         let there = self::client(&fixture).await;
         let both = there.concurrency("api").occupy(2).try_acquire().await;
         both.unwrap().release().await.unwrap();
-        empty(&fixture, "api").await;
+        wait_for_empty(&fixture, "api").await;
         let own = client.concurrency("api").own_claim();
         let first = own.clone().acquire().await.unwrap().claim();
         assert_ne!(own.acquire().await.unwrap().claim(), first);
@@ -140,19 +142,19 @@ mod timed {
         let all = futures::future::try_join_all(all).await.unwrap();
         let tokens: BTreeSet<i64> = all.iter().filter_map(|it| it.token("api")).collect();
         assert_eq!(tokens.len(), 39, "tokens must be distinct");
-        let limit = fixture.limit_now("api").await;
+        let limit = fixture.get_limit("api").await;
         assert_eq!(limit.number("inUse"), 40);
         assert!(limit.holders().len() <= 5, "{:?}", limit.holders());
         // The waiting pod gets the slots that some of the tasks release. The other tasks keep theirs.
         fixture.pod("big").slots("api=10").create().await;
-        fixture.waiting("api", 1).await;
+        fixture.wait_for_queue_length("api", 1).await;
         let mut all = all;
         for slots in all.drain(..12) {
             slots.release().await.unwrap();
         }
-        fixture.granted("big").await;
+        fixture.wait_for_granted("big").await;
         assert!(all.iter().all(|slots| slots.check().is_ok()));
-        fixture.end("big").await;
+        fixture.terminate_pod("big").await;
         for slots in all {
             slots.release().await.unwrap();
         }
@@ -187,7 +189,7 @@ mod timed {
     async fn pooled_claims_are_released_with_the_last_client_handle() {
         let _machine = machine::share().await;
         let fixture = Fixture::with_limit("reuse-last", "api", 1).await;
-        fixture.limit("db", 1).await;
+        fixture.create_ready_limit("db", 1).await;
         let client = builder(&fixture).connect().await.unwrap();
         for _ in 0..3 {
             let slots = client.concurrency("api").acquire().await.unwrap();
@@ -201,7 +203,7 @@ mod timed {
             both.acquire().await.unwrap().release().await.unwrap();
         }
         drop(client);
-        let pooled = fixture.all_claims().await;
+        let pooled = fixture.list_claims().await;
         assert!(pooled.iter().all(|claim| claim.spec.release), "{pooled:?}");
         finish_empty(fixture, "api").await;
     }
@@ -223,7 +225,7 @@ mod long {
             busy.wait_for_progress(&fixture, 100).await;
             for name in ["one", "two"] {
                 let started = Instant::now();
-                fixture.holder(name, "api").await;
+                fixture.create_granted_pod(name, "api").await;
                 assert!(
                     started.elapsed() < Duration::from_secs(5),
                     "{:?}",
@@ -231,7 +233,7 @@ mod long {
                 );
             }
             for name in ["one", "two"] {
-                fixture.end(name).await;
+                fixture.terminate_pod(name).await;
             }
             busy.wait_for_progress(&fixture, 100).await;
             busy.stop().await;

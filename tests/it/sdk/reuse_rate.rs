@@ -42,7 +42,7 @@ fn assert_within_rate(mut acquisitions: Vec<Instant>) {
 async fn fixture(name: &str) -> Fixture {
     let fixture = Fixture::new(name).await;
     let spec = json!({"slots": RATE, "decay": {"slots": RATE, "perSeconds": 1}});
-    fixture.limit_with("api", spec).await;
+    fixture.create_limit("api", spec).await;
     fixture
 }
 
@@ -50,13 +50,13 @@ async fn fixture(name: &str) -> Fixture {
 /// its claim for 10 s, and a client that is dropped earlier leaves that claim to the controller.
 async fn finish(fixture: Fixture, clients: Vec<Client>) {
     let are_released = async || {
-        let claims = fixture.all_claims().await;
+        let claims = fixture.list_claims().await;
         let mut statuses = claims.into_iter().filter_map(|it| it.status);
         // Unlike an allotment, a take does not expire.
         !statuses.any(|it| it.phase == ClaimPhase::Granted && it.expires_at.is_none())
     };
     fixture
-        .eventually("all takes to be released", are_released)
+        .wait_for("all takes to be released", are_released)
         .await;
     drop(clients);
     finish_empty(fixture, "api").await;
@@ -76,12 +76,12 @@ mod timed {
         let started = Instant::now();
         let pod = fixture.pod("one").annotation(names::RATE_LIMITS, "api=3");
         pod.create().await;
-        fixture.granted("one").await;
+        fixture.wait_for_granted("one").await;
         assert!(started.elapsed().as_secs() < 5, "{:?}", started.elapsed());
         let slower = json!({"decay": {"slots": 20, "perSeconds": 1}});
         fixture.edit_limit("api", slower).await;
         let all_updated = async || {
-            let leases = fixture.limit_now("api").await.status()["leases"].clone();
+            let leases = fixture.get_limit("api").await.status()["leases"].clone();
             let is_updated =
                 |lease: &serde_json::Value| lease["comesBack"]["slots"].as_u64() < Some(20);
             leases
@@ -89,7 +89,7 @@ mod timed {
                 .is_none_or(|leases| leases.iter().all(is_updated))
         };
         fixture
-            .eventually("all allotments to follow the new rate", all_updated)
+            .wait_for("all allotments to follow the new rate", all_updated)
             .await;
         let (before, started) = (consumers.count(), Instant::now());
         consumers.wait_for_progress(&fixture, 60).await;
@@ -112,7 +112,7 @@ mod long {
             let _machine = machine::reserve().await;
             let fixture = fixture("rate-two").await;
             let tokens = json!({"slots": 100_000, "decay": {"slots": 100_000, "perSeconds": 1}});
-            fixture.limit_with("tokens", tokens).await;
+            fixture.create_limit("tokens", tokens).await;
             let (here, there) = (client(&fixture).await, client(&fixture).await);
             let callers = [&here, &there].map(|client| {
                 let client = client.clone();
@@ -124,7 +124,7 @@ mod long {
             for tasks in &callers {
                 tasks.wait_for_progress(&fixture, 200).await;
             }
-            let claims = fixture.all_claims().await;
+            let claims = fixture.list_claims().await;
             let allotments = claims.iter().filter(|claim| claim.spec.reusable);
             let limits: BTreeSet<&str> = allotments
                 .map(|it| it.spec.slots[0].limit.as_str())
@@ -146,20 +146,20 @@ mod long {
             let (one, two) = (consumers(&here, 4), consumers(&there, 4));
             one.wait_for_progress(&fixture, 300).await;
             two.wait_for_progress(&fixture, 100).await;
-            let leases = fixture.limit_now("api").await.status()["leases"].clone();
+            let leases = fixture.get_limit("api").await.status()["leases"].clone();
             let has_allotment = |lease: &serde_json::Value| lease["comesBack"]["slots"].is_u64();
             assert!(
                 leases.as_array().unwrap().iter().all(has_allotment),
                 "{leases}"
             );
             let (before, started) = (one.count() + two.count(), Instant::now());
-            let known = fixture.all_claims().await.len();
+            let known = fixture.list_claims().await.len();
             one.wait_for_progress(&fixture, 300).await;
             let taken = one.count() + two.count() - before;
             let share = taken as f64 / (f64::from(RATE) * started.elapsed().as_secs_f64());
             assert!(share > 0.8, "{share}");
             assert!(
-                fixture.all_claims().await.len() < known + 30,
+                fixture.list_claims().await.len() < known + 30,
                 "acquisitions must not each create a claim"
             );
             let mut acquisitions = one.stop().await;

@@ -28,25 +28,29 @@ fn object_name(key: &str) -> String {
 }
 
 impl Backend for Fixture {
-    async fn limit(&self, key: &str, slots: i32) {
-        self.nth_namespace(0).limit(&object_name(key), slots).await;
-    }
-
-    async fn rate(&self, key: &str, slots: i32, per_seconds: i32) {
-        let decay = json!({"slots": 1, "perSeconds": per_seconds});
-        let spec = json!({"slots": slots, "decay": decay});
+    async fn create_limit(&self, key: &str, slots: i32) {
         self.nth_namespace(0)
-            .limit_with(&object_name(key), spec)
+            .create_ready_limit(&object_name(key), slots)
             .await;
     }
 
-    async fn family(&self, key: &str, slots: i32) {
-        self.nth_namespace(0).family(&object_name(key), slots).await;
+    async fn create_rate_limit(&self, key: &str, slots: i32, per_seconds: i32) {
+        let decay = json!({"slots": 1, "perSeconds": per_seconds});
+        let spec = json!({"slots": slots, "decay": decay});
+        self.nth_namespace(0)
+            .create_limit(&object_name(key), spec)
+            .await;
     }
 
-    async fn limit_from(&self, key: &str, spec: &ConcurrencyLimitSpec) {
+    async fn create_family(&self, key: &str, slots: i32) {
+        self.nth_namespace(0)
+            .create_family(&object_name(key), slots)
+            .await;
+    }
+
+    async fn create_limit_from(&self, key: &str, spec: &ConcurrencyLimitSpec) {
         let name = object_name(key);
-        self.nth_namespace(0).limit_with(&name, json!(spec)).await;
+        self.nth_namespace(0).create_limit(&name, json!(spec)).await;
     }
 
     async fn set_spec(&self, key: &str, spec: &ConcurrencyLimitSpec) {
@@ -60,8 +64,10 @@ impl Backend for Fixture {
         self.edit_limit(&name, patch).await;
     }
 
-    async fn lock(&self, key: &str) {
-        self.nth_namespace(0).lock(&object_name(key)).await;
+    async fn create_lock(&self, key: &str) {
+        self.nth_namespace(0)
+            .create_ready_lock(&object_name(key))
+            .await;
     }
 
     fn builder(&self) -> ClientBuilder {
@@ -72,8 +78,8 @@ impl Backend for Fixture {
         self.finish().await;
     }
 
-    async fn usage(&self, limit: &str) -> (i64, i64) {
-        let limit = self.limit_if_any(&object_name(limit)).await;
+    async fn get_usage(&self, limit: &str) -> (i64, i64) {
+        let limit = self.get_limit_opt(&object_name(limit)).await;
         let number = |field| limit.as_ref().map_or(0, |it| it.number(field));
         (number("inUse"), number("waiting"))
     }

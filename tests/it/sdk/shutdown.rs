@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use sluice::client::{AcquireError, Loss};
 
-use super::helpers::{client, empty, finish_empty, short_lease_client};
+use super::helpers::{client, finish_empty, short_lease_client, wait_for_empty};
 use crate::support::Fixture;
 
 #[tokio::test]
@@ -13,7 +13,7 @@ async fn close_cancels_waiters_and_waits_for_holders() {
     let client = client(&fixture).await;
     let slots = client.concurrency("gpu").acquire().await.unwrap();
     let waiting = tokio::spawn(client.concurrency("gpu").acquire());
-    fixture.waiting("gpu", 1).await;
+    fixture.wait_for_queue_length("gpu", 1).await;
     let late = client.clone();
     let closing = tokio::spawn(client.close(Duration::from_secs(20)));
     assert_eq!(waiting.await.unwrap().unwrap_err(), AcquireError::Closed);
@@ -37,7 +37,7 @@ async fn slots_held_at_close_are_lost_and_expire() {
     let report = client.close(Duration::from_millis(100)).await;
     assert_eq!(report.held, [name]);
     assert_eq!(slots.check(), Err(Loss::Closed));
-    assert_eq!(fixture.limit_now("gpu").await.number("inUse"), 1);
+    assert_eq!(fixture.get_limit("gpu").await.number("inUse"), 1);
     drop(slots);
     finish_empty(fixture, "gpu").await;
 }
@@ -59,7 +59,7 @@ fn drain_guard_blocks_until_all_slots_are_released() {
     // The API server had acknowledged the release before `drop` returned, although no runtime of the test was entered.
     runtime.block_on(async {
         let released = |it: &sluice::api::SlotClaim| it.spec.release;
-        assert!(fixture.all_claims().await.iter().all(released));
-        empty(&fixture, "gpu").await;
+        assert!(fixture.list_claims().await.iter().all(released));
+        wait_for_empty(&fixture, "gpu").await;
     });
 }

@@ -37,63 +37,64 @@ impl TestNamespace {
     }
 
     /// Creates a running pod that requests nothing, and returns its identity for an SDK client in container `main`.
-    pub(crate) async fn client_pod(&self, name: &str) -> sluice::client::Pod {
+    pub(crate) async fn create_client_pod(&self, name: &str) -> sluice::client::Pod {
         self.pod(name).ungated().create().await;
-        let uid = self.running(name).await.uid().unwrap();
+        let uid = self.wait_for_running(name).await.uid().unwrap();
         sluice::client::Pod::new(name, uid, "main")
     }
 
     /// Creates a limit with this many slots, and waits until it can grant.
-    pub(crate) async fn limit(&self, name: &str, slots: i32) {
-        self.granting(name, json!({"slots": slots})).await;
+    pub(crate) async fn create_ready_limit(&self, name: &str, slots: i32) {
+        self.create_ready_limit_with(name, json!({"slots": slots}))
+            .await;
     }
 
     /// Creates a pod that requests these slots, and waits until it is granted.
-    pub(crate) async fn holder(&self, name: &str, slots: &str) -> Pod {
+    pub(crate) async fn create_granted_pod(&self, name: &str, slots: &str) -> Pod {
         self.pod(name).slots(slots).create().await;
-        self.granted(name).await
+        self.wait_for_granted(name).await
     }
 
     /// Creates a limit, and waits until it can grant.
-    pub(crate) async fn granting(&self, name: &str, spec: Value) {
-        self.limit_with(name, spec).await;
-        self.fenced(name).await;
+    pub(crate) async fn create_ready_limit_with(&self, name: &str, spec: Value) {
+        self.create_limit(name, spec).await;
+        self.wait_for_recount(name).await;
     }
 
     /// Creates a limit, by default with a reservation delay that outlasts the test.
-    pub(crate) async fn limit_with(&self, name: &str, mut spec: Value) {
+    pub(crate) async fn create_limit(&self, name: &str, mut spec: Value) {
         if spec.get("reserveAfterSeconds").is_none() {
             spec["reserveAfterSeconds"] = LONG_TIMER_SECONDS.into();
         }
-        self.limit_with_api_defaults(name, spec).await;
+        self.create_limit_with_api_defaults(name, spec).await;
     }
 
     /// Creates a limit with exactly this spec, for tests whose expectations assume the API's defaults.
-    pub(crate) async fn limit_with_api_defaults(&self, name: &str, spec: Value) {
-        self.create_limit(&ApiResource::erase::<ConcurrencyLimit>(&()), name, spec)
+    pub(crate) async fn create_limit_with_api_defaults(&self, name: &str, spec: Value) {
+        self.create_object(&ApiResource::erase::<ConcurrencyLimit>(&()), name, spec)
             .await;
     }
 
     /// Creates a family whose workers have this many slots each.
-    pub(crate) async fn family(&self, name: &str, slots: i32) {
+    pub(crate) async fn create_family(&self, name: &str, slots: i32) {
         let spec = json!({"slots": slots, "perWorker": {}});
-        self.limit_with(name, spec).await;
+        self.create_limit(name, spec).await;
     }
 
     /// Creates a lock, and waits until it can grant.
-    pub(crate) async fn lock(&self, name: &str) {
-        self.lock_with(name, json!({})).await;
-        self.lock_is(name, "fenced", super::limit::Limit::is_fenced)
+    pub(crate) async fn create_ready_lock(&self, name: &str) {
+        self.create_lock(name, json!({})).await;
+        self.wait_for_lock(name, "fenced", super::limit::Limit::is_fenced)
             .await;
     }
 
     /// Creates a lock.
-    pub(crate) async fn lock_with(&self, name: &str, spec: Value) {
-        self.create_limit(&ApiResource::erase::<Lock>(&()), name, spec)
+    pub(crate) async fn create_lock(&self, name: &str, spec: Value) {
+        self.create_object(&ApiResource::erase::<Lock>(&()), name, spec)
             .await;
     }
 
-    async fn create_limit(&self, resource: &ApiResource, name: &str, spec: Value) {
+    async fn create_object(&self, resource: &ApiResource, name: &str, spec: Value) {
         let object = DynamicObject::new(name, resource).data(json!({"spec": spec}));
         let objects = self.objects(resource);
         let created = objects.create(&PostParams::default(), &object).await;
@@ -101,12 +102,12 @@ impl TestNamespace {
     }
 
     /// Creates a limit `gpu` with one slot, a running pod `a` that holds it, and a waiting pod `b`.
-    pub(crate) async fn one_runs_one_waits(&self) {
-        self.limit("gpu", 1).await;
+    pub(crate) async fn create_holder_and_waiter(&self) {
+        self.create_ready_limit("gpu", 1).await;
         self.pod("a").slots("gpu").create().await;
-        self.running("a").await;
+        self.wait_for_running("a").await;
         self.pod("b").slots("gpu").create().await;
-        self.waiting("gpu", 1).await;
+        self.wait_for_queue_length("gpu", 1).await;
     }
 
     /// Changes the spec of a limit.
@@ -145,7 +146,7 @@ impl TestNamespace {
 
     /// Overwrites a limit's leases in a new batch, as only a controller should, and returns the new resourceVersion.
     pub(crate) async fn forge_leases(&self, name: &str, leases: Value) -> i64 {
-        let last = self.limit_now(name).await.status()["batch"].clone();
+        let last = self.get_limit(name).await.status()["batch"].clone();
         let status = json!({"leases": leases, "previousBatch": last, "batch": "by-hand"});
         self.patch_limit_status(name, status).await
     }
@@ -165,7 +166,7 @@ impl TestNamespace {
         let spec = "/spec/versions/0/schema/openAPIV3Schema/properties/spec/properties";
         let older = json!([{"op": "remove", "path": format!("{spec}/{part}")}]);
         let crd = "concurrencylimits.sluice.dev";
-        self.kubectl(&format!("patch crd {crd} --type=json -p '{older}'"));
+        self.run_kubectl(&format!("patch crd {crd} --type=json -p '{older}'"));
     }
 
     /// Deletes a limit.
@@ -204,7 +205,7 @@ impl TestNamespace {
     }
 
     /// Creates a user with only these RBAC rules in this namespace, and returns its kubeconfig.
-    pub(crate) async fn user_with_rules(&self, rules: Value) -> PathBuf {
+    pub(crate) async fn create_user_with_rules(&self, rules: Value) -> PathBuf {
         const GROUP: &str = "rbac.authorization.k8s.io";
         let (version, user) = (format!("{GROUP}/v1"), format!("{}-user", self.namespace()));
         let metadata = json!({"name": user});
@@ -230,7 +231,7 @@ impl TestNamespace {
     }
 
     /// Creates a Job of this many pods, which all run in parallel.
-    pub(crate) async fn job(&self, name: &str, pods: u32, pod: PodBuilder<'_>) {
+    pub(crate) async fn create_job(&self, name: &str, pods: u32, pod: PodBuilder<'_>) {
         let job = json!({
             "apiVersion": "batch/v1", "kind": "Job", "metadata": {"name": name},
             "spec": {"completions": pods, "parallelism": pods, "template": pod.template()},
@@ -239,7 +240,7 @@ impl TestNamespace {
     }
 
     /// Creates a Deployment from this pod template, with the label `app`.
-    pub(crate) async fn deployment(&self, name: &str, replicas: u32, pod: PodBuilder<'_>) {
+    pub(crate) async fn create_deployment(&self, name: &str, replicas: u32, pod: PodBuilder<'_>) {
         let mut template = pod.label("app", name).template();
         template["spec"]["restartPolicy"] = "Always".into();
         self.apply_json(json!({
@@ -250,7 +251,7 @@ impl TestNamespace {
     }
 
     /// Creates a priority class and returns its name, which is prefixed with the namespace because the kind is cluster-scoped.
-    pub(crate) async fn priority_class(&self, name: &str, value: i32) -> String {
+    pub(crate) async fn create_priority_class(&self, name: &str, value: i32) -> String {
         let name = format!("{}-{name}", self.namespace());
         let class = json!({
             "apiVersion": "scheduling.k8s.io/v1", "kind": "PriorityClass", "metadata": {"name": name},
@@ -261,39 +262,39 @@ impl TestNamespace {
     }
 
     /// Applies a merge patch to a pod, and returns the new resourceVersion.
-    pub(crate) async fn edit(&self, pod: &str, patch: Value) -> i64 {
+    pub(crate) async fn patch_pod(&self, pod: &str, patch: Value) -> i64 {
         let (params, patch) = (PatchParams::default(), Patch::Merge(patch));
         revision(&self.pods().patch(pod, &params, &patch).await.unwrap())
     }
 
     /// Sets an annotation of a pod, or removes it.
-    pub(crate) async fn annotate(&self, pod: &str, name: &str, value: Option<&str>) -> i64 {
-        self.edit(pod, json!({"metadata": {"annotations": {(name): value}}}))
+    pub(crate) async fn annotate_pod(&self, pod: &str, name: &str, value: Option<&str>) -> i64 {
+        self.patch_pod(pod, json!({"metadata": {"annotations": {(name): value}}}))
             .await
     }
 
     /// Removes all of a pod's gates except these.
-    pub(crate) async fn keep_gates(&self, pod: &str, gates: &[&str]) -> i64 {
+    pub(crate) async fn remove_gates_except(&self, pod: &str, gates: &[&str]) -> i64 {
         let gates: Vec<Value> = gates.iter().map(|gate| json!({"name": gate})).collect();
-        self.edit(pod, json!({"spec": {"schedulingGates": gates}}))
+        self.patch_pod(pod, json!({"spec": {"schedulingGates": gates}}))
             .await
     }
 
     /// Makes a pod exit.
-    pub(crate) async fn end(&self, pod: &str) {
-        self.annotate(pod, RUN_FOR, Some("0s")).await;
+    pub(crate) async fn terminate_pod(&self, pod: &str) {
+        self.annotate_pod(pod, RUN_FOR, Some("0s")).await;
     }
 
     /// Deletes a pod.
-    pub(crate) async fn delete(&self, pod: &str) {
+    pub(crate) async fn delete_pod(&self, pod: &str) {
         let deleted = self.pods().delete(pod, &DeleteParams::default()).await;
         deleted.unwrap();
     }
 
     /// Waits until new pods get a later creation timestamp than this one. Timestamps have one-second resolution.
-    pub(crate) async fn a_second_after(&self, pod: &Pod) {
+    pub(crate) async fn wait_for_second_after(&self, pod: &Pod) {
         let created = pod.creation_timestamp().unwrap().0;
-        self.eventually(
+        self.wait_for(
             &format!("the second after {}", pod.name_any()),
             async || Timestamp::now().as_second() > created.as_second(),
         )
@@ -301,7 +302,7 @@ impl TestNamespace {
     }
 
     /// Runs kubectl in this namespace with this [command line](words), and returns its stdout.
-    pub(crate) fn kubectl(&self, line: &str) -> String {
+    pub(crate) fn run_kubectl(&self, line: &str) -> String {
         let all = [&["-n", self.namespace()], &*words(line)].concat();
         let (code, stdout, stderr) = run_to_exit(&mut self.plane().kubectl(&all).unwrap());
         if code != Some(0) {
@@ -311,8 +312,8 @@ impl TestNamespace {
     }
 
     /// Runs `sluice` with only the admin's kubeconfig, and returns its stdout.
-    pub(crate) fn sluice(&self, line: &str) -> String {
-        let (code, stdout, stderr) = run_to_exit(&mut self.sluice_here(line));
+    pub(crate) fn run_sluice(&self, line: &str) -> String {
+        let (code, stdout, stderr) = run_to_exit(&mut self.sluice_command(line));
         if code != Some(0) {
             self.fail(&format!("sluice {line}: {stderr}"));
         }
@@ -320,8 +321,8 @@ impl TestNamespace {
     }
 
     /// Runs `sluice`, asserts that it fails, and returns its stderr.
-    pub(crate) fn sluice_fails(&self, line: &str) -> String {
-        let (code, _, stderr) = run_to_exit(&mut self.sluice_here(line));
+    pub(crate) fn assert_sluice_fails(&self, line: &str) -> String {
+        let (code, _, stderr) = run_to_exit(&mut self.sluice_command(line));
         if code == Some(0) {
             self.fail(&format!("sluice {line} did not fail"));
         }
@@ -329,9 +330,9 @@ impl TestNamespace {
     }
 
     /// Returns a `sluice` command for this namespace, unless the line contains `--all`.
-    pub(crate) fn sluice_here(&self, line: &str) -> Command {
+    pub(crate) fn sluice_command(&self, line: &str) -> Command {
         let (options, program) = line.split_at(line.find(" -- ").unwrap_or(line.len()));
-        let mut command = self.sluice_command(options);
+        let mut command = self.bare_sluice_command(options);
         if !words(options)
             .iter()
             .any(|it| matches!(*it, "--all" | "-n"))
@@ -343,7 +344,7 @@ impl TestNamespace {
     }
 
     /// Returns a `sluice` command with only these arguments and the admin's kubeconfig.
-    pub(crate) fn sluice_command(&self, line: &str) -> Command {
+    pub(crate) fn bare_sluice_command(&self, line: &str) -> Command {
         let mut command = Command::new(&*SLUICE);
         command
             .args(words(line))

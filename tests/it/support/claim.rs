@@ -91,13 +91,13 @@ impl TestNamespace {
     }
 
     /// Lists all claims.
-    pub(crate) async fn all_claims(&self) -> Vec<SlotClaim> {
+    pub(crate) async fn list_claims(&self) -> Vec<SlotClaim> {
         let all = self.claims().list(&ListParams::default()).await;
         all.unwrap().items
     }
 
     /// Reads a claim, which must exist.
-    pub(crate) async fn claim_now(&self, name: &str) -> SlotClaim {
+    pub(crate) async fn get_claim(&self, name: &str) -> SlotClaim {
         match self.claims().get(name).await {
             Ok(claim) => claim,
             Err(error) => self.fail(&format!("cannot read claim {name}: {error}")),
@@ -105,31 +105,31 @@ impl TestNamespace {
     }
 
     /// Waits until a claim is in this phase.
-    pub(crate) async fn claim_is(&self, name: &str, phase: ClaimPhase) -> SlotClaim {
-        self.eventually(&format!("claim {name}: {phase:?}"), async || {
+    pub(crate) async fn wait_for_claim_phase(&self, name: &str, phase: ClaimPhase) -> SlotClaim {
+        self.wait_for(&format!("claim {name}: {phase:?}"), async || {
             let claim = self.claims().get_opt(name).await.unwrap();
             claim.is_some_and(|it| phase_of(&it) == phase)
         })
         .await;
-        self.claim_now(name).await
+        self.get_claim(name).await
     }
 
     /// Waits until a claim is granted.
-    pub(crate) async fn claim_granted(&self, name: &str) -> SlotClaim {
-        self.claim_is(name, ClaimPhase::Granted).await
+    pub(crate) async fn wait_for_claim_granted(&self, name: &str) -> SlotClaim {
+        self.wait_for_claim_phase(name, ClaimPhase::Granted).await
     }
 
     /// Waits until there is no claim of that name.
-    pub(crate) async fn claim_gone(&self, name: &str) {
-        self.eventually(&format!("claim {name} to be gone"), async || {
+    pub(crate) async fn wait_for_claim_deleted(&self, name: &str) {
+        self.wait_for(&format!("claim {name} to be gone"), async || {
             self.claims().get_opt(name).await.unwrap().is_none()
         })
         .await;
     }
 
     /// Asserts that a claim is pending.
-    pub(crate) async fn claim_waits(&self, name: &str) {
-        let phase = phase_of(&self.claim_now(name).await);
+    pub(crate) async fn assert_claim_pending(&self, name: &str) {
+        let phase = phase_of(&self.get_claim(name).await);
         if phase != ClaimPhase::Pending {
             self.fail(&format!(
                 "expected claim {name} to be pending, but it is {phase:?}"
@@ -161,8 +161,8 @@ impl TestNamespace {
     }
 
     /// Releases all claims that are not in a final phase, and returns whether there were any.
-    pub(super) async fn end_claims(&self) -> bool {
-        let mut live = self.all_claims().await;
+    pub(super) async fn release_claims(&self) -> bool {
+        let mut live = self.list_claims().await;
         live.retain(|claim| !phase_of(claim).is_final());
         let held = live.iter().filter(|claim| !claim.spec.release);
         let ends = stream::iter(held).for_each_concurrent(TEARDOWN_CONCURRENCY, async |claim| {

@@ -73,7 +73,7 @@ impl TestCluster {
 }
 
 /// Waits until the server serves Sluice's kinds, which takes a moment after a CRD is installed or the server restarts.
-pub(crate) async fn crds_are_served(client: &Client) {
+pub(crate) async fn wait_for_crds(client: &Client) {
     let timeout = Duration::from_secs(TIMEOUT_SECONDS);
     let interval = Duration::from_millis(POLL_MILLIS);
     for resource in resources() {

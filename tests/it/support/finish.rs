@@ -38,20 +38,20 @@ impl Fixture {
 
     /// Like [`Fixture::finish`], but also verifies that these holder intervals are consistent with the history.
     pub(crate) async fn finish_with(self, intervals: &[HolderInterval]) {
-        self.quiescent().await;
+        self.wait_for_quiescence().await;
         for namespace in self.namespaces() {
-            namespace.end_workloads().await;
+            namespace.delete_workloads().await;
         }
-        self.eventually("all pods, claims and leases to finish", async || {
+        self.wait_for("all pods, claims and leases to finish", async || {
             let mut left = false;
             for namespace in self.namespaces() {
-                left |= namespace.end_claims().await;
-                left |= namespace.end_pods().await || namespace.is_held().await;
+                left |= namespace.release_claims().await;
+                left |= namespace.stop_pods().await || namespace.is_held().await;
             }
             !left
         })
         .await;
-        let history = self.quiescent().await;
+        let history = self.wait_for_quiescence().await;
         let mut violations = check(&history, &self.shared.assumptions.borrow());
         if !intervals.is_empty() {
             let assumptions = self.shared.assumptions.borrow();
@@ -63,7 +63,7 @@ impl Fixture {
     }
 
     /// Reads the history of the fixture's namespaces from etcd.
-    pub(crate) async fn history(&self) -> History {
+    pub(crate) async fn get_history(&self) -> History {
         let mut recording = self.recording();
         recording.catch_up().await.unwrap();
         self.save_recording(&recording);
@@ -72,7 +72,7 @@ impl Fixture {
 
     /// Waits until no terminated holder is counted, every live holder is counted, and no request is waiting for free slots.
     /// Returns the history up to that state.
-    pub(crate) async fn quiescent(&self) -> History {
+    pub(crate) async fn wait_for_quiescence(&self) -> History {
         let deadline = Instant::now() + Duration::from_secs(TIMEOUT_SECONDS);
         let mut recording = self.recording();
         let mut checked = None;
@@ -109,7 +109,7 @@ impl Fixture {
 }
 
 impl TestNamespace {
-    async fn end_workloads(&self) {
+    async fn delete_workloads(&self) {
         let (background, all) = (DeleteParams::background(), ListParams::default());
         let (jobs, deployments) = (self.api::<Job>(), self.api::<Deployment>());
         jobs.delete_collection(&background, &all).await.unwrap();
@@ -118,17 +118,17 @@ impl TestNamespace {
     }
 
     /// Terminates running pods and deletes waiting ones. Returns whether there were any.
-    async fn end_pods(&self) -> bool {
-        let mut live = self.all_pods().await;
+    async fn stop_pods(&self) -> bool {
+        let mut live = self.list_pods().await;
         live.retain(|pod| !pod.is_terminal());
         let ends = stream::iter(&live).for_each_concurrent(TEARDOWN_CONCURRENCY, async |pod| {
-            self.end_pod(pod).await;
+            self.stop_pod(pod).await;
         });
         ends.await;
         !live.is_empty()
     }
 
-    async fn end_pod(&self, pod: &Pod) {
+    async fn stop_pod(&self, pod: &Pod) {
         let name = pod.name_any();
         // A rejected write is retried in the next round.
         if pod.metadata.deletion_timestamp.is_some() || pod.annotation(RUN_FOR) == Some("0s") {
@@ -142,7 +142,7 @@ impl TestNamespace {
     }
 
     async fn is_held(&self) -> bool {
-        let limits = self.all_limits().await;
+        let limits = self.list_limits().await;
         limits.iter().any(|limit| !limit.holders().is_empty())
     }
 }

@@ -168,7 +168,7 @@ impl FixtureBuilder {
         for _ in 0..self.controllers {
             fixture.start_controller();
         }
-        fixture.ready().await;
+        fixture.wait_for_controllers().await;
         fixture
     }
 }
@@ -182,7 +182,7 @@ impl Fixture {
     /// Like [`Fixture::new`], but also creates a limit and waits until it can grant.
     pub(crate) async fn with_limit(prefix: &str, name: &str, slots: i32) -> Self {
         let fixture = Self::new(prefix).await;
-        fixture.limit(name, slots).await;
+        fixture.create_ready_limit(name, slots).await;
         fixture
     }
 
@@ -234,8 +234,8 @@ impl Fixture {
     }
 
     /// Waits until all controllers are ready.
-    pub(crate) async fn ready(&self) {
-        self.eventually("the controllers to be ready", async || {
+    pub(crate) async fn wait_for_controllers(&self) {
+        self.wait_for("the controllers to be ready", async || {
             self.shared
                 .controllers
                 .borrow()
@@ -265,13 +265,12 @@ impl Fixture {
     }
 
     /// Waits until a controller is the leader, and returns its index.
-    pub(crate) async fn leader(&self) -> usize {
+    pub(crate) async fn wait_for_leader(&self) -> usize {
         let leader = || {
             let controllers = self.shared.controllers.borrow();
             controllers.iter().position(Controller::is_leader)
         };
-        self.eventually("a leader", async || leader().is_some())
-            .await;
+        self.wait_for("a leader", async || leader().is_some()).await;
         leader().unwrap()
     }
 
@@ -288,7 +287,7 @@ impl Fixture {
     pub(crate) async fn restart_controller(&self) {
         self.kill_controllers();
         self.start_controller();
-        self.ready().await;
+        self.wait_for_controllers().await;
     }
 
     /// Returns the scope of this fixture's history.
@@ -332,7 +331,7 @@ impl TestNamespace {
     }
 
     /// Returns whether a controller has exited without being killed.
-    pub(crate) fn crashed(&self) -> bool {
+    pub(crate) fn has_crashed(&self) -> bool {
         self.exited_controllers() > 0
     }
 
@@ -350,14 +349,20 @@ impl TestNamespace {
     }
 
     /// Waits until a condition holds. On timeout, fails with a dump of the cluster state.
-    pub(crate) async fn eventually(&self, what: &str, condition: impl AsyncFn() -> bool) {
-        self.within(TIMEOUT_SECONDS, what, condition).await;
+    pub(crate) async fn wait_for(&self, what: &str, condition: impl AsyncFn() -> bool) {
+        self.wait_at_most(Duration::from_secs(TIMEOUT_SECONDS), what, condition)
+            .await;
     }
 
-    /// Like [`TestNamespace::eventually`], but with a custom timeout for inherently slow operations.
-    pub(crate) async fn within(&self, seconds: u64, what: &str, condition: impl AsyncFn() -> bool) {
+    /// Like [`TestNamespace::wait_for`], but with a custom timeout for inherently slow operations.
+    pub(crate) async fn wait_at_most(
+        &self,
+        timeout: Duration,
+        what: &str,
+        condition: impl AsyncFn() -> bool,
+    ) {
         let started = Instant::now();
-        let deadline = started + Duration::from_secs(seconds);
+        let deadline = started + timeout;
         let [short, long] = [POLL_MILLIS, LONG_POLL_MILLIS].map(Duration::from_millis);
         loop {
             match tokio::time::timeout_at(deadline.into(), condition()).await {
@@ -365,7 +370,7 @@ impl TestNamespace {
                 Ok(false) if Instant::now() < deadline => {
                     tokio::time::sleep((started.elapsed() / 10).clamp(short, long)).await;
                 }
-                _ => self.fail(&format!("timed out after {seconds} s waiting for {what}")),
+                _ => self.fail(&format!("timed out after {timeout:?} waiting for {what}")),
             }
         }
     }

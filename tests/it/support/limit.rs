@@ -80,7 +80,7 @@ impl Limit {
     }
 
     /// Returns the reason of a condition, if its status is `True`.
-    pub(crate) fn holds(&self, kind: &str) -> Option<&str> {
+    pub(crate) fn true_condition_reason(&self, kind: &str) -> Option<&str> {
         let [status, reason, _] = self.condition(kind)?;
         (status == "True").then_some(reason)
     }

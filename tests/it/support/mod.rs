@@ -4,8 +4,8 @@
 //! ```ignore
 //! let fixture = Fixture::with_limit("queue", "gpu", 1).await;
 //! fixture.pod("a").slots("gpu").create().await;
-//! fixture.granted("a").await;
-//! fixture.end("a").await;
+//! fixture.wait_for_granted("a").await;
+//! fixture.terminate_pod("a").await;
 //! fixture.finish().await; // always last: terminates pods and verifies the invariants
 //! ```
 //!
@@ -39,7 +39,7 @@ mod watchdog;
 
 pub(crate) use self::actions::dry_run;
 pub(crate) use self::claim::{ClaimBuilder, SHORT_LEASE_SECONDS, phase_of, reason_of, tokens_of};
-pub(crate) use self::control_plane::crds_are_served;
+pub(crate) use self::control_plane::wait_for_crds;
 pub(crate) use self::controller::Fault;
 pub(crate) use self::fixture::{Fixture, FixtureBuilder, TestNamespace};
 pub(crate) use self::paths::{SLUICE, read_repository_file, repository};
@@ -60,3 +60,8 @@ pub(crate) const LONG_TIMER_SECONDS: u64 = 600;
 const POLL_MILLIS: u64 = 50;
 /// The polling interval late in a long wait, because polling with `sluice` or kubectl is CPU-intensive.
 const LONG_POLL_MILLIS: u64 = 500;
+
+/// Sleeps, so that a timer of the product can elapse.
+pub(crate) async fn sleep_until(time: std::time::Instant) {
+    tokio::time::sleep_until(time.into()).await;
+}

@@ -69,7 +69,7 @@ impl<'a> PodBuilder<'a> {
     }
 
     /// Sets `activeDeadlineSeconds`.
-    pub(crate) fn active_for(mut self, seconds: u32) -> Self {
+    pub(crate) fn active_deadline_seconds(mut self, seconds: u32) -> Self {
         self.manifest["spec"]["activeDeadlineSeconds"] = seconds.into();
         self
     }

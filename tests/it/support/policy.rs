@@ -7,7 +7,7 @@ use super::fixture::TestNamespace;
 
 impl TestNamespace {
     /// Installs a policy that denies requests matching `rule` in this namespace unless a CEL expression is true.
-    pub(crate) async fn policy(&self, rule: Value, expression: &str, message: &str) {
+    pub(crate) async fn create_policy(&self, rule: Value, expression: &str, message: &str) {
         let name = self.namespace();
         let here = json!({"matchLabels": {"kubernetes.io/metadata.name": name}});
         let policy = json!({
@@ -29,27 +29,27 @@ impl TestNamespace {
     }
 
     /// Installs such a policy for pod updates, and waits until it is enforced for `pod`.
-    pub(crate) async fn policy_of_edits(&self, pod: &str, expression: &str, message: &str) {
+    pub(crate) async fn create_edit_policy(&self, pod: &str, expression: &str, message: &str) {
         let edits = json!({
             "apiGroups": [""], "apiVersions": ["v1"], "resources": ["pods"], "operations": ["UPDATE"],
         });
-        self.policy(edits, expression, message).await;
-        self.can_be_edited(pod, false).await;
+        self.create_policy(edits, expression, message).await;
+        self.wait_for_editable(pod, false).await;
     }
 
     /// Removes the pod update policy, and waits until it is no longer enforced.
-    pub(crate) async fn no_policy_of_edits(&self, pod: &str) {
+    pub(crate) async fn delete_edit_policy(&self, pod: &str) {
         let name = self.namespace();
-        self.kubectl(&format!("delete validatingadmissionpolicybinding {name}"));
-        self.kubectl(&format!("delete validatingadmissionpolicy {name}"));
-        self.can_be_edited(pod, true).await;
+        self.run_kubectl(&format!("delete validatingadmissionpolicybinding {name}"));
+        self.run_kubectl(&format!("delete validatingadmissionpolicy {name}"));
+        self.wait_for_editable(pod, true).await;
     }
 
     /// Waits until updates of a pod are allowed or denied, as `expected`.
-    pub(crate) async fn can_be_edited(&self, pod: &str, expected: bool) {
+    pub(crate) async fn wait_for_editable(&self, pod: &str, expected: bool) {
         let (params, label) = (PatchParams::default().dry_run(), json!({"try": "it"}));
         let label = Patch::Merge(json!({"metadata": {"labels": label}}));
-        self.eventually("the policy change to take effect", async || {
+        self.wait_for("the policy change to take effect", async || {
             self.pods().patch(pod, &params, &label).await.is_ok() == expected
         })
         .await;

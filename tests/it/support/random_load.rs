@@ -46,11 +46,11 @@ impl RandomLoad {
             let order = self.rng.choice(["Strict", "Backfill"]).unwrap();
             let slots = self.rng.i32(1..SLOTS_MAX);
             let spec = json!({"slots": slots, "order": order, "settleSeconds": 1});
-            fixture.limit_with(&format!("limit-{index}"), spec).await;
+            fixture.create_limit(&format!("limit-{index}"), spec).await;
         }
         for index in 0..self.locks {
             let spec = json!({"settleSeconds": 1});
-            fixture.lock_with(&format!("lock-{index}"), spec).await;
+            fixture.create_lock(&format!("lock-{index}"), spec).await;
         }
     }
 
@@ -104,15 +104,23 @@ impl RandomLoad {
     }
 
     /// Enlarges and reactivates all limits so that no pod is blocked, and waits until all pods have terminated.
-    pub(crate) async fn drain(&self, fixture: &Fixture, seconds: u64) {
+    pub(crate) async fn drain_within_seconds(&self, fixture: &Fixture, seconds: u64) {
         for index in 0..self.limits {
             let spec = json!({"slots": SLOTS_MAX, "mode": "Active"});
             fixture.edit_limit(&format!("limit-{index}"), spec).await;
         }
         fixture
-            .within(seconds, "all pods to terminate", async || {
-                fixture.all_pods().await.iter().all(|pod| pod.is_terminal())
-            })
+            .wait_at_most(
+                Duration::from_secs(seconds),
+                "all pods to terminate",
+                async || {
+                    fixture
+                        .list_pods()
+                        .await
+                        .iter()
+                        .all(|pod| pod.is_terminal())
+                },
+            )
             .await;
     }
 

@@ -51,8 +51,8 @@ impl Limit {
 
 impl TestNamespace {
     /// Waits until a pod is granted, and returns its names for this first key segment.
-    pub(crate) async fn pod_names(&self, pod: &str, segment: &str) -> String {
-        let granted = self.granted(pod).await;
+    pub(crate) async fn wait_for_pod_names(&self, pod: &str, segment: &str) -> String {
+        let granted = self.wait_for_granted(pod).await;
         match granted.annotation(&format!("{ANNOTATION_PREFIX}{segment}")) {
             Some(names) => names.to_owned(),
             None => self.fail(&format!("pod {pod} has no slot names for {segment}")),
@@ -60,21 +60,21 @@ impl TestNamespace {
     }
 
     /// Creates a pod that requests one slot of a limit, and returns the name that it is granted.
-    pub(crate) async fn named_holder(&self, pod: &str, limit: &str) -> String {
-        self.holder(pod, limit).await;
-        self.pod_names(pod, limit).await
+    pub(crate) async fn create_named_holder(&self, pod: &str, limit: &str) -> String {
+        self.create_granted_pod(pod, limit).await;
+        self.wait_for_pod_names(pod, limit).await
     }
 
     /// Waits until a claim is granted, and returns the names in its first grant.
-    pub(crate) async fn claim_names(&self, claim: &str) -> String {
-        let claim = serde_json::to_value(self.claim_granted(claim).await).unwrap();
+    pub(crate) async fn wait_for_claim_names(&self, claim: &str) -> String {
+        let claim = serde_json::to_value(self.wait_for_claim_granted(claim).await).unwrap();
         names_in(&claim["status"]["grants"][0])
     }
 
     /// Waits until a limit lists a holder with exactly these names.
-    pub(crate) async fn lease_has_names(&self, limit: &str, holder: &str, names: &str) {
+    pub(crate) async fn wait_for_lease_names(&self, limit: &str, holder: &str, names: &str) {
         let what = format!("{holder} holds the names {names:?}");
-        self.limit_is(limit, &what, |it| {
+        self.wait_for_limit(limit, &what, |it| {
             it.slot_names(holder).as_deref() == Some(names)
         })
         .await;

@@ -34,9 +34,9 @@ async fn clients_from_an_earlier_version_and_back() {
     new_client_degrades(&fleet.release.fixture, "old-controller").await;
 
     let fixture = &fleet.release.fixture;
-    fixture.limit("pool", 1).await;
+    fixture.create_ready_limit("pool", 1).await;
     let rate = json!({"slots": 1_000, "decay": {"slots": 1_000}});
-    fixture.granting("api", rate).await;
+    fixture.create_ready_limit_with("api", rate).await;
     let earlier = EarlierClient::start(fixture);
     earlier.makes_progress(fixture).await;
     fleet.replace(&new).await;
@@ -54,7 +54,7 @@ async fn clients_from_an_earlier_version_and_back() {
 /// A debt above the limit's size is paid in parts, and a back-off suspends only its own client.
 async fn new_client_degrades(fixture: &Fixture, limit: &str) {
     let rate = json!({"slots": 10, "decay": {"slots": 10}});
-    fixture.granting(limit, rate).await;
+    fixture.create_ready_limit_with(limit, rate).await;
     let (client, other) = (connect(fixture).await, connect(fixture).await);
     let take = |client: &Client| client.rate_limit(limit).timeout(TIMEOUT).acquire();
     let started = Instant::now();
@@ -76,10 +76,10 @@ async fn new_client_degrades(fixture: &Fixture, limit: &str) {
 
 async fn earlier_client_obeys_recalls(fixture: &Fixture) {
     fixture.pod("job").ungated().slots("pool").create().await;
-    fixture.granted("job").await;
-    fixture.end("job").await;
+    fixture.wait_for_granted("job").await;
+    fixture.terminate_pod("job").await;
     let pooled = async || {
-        let claims = fixture.all_claims().await.into_iter();
+        let claims = fixture.list_claims().await.into_iter();
         let mut granted = claims.filter(|it| phase_of(it) == ClaimPhase::Granted);
         let found = granted.find(|it| it.spec.reusable && it.spec.slots[0].limit == "pool");
         found.and_then(|it| it.metadata.name)
@@ -90,9 +90,9 @@ async fn earlier_client_obeys_recalls(fixture: &Fixture) {
         name.replace(found.clone());
         found.is_some()
     };
-    fixture.eventually("a pooled claim", is_pooled).await;
+    fixture.wait_for("a pooled claim", is_pooled).await;
     fixture.edit_limit("pool", json!({"slots": 2})).await;
-    fixture.claim_gone(&name.take().unwrap()).await;
+    fixture.wait_for_claim_deleted(&name.take().unwrap()).await;
 }
 
 async fn back_offs_cross_versions(fixture: &Fixture, earlier: &EarlierClient) {
@@ -103,14 +103,14 @@ async fn back_offs_cross_versions(fixture: &Fixture, earlier: &EarlierClient) {
         tokio::time::sleep(Duration::from_secs(4)).await;
         earlier.send("count") == before
     };
-    fixture.eventually("a suspension", is_suspended).await;
+    fixture.wait_for("a suspension", is_suspended).await;
     client.close(TIMEOUT).await;
     earlier.makes_progress(fixture).await;
 
     // The earlier SDK backs off by holding every slot.
     earlier.send("back-off");
-    let is_held = async || fixture.limit_now("api").await.number("inUse") == 1_000;
-    fixture.eventually("all slots to be held", is_held).await;
+    let is_held = async || fixture.get_limit("api").await.number("inUse") == 1_000;
+    fixture.wait_for("all slots to be held", is_held).await;
     earlier.makes_progress(fixture).await;
 }
 
@@ -132,7 +132,7 @@ async fn crds_accept_back_offs(fixture: &Fixture) {
             .await
             .is_ok()
     };
-    fixture.eventually("the new CRDs", is_accepted).await;
+    fixture.wait_for("the new CRDs", is_accepted).await;
 }
 
 /// The process of `earlier_client.rs`.
@@ -161,7 +161,9 @@ impl EarlierClient {
     async fn makes_progress(&self, fixture: &Fixture) {
         let goal = self.send("count") + 100;
         let is_reached = async || self.send("count") >= goal;
-        fixture.within(60, "100 more takes", is_reached).await;
+        fixture
+            .wait_at_most(Duration::from_secs(60), "100 more takes", is_reached)
+            .await;
     }
 
     fn stop(self) {

@@ -21,36 +21,40 @@ async fn holds_from_an_earlier_version_and_back() {
     let new = fleet.release.program().await.0;
     let old = new.clone().by(&fleet.earlier);
     fleet.start(&old).await;
-    fleet.release.fixture.limit("staging", 1).await;
+    fleet.release.fixture.create_ready_limit("staging", 1).await;
     let capped = json!({"slots": 1, "leaseDurationSeconds": 7_200});
-    fleet.release.fixture.granting("capped", capped).await;
+    fleet
+        .release
+        .fixture
+        .create_ready_limit_with("capped", capped)
+        .await;
     holds_fail(&fleet.release.fixture, "CRDs do not support holds").await;
 
     let reuse = "--reset-then-reuse-values";
     fleet.helm(&["upgrade", RELEASE, &chart(), reuse]).await;
-    crds_store_end_times(&fleet.release.fixture, true).await;
+    wait_for_crd_with_end_times(&fleet.release.fixture, true).await;
     holds_fail(&fleet.release.fixture, "controller does not support holds").await;
 
     fleet.replace(&new).await;
     fleet
         .release
         .fixture
-        .sluice("hold staging --for 4h --id demo");
+        .run_sluice("hold staging --for 4h --id demo");
     fleet.helm(&["rollback", RELEASE]).await;
-    crds_store_end_times(&fleet.release.fixture, false).await;
+    wait_for_crd_with_end_times(&fleet.release.fixture, false).await;
     fleet.replace(&old).await;
 
     let fixture = &fleet.release.fixture;
-    let error = fixture.sluice_fails("hold claim/demo --for 5h");
+    let error = fixture.assert_sluice_fails("hold claim/demo --for 5h");
     assert!(error.contains("CRDs do not support holds"), "{error}");
-    fixture.holders("staging", ["demo"]).await;
+    fixture.wait_for_holders("staging", ["demo"]).await;
     let mut release = Command::new(&fleet.earlier);
     release
         .args(["release", "claim/demo", "-n", fixture.namespace()])
         .env("KUBECONFIG", fixture.plane().kubeconfig());
     let (code, _, stderr) = run_to_exit(&mut release);
     assert_eq!(code, Some(0), "{stderr}");
-    fixture.holders("staging", []).await;
+    fixture.wait_for_holders("staging", []).await;
     // The old CRD stores the released claim without `until`, which no other write may remove.
     let pruned = ObjectRef::new(Kind::Claim, fixture.namespace(), "demo");
     fixture.assume(|it| it.except(Invariant::ClaimLife, pruned));
@@ -65,26 +69,27 @@ async fn holds_fail(fixture: &Fixture, cause: &str) {
         "staging --for 5m --id ci-7",
         "capped --for 1h",
     ] {
-        let (code, stdout, stderr) = run_to_exit(&mut fixture.sluice_here(&format!("hold {line}")));
+        let (code, stdout, stderr) =
+            run_to_exit(&mut fixture.sluice_command(&format!("hold {line}")));
         assert_eq!((code, stdout.as_str()), (Some(125), ""), "{line}: {stderr}");
         assert!(stderr.contains(cause), "{line}: {stderr}");
-        let claims = fixture.all_claims().await;
+        let claims = fixture.list_claims().await;
         assert!(
             claims
                 .iter()
                 .all(|it| it.spec.release || phase_of(it).is_final())
         );
-        fixture.holders("staging", []).await;
-        fixture.holders("capped", []).await;
+        fixture.wait_for_holders("staging", []).await;
+        fixture.wait_for_holders("capped", []).await;
     }
 }
 
 /// Waits until the API server has loaded the CRD that stores `until`, or the one that prunes it.
-async fn crds_store_end_times(fixture: &Fixture, expected: bool) {
+async fn wait_for_crd_with_end_times(fixture: &Fixture, expected: bool) {
     let spec = json!({"slots": [{"limit": "probe"}], "renew": {"until": "2030-01-01T00:00:00Z"}});
     let probe = claim("probe", spec);
     fixture
-        .eventually("the CRDs to be loaded", async || {
+        .wait_for("the CRDs to be loaded", async || {
             let stored = fixture.claims().create(&dry_run(), &probe).await;
             stored.is_ok_and(|it| it.spec.is_hold() == expected)
         })

@@ -19,7 +19,7 @@ async fn startup_limits_from_an_earlier_version_and_back() {
     let new = fleet.release.program().await.0;
     let old = new.clone().by(&fleet.earlier);
     fleet.start(&old).await;
-    let error = fleet.release.fixture.sluice_fails(CREATE);
+    let error = fleet.release.fixture.assert_sluice_fails(CREATE);
     assert!(
         error.contains("CRDs do not support startup limits"),
         "{error}"
@@ -36,18 +36,18 @@ async fn startup_limits_from_an_earlier_version_and_back() {
     ];
     fleet.helm(&upgrade).await;
     let fixture = &fleet.release.fixture;
-    has_features(fixture, true).await;
-    fixture.sluice(CREATE);
+    wait_for_features(fixture, true).await;
+    fixture.run_sluice(CREATE);
     // The old controller enforces the rule, but treats the limit as ordinary.
     create(fixture, "first").await;
-    fixture.running("first").await;
+    fixture.wait_for_running("first").await;
     create(fixture, "second").await;
-    fixture.used("warmup", 1, 1).await;
+    fixture.wait_for_held_and_waiting("warmup", 1, 1).await;
 
     fleet.replace(&new).await;
     let fixture = &fleet.release.fixture;
-    fixture.running("second").await;
-    fixture.holders("warmup", []).await;
+    fixture.wait_for_running("second").await;
+    fixture.wait_for_holders("warmup", []).await;
 
     fixture
         .edit_limit("warmup", json!({"mode": "Disabled"}))
@@ -55,23 +55,23 @@ async fn startup_limits_from_an_earlier_version_and_back() {
     fleet.helm(&["rollback", RELEASE]).await;
     fleet.replace(&old).await;
     let fixture = &fleet.release.fixture;
-    has_features(fixture, false).await;
+    wait_for_features(fixture, false).await;
     fixture
         .pod("annotated")
         .ungated()
         .slots("warmup")
         .create()
         .await;
-    fixture.running("annotated").await;
+    fixture.wait_for_running("annotated").await;
     assert_eq!(
-        fixture.limit_now("warmup").await.spec()["startup"],
+        fixture.get_limit("warmup").await.spec()["startup"],
         Value::Null
     );
 
     fleet.helm(&upgrade).await;
     fleet.replace(&new).await;
     let fixture = &fleet.release.fixture;
-    has_features(fixture, true).await;
+    wait_for_features(fixture, true).await;
     for spec in [
         json!({"startup": {"until": "Ready"}}),
         json!({"mode": "Active"}),
@@ -79,8 +79,8 @@ async fn startup_limits_from_an_earlier_version_and_back() {
         fixture.edit_limit("warmup", spec).await;
     }
     create(fixture, "third").await;
-    fixture.running("third").await;
-    fixture.holders("warmup", []).await;
+    fixture.wait_for_running("third").await;
+    fixture.wait_for_holders("warmup", []).await;
     fleet.release.fixture.finish().await;
 }
 
@@ -95,7 +95,7 @@ async fn create(fixture: &Fixture, name: &str) {
 }
 
 /// Waits until the API server has loaded the policy and the CRD with both features, or without them.
-async fn has_features(fixture: &Fixture, expected: bool) {
+async fn wait_for_features(fixture: &Fixture, expected: bool) {
     let pod = json!({"metadata": {"name": "probe", "labels": {"app": "shop"}},
         "spec": {"containers": [{"name": "main", "image": "none"}]}});
     let limit = json!({"apiVersion": names::API_VERSION, "kind": "ConcurrencyLimit", "metadata": {"name": "probe"},
@@ -111,6 +111,6 @@ async fn has_features(fixture: &Fixture, expected: bool) {
             && limit.is_ok_and(|it| it.data["spec"]["startup"].is_object() == expected)
     };
     fixture
-        .eventually("the policy and the CRDs to be loaded", is_loaded)
+        .wait_for("the policy and the CRDs to be loaded", is_loaded)
         .await;
 }

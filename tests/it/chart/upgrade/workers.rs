@@ -20,12 +20,12 @@ async fn workers_from_an_earlier_version_and_back() {
     let old = new.clone().by(&fleet.earlier);
     fleet.start(&old).await;
     let fixture = &fleet.release.fixture;
-    fixture.family("gpu", 3).await;
+    fixture.create_family("gpu", 3).await;
     create(fixture, "scaled", "small").await;
-    fixture.running("scaled").await;
-    fixture.kubectl("scale climit/gpu--small --replicas=1");
+    fixture.wait_for_running("scaled").await;
+    fixture.run_kubectl("scale climit/gpu--small --replicas=1");
     create(fixture, "mapped", "big_co").await;
-    fixture.event("mapped", "WorkerUnknown").await;
+    fixture.wait_for_event("mapped", "WorkerUnknown").await;
     create(fixture, "queued", "small").await;
 
     let chart = chart();
@@ -33,24 +33,24 @@ async fn workers_from_an_earlier_version_and_back() {
     fleet.helm(&upgrade).await;
     fleet.replace(&new).await;
     let fixture = &fleet.release.fixture;
-    fixture.running("mapped").await;
+    fixture.wait_for_running("mapped").await;
     scale_family(fixture, [1, 3]).await;
-    fixture.used("gpu", 2, 1).await;
+    fixture.wait_for_held_and_waiting("gpu", 2, 1).await;
 
     fleet.helm(&["rollback", RELEASE]).await;
     fleet.replace(&old).await;
     let fixture = &fleet.release.fixture;
     scale_family(fixture, [4, 2]).await;
     create(fixture, "later", "big_co").await;
-    fixture.event("later", "WorkerUnknown").await;
-    fixture.holders(MAPPED, ["mapped"]).await;
-    fixture.end("mapped").await;
-    fixture.holders(MAPPED, []).await;
+    fixture.wait_for_event("later", "WorkerUnknown").await;
+    fixture.wait_for_holders(MAPPED, ["mapped"]).await;
+    fixture.terminate_pod("mapped").await;
+    fixture.wait_for_holders(MAPPED, []).await;
 
     fleet.helm(&upgrade).await;
     fleet.replace(&new).await;
     let fixture = &fleet.release.fixture;
-    fixture.holders(MAPPED, ["later"]).await;
+    fixture.wait_for_holders(MAPPED, ["later"]).await;
     scale_family(fixture, [1, 3]).await;
     fleet.release.fixture.finish().await;
 }
@@ -70,11 +70,11 @@ async fn scale_family(fixture: &Fixture, counts: [u8; 2]) {
     for slots in counts {
         fixture.edit_limit("gpu", json!({"slots": slots})).await;
         fixture
-            .limit_is("gpu--small", "up to date", |it| {
+            .wait_for_limit("gpu--small", "up to date", |it| {
                 it.object().annotations()[names::PARENT_SLOTS] == slots.to_string()
             })
             .await;
-        assert_eq!(fixture.limit_now("gpu--small").await.spec()["slots"], 1);
-        fixture.is_gated("queued").await;
+        assert_eq!(fixture.get_limit("gpu--small").await.spec()["slots"], 1);
+        fixture.assert_gated("queued").await;
     }
 }

@@ -48,7 +48,7 @@ fn sorted_names(rows: &Value) -> Vec<String> {
 
 pub(super) async fn compare_page(fixture: &Fixture, shapes: &[Shape], found: &Differences) {
     let namespace = fixture.namespace();
-    let page = Page::open(&mut fixture.sluice_here("ui")).unwrap();
+    let page = Page::open(&mut fixture.sluice_command("ui")).unwrap();
     let overview = view(&page, "").await;
     let attention = overview["trouble"].to_string();
 

@@ -86,8 +86,8 @@ async fn every_view_agrees_with_the_truth() {
 
 async fn compare_status(fixture: &Fixture, shape: &Shape, found: &Differences) {
     let object = match shape.kind {
-        Kind::Lock => fixture.lock_now(&shape.object_name()).await,
-        _ => fixture.limit_now(&shape.object_name()).await,
+        Kind::Lock => fixture.get_lock(&shape.object_name()).await,
+        _ => fixture.get_limit(&shape.object_name()).await,
     };
     let view = format!("status of {}", shape.key());
     let numbers = ["inUse", "waiting"].map(|it| u64::try_from(object.number(it)).unwrap());
@@ -97,7 +97,11 @@ async fn compare_status(fixture: &Fixture, shape: &Shape, found: &Differences) {
         found.equal(&view, &Vec::from_iter(object.holders()), &shape.holders());
     }
     if shape.kind != Kind::Worker && matches!(shape.state, State::Paused | State::Disabled) {
-        found.equal(&view, &object.holds("Inactive"), &Some(shape.mode()));
+        found.equal(
+            &view,
+            &object.true_condition_reason("Inactive"),
+            &Some(shape.mode()),
+        );
     }
 }
 

@@ -106,18 +106,18 @@ impl Case {
     async fn create(&self, fixture: &Fixture) {
         let name = self.name();
         if self.reason == Reason::NameTaken {
-            fixture.limit(&format!("{name}--w"), 1).await;
+            fixture.create_ready_limit(&format!("{name}--w"), 1).await;
         }
         if let Some(spec) = &self.spec {
-            fixture.limit_with(&name, spec.clone()).await;
+            fixture.create_limit(&name, spec.clone()).await;
             fixture
-                .limit_is(&name, "reconciled", |it| it.condition("Ready").is_some())
+                .wait_for_limit(&name, "reconciled", |it| it.condition("Ready").is_some())
                 .await;
         }
         for (index, (slots, worker)) in self.earlier.iter().enumerate() {
             let pod = fixture.pod(&format!("{name}-{index}")).worker(worker);
             pod.slots(&format!("{name}={slots}")).create().await;
-            fixture.granted(&format!("{name}-0")).await;
+            fixture.wait_for_granted(&format!("{name}-0")).await;
         }
 
         let pod = fixture.pod(&name);
@@ -158,7 +158,7 @@ impl Case {
             &Some(&reason),
         );
 
-        let limit = fixture.limit_if_any(&name).await;
+        let limit = fixture.get_limit_opt(&name).await;
         let waiting = limit.map_or(0, |it| it.number("waiting").unsigned_abs());
         found.equal(&format!("WAITING of {name}"), &waiting, &self.waiting);
         let waiting = metric(fixture, "sluice_waiting{", &format!("name=\"{name}"));
@@ -196,7 +196,7 @@ fn metric(fixture: &Fixture, metric: &str, label: &str) -> u64 {
 async fn reported_by_check(fixture: &Fixture, cases: &[Case]) -> BTreeSet<String> {
     let mut reported = BTreeSet::new();
     loop {
-        let (_, output, _) = run_to_exit(&mut fixture.sluice_command("check"));
+        let (_, output, _) = run_to_exit(&mut fixture.bare_sluice_command("check"));
         let names = cases.iter().map(Case::name);
         let names =
             Vec::from_iter(names.filter(|name| output.contains(&format!("/{name} cannot start"))));
@@ -204,7 +204,7 @@ async fn reported_by_check(fixture: &Fixture, cases: &[Case]) -> BTreeSet<String
             return reported;
         }
         for name in names {
-            fixture.delete(&name).await;
+            fixture.delete_pod(&name).await;
             assert!(reported.insert(name), "{output}");
         }
     }
@@ -218,28 +218,32 @@ async fn every_lasting_reason_is_visible_without_events() {
     let fixture = builder.on_api_server().await.start().await;
     let rule = json!({"apiGroups": ["", "sluice.dev"], "apiVersions": ["*"],
         "resources": ["pods", "concurrencylimits"], "operations": ["CREATE", "UPDATE"]});
-    fixture.policy(rule, POLICY, "rejected").await;
+    fixture.create_policy(rule, POLICY, "rejected").await;
     let probe = json!({"apiVersion": "sluice.dev/v1alpha1", "kind": "ConcurrencyLimit",
         "metadata": {"name": "limitnotcreated--w"}, "spec": {}});
     fixture
-        .eventually("the policy", async || {
+        .wait_for("the policy", async || {
             !fixture.may_create(probe.clone()).await
         })
         .await;
-    fixture.leader().await;
+    fixture.wait_for_leader().await;
 
     let cases = Vec::from_iter(Reason::ALL.iter().copied().filter_map(Case::of));
     join_all(cases.iter().map(|case| case.create(&fixture))).await;
     let is_stuck = async || metric(&fixture, "sluice_stuck_holders{", "abortrefused") == 1;
     fixture
-        .within(120, "the gated holder to be stuck", is_stuck)
+        .wait_at_most(
+            Duration::from_secs(120),
+            "the gated holder to be stuck",
+            is_stuck,
+        )
         .await;
 
     let found = Differences::default();
     found
         .eventually(async |found| {
             let events = format!("/api/v1/namespaces/{}/events", fixture.namespace());
-            fixture.kubectl(&format!("delete --raw {events}"));
+            fixture.run_kubectl(&format!("delete --raw {events}"));
             for case in &cases {
                 case.compare(&fixture, found).await;
             }
@@ -254,7 +258,7 @@ async fn every_lasting_reason_is_visible_without_events() {
             &is_expected,
         );
     }
-    fixture.holders("abortrefused--w", []).await;
+    fixture.wait_for_holders("abortrefused--w", []).await;
 
     let differences = found.0.into_inner().unwrap();
     assert!(differences.is_empty(), "{}", differences.join("\n"));

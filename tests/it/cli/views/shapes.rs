@@ -175,8 +175,8 @@ impl Shape {
         let name = self.name();
         match self.kind {
             Kind::Worker => return,
-            Kind::Lock => fixture.lock_with(&name, self.spec()).await,
-            _ => fixture.limit_with(&name, self.spec()).await,
+            Kind::Lock => fixture.create_lock(&name, self.spec()).await,
+            _ => fixture.create_limit(&name, self.spec()).await,
         }
 
         let mut holders = vec![("a", 2), ("b", 1)];
@@ -188,7 +188,7 @@ impl Shape {
         }
         for (suffix, _) in &holders {
             let namespace = self.namespace_of(fixture, suffix);
-            namespace.granted(&self.pod(suffix)).await;
+            namespace.wait_for_granted(&self.pod(suffix)).await;
         }
 
         match (self.state, self.kind) {
@@ -202,7 +202,7 @@ impl Shape {
         self.create_pod(fixture, "w", 1).await;
         if self.state == State::Disabled {
             let namespace = self.namespace_of(fixture, "w");
-            namespace.granted(&self.pod("w")).await;
+            namespace.wait_for_granted(&self.pod("w")).await;
         }
     }
 

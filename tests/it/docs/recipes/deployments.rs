@@ -1,7 +1,7 @@
 //! Tests the recipes for CI pipelines and deploy freezes.
 
 use super::reader::{Reader, Recipe};
-use crate::cli::hold::ends_in_hours;
+use crate::cli::hold::assert_ends_in_hours;
 use crate::support::Fixture;
 
 pub(super) const CI: &str = "Lock a deployment in GitHub Actions or GitLab CI";
@@ -45,7 +45,7 @@ async fn github_and_gitlab_jobs_deploy_in_turn() {
         },
         async {
             reader.started("github").await;
-            reader.queued(1).await;
+            reader.wait_for_queued(1).await;
             let holders = reader.run("sluice holders lock/production").await;
             assert!(holders.contains("github-41"), "{holders}");
             reader.unblock().await;
@@ -57,7 +57,7 @@ async fn github_and_gitlab_jobs_deploy_in_turn() {
     for job in [github, gitlab] {
         assert_eq!(reader.exit_code(&format!("export CODE=3\n{job}")).await, 3);
     }
-    fixture.lock_holders("production", []).await;
+    fixture.wait_for_lock_holders("production", []).await;
     fixture.finish().await;
 }
 
@@ -69,7 +69,7 @@ async fn freeze_delays_new_deployments_until_it_is_lifted() {
     let [pause, resume, hold, release] = Recipe::named(FREEZE).commands();
     let waits_for = async |name: &str, lift: &str| {
         tokio::join!(reader.run_as(name, &job), async {
-            reader.queued(1).await;
+            reader.wait_for_queued(1).await;
             assert!(!reader.log().await.contains(&format!("start {name}")));
             reader.run(lift).await;
         });
@@ -81,13 +81,13 @@ async fn freeze_delays_new_deployments_until_it_is_lifted() {
         reader.run(&pause).await;
         // The next claim must not reach the controller before the pause does.
         let generation = fixture
-            .lock_now("production")
+            .get_lock("production")
             .await
             .object()
             .metadata
             .generation;
         fixture
-            .lock_is("production", "paused", |it| {
+            .wait_for_lock("production", "paused", |it| {
                 Some(it.number("observedGeneration")) == generation
             })
             .await;
@@ -97,7 +97,7 @@ async fn freeze_delays_new_deployments_until_it_is_lifted() {
     waits_for("paused", &resume).await;
 
     reader.run(&hold).await;
-    ends_in_hours(&fixture, "freeze", 12).await;
+    assert_ends_in_hours(&fixture, "freeze", 12).await;
     waits_for("held", &release).await;
     fixture.finish().await;
 }

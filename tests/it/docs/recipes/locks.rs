@@ -18,7 +18,9 @@ async fn overlapping_run_is_skipped_and_failures_are_reported() {
     let [create, sync] = Recipe::named(SKIP).commands();
     assert_eq!(reader.exit_code(&sync).await, 1, "the lock is missing");
     reader.run(&create).await;
-    fixture.lock_is("sync", "fenced", |it| it.is_fenced()).await;
+    fixture
+        .wait_for_lock("sync", "fenced", |it| it.is_fenced())
+        .await;
 
     tokio::join!(reader.run_as("first", &sync), async {
         reader.started("first").await;
@@ -27,7 +29,7 @@ async fn overlapping_run_is_skipped_and_failures_are_reported() {
     });
     assert_eq!(reader.log().await, ["start first", "end first"]);
 
-    fixture.lock_holders("sync", []).await;
+    fixture.wait_for_lock_holders("sync", []).await;
     let failing = format!("export RUN=failing CODE=124\n{sync}");
     assert_eq!(reader.exit_code(&failing).await, 1);
     assert_eq!(reader.log().await[2..], ["start failing", "end failing"]);
@@ -46,7 +48,9 @@ async fn each_branch_has_a_lock_that_needs_the_documented_permission() {
     assert_eq!(reader.exit_code(&feature).await, 123);
     reader.run(&role).await;
     reader.run(&binding).await;
-    reader.can_create(&kubeconfig, "locks").await;
+    reader
+        .wait_for_create_permission(&kubeconfig, "locks")
+        .await;
 
     tokio::join!(
         reader.run_as("first", &feature),
@@ -59,7 +63,7 @@ async fn each_branch_has_a_lock_that_needs_the_documented_permission() {
         },
         async {
             reader.started("main").await;
-            reader.queued(1).await;
+            reader.wait_for_queued(1).await;
             assert_eq!(reader.log().await, ["start first", "start main"]);
             reader.unblock().await;
         }
@@ -69,7 +73,7 @@ async fn each_branch_has_a_lock_that_needs_the_documented_permission() {
     let in_turn = ["start first", "end first", "start second", "end second"];
     assert_eq!(log, in_turn);
     let key = OnDemandLock::new("deploy-feature/ABC_12").key().unwrap();
-    let lock = fixture.lock_now(&key.replace(':', "--")).await;
+    let lock = fixture.get_lock(&key.replace(':', "--")).await;
     assert_eq!(lock.spec()["idleSeconds"], 3_600);
     fixture.finish().await;
 }
@@ -94,10 +98,10 @@ async fn replicas_migrate_in_turn() {
         "spec": {"replicas": 3, "selector": {"matchLabels": labels}, "template": template},
     });
     fixture.apply_json(deployment).await;
-    let are_created = async || fixture.all_pods().await.len() == 3;
-    fixture.eventually("three replicas", are_created).await;
+    let are_created = async || fixture.list_pods().await.len() == 3;
+    fixture.wait_for("three replicas", are_created).await;
 
-    let pod = fixture.all_pods().await.remove(0).spec.unwrap();
+    let pod = fixture.list_pods().await.remove(0).spec.unwrap();
     let account = pod.service_account_name.unwrap();
     let kubeconfig = reader.kubeconfig_of(&account).await;
     let command = pod.init_containers.unwrap().remove(0).command.unwrap();
@@ -105,13 +109,13 @@ async fn replicas_migrate_in_turn() {
     let replica = || reader.run_as("replica", &init);
     tokio::join!(replica(), replica(), replica(), async {
         reader.started("replica").await;
-        reader.queued(2).await;
+        reader.wait_for_queued(2).await;
         reader.unblock().await;
     });
     let in_turn = ["start replica", "end replica"].repeat(3);
     assert_eq!(reader.log().await, in_turn);
     // The replicas keep running without the lock.
-    fixture.lock_holders("schema", []).await;
+    fixture.wait_for_lock_holders("schema", []).await;
     fixture.finish().await;
 }
 

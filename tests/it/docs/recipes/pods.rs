@@ -31,26 +31,28 @@ async fn nightly_load_overtakes_a_queued_backfill() {
     for name in ["a", "b", "c", "d"] {
         create_pod(&fixture, &recipe, name).await;
     }
-    fixture.holders("warehouse", ["a", "b", "c", "d"]).await;
+    fixture
+        .wait_for_holders("warehouse", ["a", "b", "c", "d"])
+        .await;
     create_pod(&fixture, &recipe, "queued").await;
 
     tokio::join!(reader.run_as("backfill", &backfill), async {
-        reader.queued(1).await;
+        reader.wait_for_queued(1).await;
         tokio::join!(reader.run_as("load", &load), async {
-            reader.queued(2).await;
+            reader.wait_for_queued(2).await;
             // One slot would fit either backfill request, but is reserved for the load.
-            fixture.end("a").await;
-            fixture.holders("warehouse", ["b", "c", "d"]).await;
-            fixture.end("b").await;
+            fixture.terminate_pod("a").await;
+            fixture.wait_for_holders("warehouse", ["b", "c", "d"]).await;
+            fixture.terminate_pod("b").await;
             reader.started("load").await;
             assert_eq!(reader.log().await, ["start load"]);
-            fixture.is_gated("queued").await;
+            fixture.assert_gated("queued").await;
             reader.unblock().await;
         });
     });
     let in_turn = ["start load", "end load", "start backfill", "end backfill"];
     assert_eq!(reader.log().await, in_turn);
-    fixture.granted("queued").await;
+    fixture.wait_for_granted("queued").await;
     fixture.finish().await;
 }
 
@@ -71,14 +73,14 @@ async fn pods_start_no_faster_than_burst_and_refill_allow() {
     let resumed = Instant::now();
     reader.run("sluice resume starts").await;
     let all_started = async || {
-        let started = fixture.in_progress().await.len();
+        let started = fixture.get_active_pods().await.len();
         let seconds = resumed.elapsed().as_secs_f64();
         let allowed = BURST + PER_SECOND * seconds;
         assert!(started as f64 <= allowed, "{started} pods in {seconds} s");
         started == PODS
     };
     // No pod terminates, so only the refill can start the last ones.
-    fixture.eventually("all pods to start", all_started).await;
+    fixture.wait_for("all pods to start", all_started).await;
     fixture.finish().await;
 }
 
@@ -100,11 +102,11 @@ async fn tenant_gets_its_cap_and_all_share_the_global_limit() {
             pod.slots(slots).label("tenant", tenant).create().await;
         }
         let has_settled = async || {
-            let pods = fixture.all_pods().await;
+            let pods = fixture.list_pods().await;
             let gated = pods.iter().filter(|it| it.is_gated()).count();
             (pods.len() - gated, gated) == (held, waiting)
         };
-        fixture.eventually(tenant, has_settled).await;
+        fixture.wait_for(tenant, has_settled).await;
     }
     fixture.finish().await;
 }

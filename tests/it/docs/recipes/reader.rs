@@ -110,18 +110,18 @@ impl<'a> Reader<'a> {
     pub(super) async fn started(&self, name: &str) {
         let line = format!("start {name}");
         let is_logged = async || self.log().await.contains(&line);
-        self.fixture.eventually(&line, is_logged).await;
+        self.fixture.wait_for(&line, is_logged).await;
     }
 
     /// Waits until the controller has reported a reason for `count` pending claims.
-    pub(super) async fn queued(&self, count: usize) {
+    pub(super) async fn wait_for_queued(&self, count: usize) {
         let are_queued = async || {
-            let mut claims = self.fixture.all_claims().await;
+            let mut claims = self.fixture.list_claims().await;
             claims.retain(|it| phase_of(it) == ClaimPhase::Pending && !reason_of(it).is_empty());
             claims.len() == count
         };
         let what = format!("{count} queued claims");
-        self.fixture.eventually(&what, are_queued).await;
+        self.fixture.wait_for(&what, are_queued).await;
     }
 
     /// Creates the chart's `sluice-claimer` as a Role, because other tests share the control plane.
@@ -154,15 +154,15 @@ impl<'a> Reader<'a> {
         let select = "config set-context --current --namespace=$NAMESPACE";
         let select = format!("kubectl --kubeconfig '{path}' {select}");
         self.run(&select).await;
-        self.can_create(&path, "slotclaims").await;
+        self.wait_for_create_permission(&path, "slotclaims").await;
         path
     }
 
     /// Waits until RBAC allows the user of this kubeconfig to create a Sluice resource.
-    pub(super) async fn can_create(&self, kubeconfig: &str, resource: &str) {
+    pub(super) async fn wait_for_create_permission(&self, kubeconfig: &str, resource: &str) {
         let query =
             format!("kubectl --kubeconfig '{kubeconfig}' auth can-i create {resource}.sluice.dev");
         let is_allowed = async || self.exit_code(&query).await == 0;
-        self.fixture.eventually(&query, is_allowed).await;
+        self.fixture.wait_for(&query, is_allowed).await;
     }
 }

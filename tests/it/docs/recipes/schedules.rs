@@ -18,7 +18,7 @@ async fn command_that_exceeds_its_run_time_releases_its_slot() {
     let recipe = Recipe::named(MAXIMUM);
     let [line] = recipe.commands();
     assert_eq!(reader.exit_code(&line.replace("2h", "1s")).await, 124);
-    fixture.holders("matlab", []).await;
+    fixture.wait_for_holders("matlab", []).await;
 
     let [mut template] = recipe.manifests();
     template["spec"]["restartPolicy"] = "Never".into();
@@ -35,12 +35,12 @@ async fn work_starts_at_night_and_continues_in_the_morning() {
     let [create, evening, morning] = Recipe::named(NIGHT).commands();
     reader.run(&create).await;
     fixture.pod("early").slots("batch").create().await;
-    fixture.used("batch", 0, 1).await;
+    fixture.wait_for_held_and_waiting("batch", 0, 1).await;
     reader.run(&evening).await;
-    fixture.running("early").await;
+    fixture.wait_for_running("early").await;
     reader.run(&morning).await;
     fixture.pod("late").slots("batch").create().await;
-    fixture.used("batch", 1, 1).await;
+    fixture.wait_for_held_and_waiting("batch", 1, 1).await;
     fixture.finish().await;
 }
 
@@ -49,12 +49,12 @@ async fn notification_follows_the_grant() {
     let fixture = Fixture::with_limit("cli-recipe-notify", "staging", 1).await;
     let reader = Reader::open(&fixture).await;
     reader.install("notify-send", r#"echo "$1" >> ~/log"#);
-    fixture.holder("first", "staging").await;
+    fixture.create_granted_pod("first", "staging").await;
     let [line] = Recipe::named(NOTIFY).commands();
     tokio::join!(reader.run(&line), async {
-        reader.queued(1).await;
+        reader.wait_for_queued(1).await;
         assert_eq!(reader.log().await, [""; 0]);
-        fixture.end("first").await;
+        fixture.terminate_pod("first").await;
     });
     let log = reader.log().await;
     assert!(log[0].contains("holds staging until"), "{log:?}");
@@ -74,19 +74,17 @@ async fn newest_run_of_a_cron_job_supersedes_the_waiting_one() {
     job["metadata"]["labels"] = json!({"sluice.dev/managed": "true"});
     job["spec"]["suspend"] = true.into();
     fixture.apply_json(cron_job).await;
-    let run = |name: &str| fixture.kubectl(&format!("create job {name} --from=cronjob/sync"));
+    let run = |name: &str| fixture.run_kubectl(&format!("create job {name} --from=cronjob/sync"));
     run("first");
-    fixture.lock_holders("sync", ["first"]).await;
+    fixture.wait_for_lock_holders("sync", ["first"]).await;
     run("second");
-    let is_waiting = async || fixture.sluice("queue lock/sync").contains("second");
-    fixture
-        .eventually("the second run to wait", is_waiting)
-        .await;
+    let is_waiting = async || fixture.run_sluice("queue lock/sync").contains("second");
+    fixture.wait_for("the second run to wait", is_waiting).await;
     run("third");
     reader
         .run("kubectl wait job/second --for=condition=Failed")
         .await;
-    assert!(fixture.sluice("queue lock/sync").contains("third"));
-    fixture.kubectl("delete cronjob/sync");
+    assert!(fixture.run_sluice("queue lock/sync").contains("third"));
+    fixture.run_kubectl("delete cronjob/sync");
     fixture.finish().await;
 }

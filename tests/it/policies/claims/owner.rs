@@ -14,7 +14,7 @@ use super::super::cluster::{
     policy_cluster,
 };
 use super::{claim, one_slot_spec, path, phase, release, renewal};
-use crate::chart::helm::{CONTROLLER, RELEASE, eventually};
+use crate::chart::helm::{CONTROLLER, RELEASE, wait_for};
 
 #[tokio::test]
 async fn users_cannot_change_another_users_claim() {
@@ -229,7 +229,7 @@ async fn claimer_role_is_sufficient() {
     ] {
         let base = format!("/apis/sluice.dev/v1alpha1/namespaces/{}", cluster.namespace);
         // The server cannot list a kind immediately after its CRD is installed.
-        eventually(&format!("{reading} to be read"), async || {
+        wait_for(&format!("{reading} to be read"), async || {
             let request = http::Request::get(format!("{base}/{reading}"));
             let request = request.body(Vec::new()).unwrap();
             let result = worker.request_text(request).await;
@@ -289,7 +289,7 @@ async fn garbage_collector_and_namespace_deletion_remove_claims() {
     maps.delete("owner", &DeleteParams::background())
         .await
         .unwrap();
-    eventually("the garbage collector", async || match left().await? {
+    wait_for("the garbage collector", async || match left().await? {
         names if names == ["left"] => Ok(()),
         names => Err(format!("{names:?}")),
     })
@@ -312,7 +312,7 @@ impl PolicyCluster {
             .client_for_service_account(&self.namespace, account)
             .await
             .unwrap();
-        eventually("the role binding to take effect", async || {
+        wait_for("the role binding to take effect", async || {
             create_dry(&client, &self.namespace, &claim("reach", one_slot_spec()))
                 .await
                 .map(|_| ())

@@ -19,7 +19,7 @@ use tokio_rustls::TlsAcceptor;
 use tokio_rustls::rustls::pki_types::PrivatePkcs8KeyDer;
 use tokio_rustls::rustls::{ServerConfig, crypto};
 
-use crate::chart::helm::eventually;
+use crate::chart::helm::wait_for;
 use crate::policies::cluster::{annotation, create, create_dry, pod};
 
 /// The label that selects an object, and the annotation with its patch.
@@ -72,7 +72,7 @@ async fn register(plane: &ControlPlane, url: &str, authority: String) {
     let mut probe = pod("probe", json!({}));
     let patch = json!([{"op": "add", "path": "/metadata/annotations/called", "value": ""}]);
     request_patch(&mut probe["metadata"], &patch);
-    eventually("the later webhook to be called", async || {
+    wait_for("the later webhook to be called", async || {
         let created = create_dry(&plane.client(), "plain", &probe).await?;
         annotation(&created, "called")
             .map(drop)

@@ -6,7 +6,7 @@ use sluice_testenv::ControlPlane;
 
 use super::later_webhook::{self, LaterWebhook};
 use super::{expect_request, kubectl};
-use crate::chart::helm::eventually;
+use crate::chart::helm::wait_for;
 use crate::policies::cluster::{
     annotated, annotation, assert_denied, create, create_dry, create_users, expect_denial,
     is_gated, labelled, patch, pod, workload,
@@ -60,7 +60,7 @@ async fn prepare(plane: &ControlPlane) {
     let mut job = workload("Job", "probe", &json!({}));
     job["metadata"]["annotations"] = invalid["annotations"].clone();
     for namespace in ["shared", "plain", "default", "sluice-system"] {
-        eventually("the guards to be active", async || {
+        wait_for("the guards to be active", async || {
             expect_denial("job-request", create_dry(&dev, namespace, &job).await)?;
             expect_denial(
                 "request",
@@ -137,7 +137,7 @@ async fn request_is_immutable(plane: &ControlPlane) {
         patch(&client, "tenant", "edited", "", edit, true).await
     };
     let removal = annotated("sluice.dev/slots", Value::Null);
-    eventually("the guard to be active", async || {
+    wait_for("the guard to be active", async || {
         expect_denial("guard", edit("dev", &removal).await)
     })
     .await;

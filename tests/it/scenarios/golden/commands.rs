@@ -28,10 +28,10 @@ impl Runner<'_> {
                 tokio::time::sleep(Duration::from_secs(seconds.parse().unwrap())).await;
             }
             ["limit", name, slots, options @ ..] => {
-                home.limit_with_api_defaults(name, limit(slots, options))
+                home.create_limit_with_api_defaults(name, limit(slots, options))
                     .await
             }
-            ["lock", name, options @ ..] => home.lock_with(name, lock(options)).await,
+            ["lock", name, options @ ..] => home.create_lock(name, lock(options)).await,
             ["delete-limit", name] => home.delete_limit(name).await,
             ["resize", name, slots] => {
                 let slots: u32 = slots.parse().unwrap();
@@ -79,7 +79,7 @@ impl Runner<'_> {
         let claim = self.home.claims().get_opt(holder).await.unwrap();
         match claim {
             Some(claim) => claim.uid().unwrap(),
-            None => self.home.get(holder).await.uid().unwrap(),
+            None => self.home.get_pod(holder).await.uid().unwrap(),
         }
     }
 
@@ -174,10 +174,10 @@ impl Runner<'_> {
 
     /// Returns whether all specs were observed, new limits have counted running pods, and no terminated pod is counted.
     async fn is_settled(&self) -> bool {
-        let pods = self.home.all_pods().await;
+        let pods = self.home.list_pods().await;
         let terminated = pods.iter().filter(|pod| pod.is_terminal());
         let terminated: Vec<String> = terminated.map(kube::ResourceExt::name_any).collect();
-        self.home.all_limits().await.iter().all(|limit| {
+        self.home.list_limits().await.iter().all(|limit| {
             let counts = limit.spec()["mode"] != "Disabled" && limit.spec()["perWorker"].is_null();
             limit.object().metadata.generation == Some(limit.number("observedGeneration"))
                 && (limit.is_fenced() || !counts)
@@ -193,16 +193,16 @@ impl Runner<'_> {
         let namespace = self.guests.filter(|_| is_guest).unwrap_or(self.home);
         match verb {
             "bind" => {
-                namespace.running(name).await;
+                namespace.wait_for_running(name).await;
             }
             "end" => {
-                namespace.running(name).await;
-                namespace.end(name).await;
-                namespace.succeeded(name).await;
+                namespace.wait_for_running(name).await;
+                namespace.terminate_pod(name).await;
+                namespace.wait_for_succeeded(name).await;
             }
             "refuse" => {
                 namespace
-                    .pod_is(name, "refused", |pod| pod.is_terminal())
+                    .wait_for_pod(name, "refused", |pod| pod.is_terminal())
                     .await;
             }
             "end-by-gc" => {
@@ -213,20 +213,24 @@ impl Runner<'_> {
                 terminated.unwrap();
             }
             "edit" => {
-                namespace.annotate(name, names::SLOTS, Some(rest[0])).await;
+                namespace
+                    .annotate_pod(name, names::SLOTS, Some(rest[0]))
+                    .await;
             }
             "free-of-other-gates" => {
-                namespace.keep_gates(name, &[names::GATE]).await;
+                namespace.remove_gates_except(name, &[names::GATE]).await;
             }
             "strip-gate" => {
-                let revision = namespace.keep_gates(name, &[]).await;
+                let revision = namespace.remove_gates_except(name, &[]).await;
                 self.fixture.assume(|it| it.written_by_hand(revision));
             }
             "unlabel" => {
                 let label = json!({"metadata": {"labels": {(names::MANAGED): null}}});
-                namespace.edit(name, label).await;
+                namespace.patch_pod(name, label).await;
                 let is_labelled = |pod: &Pod| pod.labels().contains_key(names::MANAGED);
-                namespace.pod_is(name, "labelled again", is_labelled).await;
+                namespace
+                    .wait_for_pod(name, "labelled again", is_labelled)
+                    .await;
             }
             "delete" if namespace.claims().get_opt(name).await.unwrap().is_some() => {
                 namespace.delete_claim(name).await;
