@@ -55,6 +55,7 @@ generate:
     SLUICE_BLESS=1 tests/run --test it chart::keys
     SLUICE_BLESS=1 tests/run --test it -- chart::install chart::policy_page
     SLUICE_BLESS=1 cargo test --lib testing::scenario
+    INSTA_UPDATE=always tests/run --test it -- cli::change cli::help cli::query
 
 # Record docs/images from the demo and from Chromium
 record-images:

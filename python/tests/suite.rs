@@ -9,6 +9,9 @@ mod cluster;
 mod controller;
 #[path = "suite/environment.rs"]
 mod environment;
+#[expect(dead_code, reason = "shared with the integration tests")]
+#[path = "../../tests/it/support/markdown.rs"]
+mod markdown;
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -144,8 +147,8 @@ fn types() {
 /// Writes each example in a documentation page to a file next to the package.
 fn programs_of(page: &str) -> Vec<PathBuf> {
     let text = fs::read_to_string(Path::new(PACKAGE).join("..").join(page)).unwrap();
-    let parts = text.split("```python\n").skip(1);
-    let programs = parts.map(|part| part.split("```").next().unwrap());
+    let document = markdown::Markdown::parse(&text);
+    let programs = document.blocks("python");
     let write = |(number, program): (usize, &str)| {
         let file = SITE.join(format!("program_{number}.py"));
         fs::write(&file, program).unwrap();

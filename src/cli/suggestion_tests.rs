@@ -8,17 +8,9 @@ use clap::error::ErrorKind;
 use super::Cli;
 
 fn sources(directory: &Path) -> Vec<PathBuf> {
-    let paths = std::fs::read_dir(directory)
-        .unwrap()
-        .map(|it| it.unwrap().path());
-    let nested = paths.flat_map(|path| {
-        if path.is_dir() {
-            sources(&path)
-        } else {
-            vec![path]
-        }
-    });
-    nested
+    walkdir::WalkDir::new(directory)
+        .into_iter()
+        .map(|it| it.unwrap().into_path())
         .filter(|it| it.extension().is_some_and(|it| it == "rs"))
         .collect()
 }

@@ -7,16 +7,19 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use crate::docs::files;
 use crate::support::repository;
-use crate::support::tools::{run_to_exit, words};
+use crate::support::{Output, files, run_to_exit, words};
 
 /// Returns the dependency tree of a package, one crate per line.
 fn crates_of(package: &str, arguments: &[&str]) -> String {
     let tree = "tree --locked --edges normal,build --prefix none --package";
     let mut cargo = Command::new(env!("CARGO"));
     cargo.args(words(tree)).arg(package).args(arguments);
-    let (code, tree, stderr) = run_to_exit(cargo.current_dir(repository()));
+    let Output {
+        code,
+        stdout: tree,
+        stderr,
+    } = run_to_exit(cargo.current_dir(repository()));
     assert_eq!(code, Some(0), "{stderr}");
     tree
 }
@@ -198,18 +201,8 @@ const WITH_STATE: [&str; 3] = ["limit", "queue", "request"];
 fn module(folder: &Path, name: &str) -> Vec<(String, String)> {
     let file = folder.join(format!("{name}.rs"));
     let mut found: Vec<PathBuf> = Some(file).into_iter().filter(|it| it.is_file()).collect();
-    let mut folders = vec![folder.join(name)];
-    while let Some(next) = folders.pop() {
-        let Ok(entries) = std::fs::read_dir(next) else {
-            continue;
-        };
-        for path in entries.map(|it| it.unwrap().path()) {
-            if path.is_dir() {
-                folders.push(path)
-            } else {
-                found.push(path)
-            }
-        }
+    if folder.join(name).is_dir() {
+        files(&folder.join(name), "rs", &mut found);
     }
     assert!(!found.is_empty(), "there is no module {name}");
     let is_code = |path: &PathBuf| {
@@ -437,7 +430,11 @@ fn sdks_and_testenv_do_not_depend_on_root_package() {
 fn cargo_metadata() -> serde_json::Value {
     let mut cargo = Command::new(env!("CARGO"));
     cargo.args(words("metadata --offline --no-deps --format-version 1"));
-    let (code, metadata, stderr) = run_to_exit(cargo.current_dir(repository()));
+    let Output {
+        code,
+        stdout: metadata,
+        stderr,
+    } = run_to_exit(cargo.current_dir(repository()));
     assert_eq!(code, Some(0), "{stderr}");
     serde_json::from_str(&metadata).unwrap()
 }

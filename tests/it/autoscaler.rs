@@ -5,7 +5,7 @@ use kube::api::{Api, ApiResource, GroupVersionKind, Patch, PatchParams};
 use kube::core::DynamicObject;
 use serde_json::{Value, json};
 
-use crate::support::{Fixture, read_repository_file};
+use crate::support::{Fixture, Markdown, read_repository_file};
 
 /// The metric in that page. With a CRD of this name, the API server responds like a metrics adapter.
 const METRIC: &str = "warehouse-slots";
@@ -13,9 +13,8 @@ const METRIC: &str = "warehouse-slots";
 /// Returns the manifests in that page, each with its kind.
 fn manifests() -> Vec<(String, Value)> {
     let page = read_repository_file("docs/autoscaling.md");
-    let page = page.replace("warehouse_slots", METRIC);
-    let blocks = page.split("```yaml\n").skip(1);
-    let blocks = blocks.map(|it| it.split("```").next().unwrap());
+    let page = Markdown::parse(&page.replace("warehouse_slots", METRIC));
+    let blocks = page.blocks("yaml");
     let documents = blocks.flat_map(|it| it.split("\n---\n"));
     let read = |text: &str| {
         let manifest: Value = serde_yaml::from_str(text).unwrap();

@@ -18,7 +18,8 @@ use sluice_testenv::{ControlPlane, Options};
 use tokio::sync::OnceCell;
 
 use self::table::{Case, Kind, Verdict, cases, merge, status};
-use crate::support::tools::{self, run_to_exit};
+
+use crate::support::{Output, run_to_exit};
 
 /// The oldest version that the pinned server can emulate.
 const OLDEST: &str = "1.34";
@@ -315,8 +316,12 @@ async fn create(
 fn kubectl(plane: &ControlPlane, namespace: &str, line: &str) -> String {
     let cache = tempfile::tempdir().unwrap();
     let cache = format!("--cache-dir={}", cache.path().display());
-    let all = [&["-n", namespace, &cache], &*tools::words(line)].concat();
-    let (code, printed, stderr) = run_to_exit(&mut plane.kubectl(&all).unwrap());
+    let mut kubectl = plane.kubectl(&["-n", namespace, &cache]).unwrap();
+    let Output {
+        code,
+        stdout: printed,
+        stderr,
+    } = run_to_exit(kubectl.args(crate::support::words(line)));
     assert_eq!(code, Some(0), "kubectl {line}: {stderr}");
     printed
 }

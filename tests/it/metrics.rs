@@ -12,8 +12,8 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use serde_json::{Value, json};
 use sluice_testenv::Ports;
 
-use crate::support::tools::{Process, http_request, run_to_exit, tool};
-use crate::support::{Fixture, read_repository_file, repository};
+use crate::support::tools::{Process, http_request, tool};
+use crate::support::{Fixture, Output, read_repository_file, repository, run_to_exit};
 
 /// The Debian package of `prometheus` and `promtool`.
 const PACKAGE: &str = "prometheus";
@@ -74,7 +74,11 @@ fn read_yaml(path: &str) -> Value {
 
 fn assert_promtool_passes(tests: &Path) {
     let mut promtool = Command::new(tool("promtool", PACKAGE));
-    let (code, printed, stderr) = run_to_exit(promtool.args(["test", "rules"]).arg(tests));
+    let Output {
+        code,
+        stdout: printed,
+        stderr,
+    } = run_to_exit(promtool.args(["test", "rules"]).arg(tests));
     assert_eq!(code, Some(0), "{printed}{stderr}");
 }
 

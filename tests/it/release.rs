@@ -12,7 +12,7 @@ use sha2::{Digest as _, Sha256};
 use tempfile::TempDir;
 
 use crate::chart::helm::{Helm, documents};
-use crate::docs::files;
+use crate::support::files;
 use crate::support::{read_repository_file, repository};
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");

@@ -21,8 +21,7 @@ use super::rbac;
 use super::running_release::{HIGH_UNGATE_LIMIT, RunningRelease};
 use super::scenarios;
 use crate::cli::check::findings;
-use crate::support::tools::run_to_exit;
-use crate::support::{Fixture, PodFacts as _, TestNamespace};
+use crate::support::{Fixture, Output, PodFacts as _, TestNamespace, run_to_exit};
 
 /// Number of user namespaces: one for each scenario, and one for the later steps.
 const NAMESPACES: usize = scenarios::NAMESPACES + 1;
@@ -106,8 +105,7 @@ impl RunningRelease {
             results.contains(&"limits failed".to_owned()) && !passed,
             "{results:?}"
         );
-        let output = self.fixture.bare_sluice_command("check").output().unwrap();
-        let output = String::from_utf8(output.stdout).unwrap();
+        let output = run_to_exit(&mut self.fixture.bare_sluice_command("check")).stdout;
         let named = format!("quarantined and not granting: {namespace}/gpu");
         assert!(output.contains(&named), "{output}");
         user_ns.run_sluice("quarantine climit/gpu --end");
@@ -281,7 +279,11 @@ fn tenant_sees_controller_outage(user_ns: &TestNamespace) {
     user_ns.run_kubectl("create rolebinding tenant --clusterrole=view --user=tenant");
     let tenant = user_ns.plane().kubeconfig_as("tenant", &[]).unwrap();
     let mut why = user_ns.sluice_command("why fourth");
-    let (code, stdout, stderr) = run_to_exit(why.env("KUBECONFIG", tenant));
+    let Output {
+        code,
+        stdout,
+        stderr,
+    } = run_to_exit(why.env("KUBECONFIG", tenant));
     assert_eq!(code, Some(0), "{stderr}");
     assert!(
         stdout.contains("nothing has been granted since"),

@@ -7,8 +7,7 @@ use serde_json::{Value, json};
 
 use super::helm::{Helm, REGISTRY, chart, documents, rendered, rendered_with_hook};
 use super::render::{NEWEST, OLDEST, find};
-use crate::support::SLUICE;
-use crate::support::tools::{run_to_exit, words};
+use crate::support::{Output, SLUICE, run_to_exit, words};
 
 /// Returns the gating mechanism in these objects: the API version of the policies, `webhook`, or `nothing`.
 fn gating_mechanism(objects: &[Value]) -> &str {
@@ -175,7 +174,7 @@ async fn attempt_policy_uses_json_patch() {
 #[tokio::test]
 async fn controller_monitors_every_required_policy() {
     let mut command = std::process::Command::new(&*SLUICE);
-    let (_, help, _) = run_to_exit(command.args(["controller", "--help"]));
+    let Output { stdout: help, .. } = run_to_exit(command.args(["controller", "--help"]));
     for (policy, count) in [("enabled", 18), ("disabled", 13)] {
         let value = format!("admission.policy={policy:?}");
         let objects = rendered(NEWEST, &[&value]).await;

@@ -18,7 +18,7 @@ use tokio::process::{Child, Command};
 use tokio::sync::Mutex;
 
 use super::policy_barrier::wait_for_validating_policies;
-use crate::support::repository;
+use crate::support::{repository, run_async};
 
 /// Name of the test release, and the prefix of its object names.
 pub(crate) const RELEASE: &str = "sluice";
@@ -74,11 +74,11 @@ impl Helm {
 
     /// Runs a command to completion. Returns its stdout, or its stderr if it failed.
     pub(crate) async fn run(&self, arguments: &[&str]) -> Result<String, String> {
-        let output = self.command(arguments).output().await.unwrap();
-        if output.status.success() {
-            Ok(String::from_utf8(output.stdout).unwrap())
+        let output = run_async(self.command(arguments)).await;
+        if output.code == Some(0) {
+            Ok(output.stdout)
         } else {
-            Err(String::from_utf8_lossy(&output.stderr).into_owned())
+            Err(output.stderr)
         }
     }
 

@@ -8,8 +8,7 @@ use serde_json::json;
 use sluice_testenv::{ControlPlane, FakeNodes, NodeOptions, Options};
 
 use super::helm::{Helm, NAMESPACE, RELEASE, wait_for};
-use crate::support::tools::{run_to_exit, words};
-use crate::support::{PodFacts, dry_run};
+use crate::support::{Output, PodFacts, dry_run, run_to_exit, words};
 
 /// Kinds that a release consists of.
 const KINDS: [(&str, &str, &str); 16] = [
@@ -108,8 +107,12 @@ impl HelmCluster {
 
     /// Runs a kubectl [command line](words) as the admin in the user namespace. Returns its stdout.
     pub(crate) fn kubectl(&self, line: &str) -> String {
-        let all = [&["-n", &self.team], &*words(line)].concat();
-        let (code, printed, stderr) = run_to_exit(&mut self.plane.kubectl(&all).unwrap());
+        let mut kubectl = self.plane.kubectl(&["-n", &self.team]).unwrap();
+        let Output {
+            code,
+            stdout: printed,
+            stderr,
+        } = run_to_exit(kubectl.args(words(line)));
         assert_eq!(code, Some(0), "kubectl {line}: {stderr}");
         printed
     }

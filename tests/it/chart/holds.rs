@@ -5,17 +5,14 @@ use std::path::Path;
 
 use super::helm::RELEASE;
 use super::scenarios::TestNamespace;
+use crate::support::run_async;
 
 /// Runs `sluice` with this kubeconfig. Returns its exit code and all of its output.
 async fn sluice(ns: &TestNamespace, kubeconfig: &Path, line: &str) -> (Option<i32>, String) {
-    let mut command = tokio::process::Command::from(ns.sluice_command(line));
-    let output = command
-        .env("KUBECONFIG", kubeconfig)
-        .output()
-        .await
-        .unwrap();
-    let text = String::from_utf8([output.stdout, output.stderr].concat());
-    (output.status.code(), text.unwrap())
+    let mut command = ns.sluice_command(line);
+    command.env("KUBECONFIG", kubeconfig);
+    let output = run_async(command).await;
+    (output.code, output.text())
 }
 
 /// The two users are two logins of one role on EKS, where the session is part of the user name.

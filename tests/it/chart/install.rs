@@ -12,8 +12,7 @@ use sluice_testenv::{ControlPlane, Options};
 use super::helm::{Helm, NAMESPACE, rendered, wait_for};
 use super::helm_cluster::wait_until_gating;
 use super::render::{NEWEST, find};
-use crate::support::tools::run_to_exit;
-use crate::support::{Shell, repository};
+use crate::support::{Output, Shell, repository, run_to_exit};
 
 /// For Kubernetes 1.36 and later.
 const NEWER: &str = "install.yaml";
@@ -25,19 +24,15 @@ const OLDER: &str = "install-before-1.36.yaml";
 async fn install_manifests_match_the_chart() {
     let helm = Helm::offline().await;
     for (file, arguments) in [(NEWER, &[][..]), (OLDER, &["--before-1.36"])] {
-        let script = Command::new(repository().join("release/install-yaml"))
-            .args(arguments)
-            .env("HELM", helm.program())
-            .output()
-            .unwrap();
-        let stderr = String::from_utf8_lossy(&script.stderr);
-        assert!(script.status.success(), "{stderr}");
+        let mut script = Command::new(repository().join("release/install-yaml"));
+        script.args(arguments).env("HELM", helm.program());
+        let manifest = run_to_exit(&mut script).expect_success(file);
         let path = repository().join(file);
         if std::env::var_os("SLUICE_BLESS").is_some() {
-            std::fs::write(&path, &script.stdout).unwrap();
+            std::fs::write(&path, &manifest).unwrap();
         }
         assert!(
-            std::fs::read(&path).unwrap() == script.stdout,
+            std::fs::read(&path).unwrap() == manifest.as_bytes(),
             "{file} is out of date: run `SLUICE_BLESS=1 tests/run --test it chart::install`"
         );
     }
@@ -47,7 +42,7 @@ async fn install_manifests_match_the_chart() {
 fn apply(plane: &ControlPlane, file: &str) -> Result<(), String> {
     let path = repository().join(file).display().to_string();
     let mut apply = plane.kubectl(&["apply", "-f", &path]).unwrap();
-    let (code, _, stderr) = run_to_exit(&mut apply);
+    let Output { code, stderr, .. } = run_to_exit(&mut apply);
     (code == Some(0)).then_some(()).ok_or(stderr)
 }
 

@@ -18,7 +18,7 @@ use sluice_testenv::{Addresses, ControlPlane, ControllerProcess};
 use tokio::io::{AsyncBufReadExt as _, BufReader};
 
 use super::helm::{NAMESPACE, RELEASE, wait_for};
-use crate::support::SLUICE;
+use crate::support::{Output, SLUICE, run_async};
 
 /// The timeout for a process to exit after SIGTERM, in seconds. It is shorter than the pod's grace period.
 const STOP_SECONDS: u64 = 20;
@@ -101,18 +101,13 @@ impl Program {
     }
 
     /// Runs the command to completion, and returns its exit code, stdout and stderr.
-    pub(super) async fn run(&self) -> (i32, String, String) {
-        let output = self.piped_command().output().await.unwrap();
-        let text = |bytes| String::from_utf8(bytes).unwrap();
-        let code = output.status.code().unwrap();
-        (code, text(output.stdout), text(output.stderr))
+    pub(super) async fn run(&self) -> Output {
+        run_async(self.piped_command()).await
     }
 
     /// Runs the command, asserts that it succeeded, and returns its stdout.
     pub(super) async fn succeed(&self) -> String {
-        let (code, stdout, stderr) = self.run().await;
-        assert_eq!(code, 0, "{stderr}");
-        stdout
+        self.run().await.expect_success(&self.arguments.join(" "))
     }
 
     /// Runs the command until a line on stderr contains `of`, then kills it and returns that line.

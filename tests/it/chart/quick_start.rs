@@ -7,48 +7,72 @@
 use super::scenarios::TestNamespace;
 use crate::support::{PodFacts as _, Shell, commands};
 
-/// The documents, in the order that a new user reads them.
-const DOCUMENTS: [&str; 2] = ["README.md", "docs/quick-start.md"];
-
 /// Runs every command, then cleans up.
 pub(super) async fn run_documented_commands(ns: &TestNamespace) {
     let shell = Shell::open(ns.plane(), ns.namespace()).await;
-    let lines: Vec<String> = DOCUMENTS.into_iter().flat_map(commands).collect();
-    assert!(lines.len() > 8, "{lines:#?}");
-    for line in lines {
-        let printed = shell.run(&line).await;
-        check_documented_state(ns, &shell, &line, &printed).await;
-    }
+    follow_readme(ns, &shell).await;
+    follow_quick_start(ns, &shell).await;
     shell.run("kubectl delete job simulate compile").await;
     ns.wait_for_holders("matlab", []).await;
 }
 
-/// Checks the documented state after a command.
-async fn check_documented_state(ns: &TestNamespace, shell: &Shell, line: &str, printed: &str) {
-    let (running, waiting) = if line.starts_with("kubectl apply -f examples/job.yaml") {
-        (3, 21)
-    } else if line.contains("--replicas=8") {
-        (8, 16)
-    } else {
-        if line.starts_with("sluice why") {
-            assert!(printed.contains("is full"), "{line}: {printed}");
-        } else if line.ends_with("examples/workers.yaml") {
-            ns.wait_for_held_and_waiting("build--worker-1", 2, 1).await;
-        } else if line.starts_with("sluice lock") {
-            assert!(printed.contains("only one of us"), "{line}: {printed}");
-        } else if line.starts_with("kubectl get events") {
-            let has_event = async || shell.run(line).await.contains("is full");
-            ns.wait_for("events to report why pods are waiting", has_event)
-                .await;
-        }
-        return;
-    };
-    let what = format!("{running} pods to run and {waiting} to wait after {line}");
+async fn follow_readme(ns: &TestNamespace, shell: &Shell) {
+    let [apply_limits, apply_job, get_pods, why] = commands("README.md").try_into().unwrap();
+    shell.run(&apply_limits).await;
+    shell.run(&apply_job).await;
+    wait_for_running_and_gated(ns, 3, 21).await;
+    shell.run(&get_pods).await;
+    assert_prints(shell, &why, "is full").await;
+}
+
+async fn follow_quick_start(ns: &TestNamespace, shell: &Shell) {
+    let [
+        apply_limits,
+        delete_job,
+        apply_job,
+        get_limit,
+        get_pods,
+        get_events,
+        why,
+        queue,
+        scale,
+        lock,
+        apply_workers,
+        get_limits,
+    ] = commands("docs/quick-start.md").try_into().unwrap();
+    for line in [apply_limits, delete_job, apply_job] {
+        shell.run(&line).await;
+    }
+    wait_for_running_and_gated(ns, 3, 21).await;
+    shell.run(&get_limit).await;
+    shell.run(&get_pods).await;
+
+    let has_event = async || shell.run(&get_events).await.contains("is full");
+    ns.wait_for("events to report why pods are waiting", has_event)
+        .await;
+    assert_prints(shell, &why, "is full").await;
+    shell.run(&queue).await;
+
+    shell.run(&scale).await;
+    wait_for_running_and_gated(ns, 8, 16).await;
+    assert_prints(shell, &lock, "only one of us").await;
+
+    shell.run(&apply_workers).await;
+    ns.wait_for_held_and_waiting("build--worker-1", 2, 1).await;
+    shell.run(&get_limits).await;
+}
+
+async fn assert_prints(shell: &Shell, line: &str, expected: &str) {
+    let printed = shell.run(line).await;
+    assert!(printed.contains(expected), "{line}: {printed}");
+}
+
+async fn wait_for_running_and_gated(ns: &TestNamespace, running: usize, gated: usize) {
+    let what = format!("{running} pods to run and {gated} to wait");
     ns.wait_for(&what, async || {
         let pods = ns.list_pods().await;
-        let gated = pods.iter().filter(|it| it.is_gated()).count();
-        let runs = pods.iter().filter(|it| it.phase() == "Running").count();
-        (runs, gated) == (running, waiting)
+        pods.iter().filter(|it| it.is_gated()).count() == gated
+            && pods.iter().filter(|it| it.phase() == "Running").count() == running
     })
     .await;
 }

@@ -48,7 +48,7 @@ impl HelmCluster {
             .await
             .unwrap();
         let finalizers = r#"{"metadata":{"finalizers":null}}"#;
-        self.kubectl(&format!("patch pod/old --type=merge -p {finalizers}"));
+        self.kubectl(&format!("patch pod/old --type=merge -p '{finalizers}'"));
         self.kubectl("delete pod/old deployment/old --timeout=60s");
     }
 

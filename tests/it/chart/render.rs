@@ -9,8 +9,7 @@ use serde_json::{Value, json};
 
 use super::helm::{Helm, REGISTRY, chart, rendered, rendered_with_hook};
 use crate::metrics::assert_promtool_passes_with;
-use crate::support::tools::words;
-use crate::support::{read_repository_file, repository};
+use crate::support::{read_repository_file, repository, words};
 
 /// A server version that supports mutating policies.
 pub(super) const NEWEST: &str = "1.37.1";

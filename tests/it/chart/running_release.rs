@@ -19,7 +19,7 @@ use super::claims::claim;
 use super::helm::{Helm, NAMESPACE, RELEASE, wait_for};
 use super::helm_cluster::{requesting_pod, wait_until_gating};
 use super::process::{Process, Program};
-use crate::support::{Fixture, PodFacts as _, dry_run};
+use crate::support::{Fixture, Output, PodFacts as _, dry_run};
 
 /// A node that a scenario deletes. It is tainted, so only pods with a toleration are scheduled there.
 pub(super) const LOST_NODE: &str = "lost";
@@ -276,7 +276,8 @@ pub(super) async fn run_hook(plane: &ControlPlane, pod: &Pod) -> String {
 
 /// Like [`run_hook`], but expects the hook to fail. Returns its stderr.
 pub(super) async fn run_failing_hook(plane: &ControlPlane, pod: &Pod) -> String {
-    let (code, _, stderr) = Program::of(plane, pod).await.run().await;
+    let Output { code, stderr, .. } = Program::of(plane, pod).await.run().await;
+    let code = code.unwrap();
     assert_ne!(code, 0);
     terminate_pod(plane, pod, code).await;
     stderr

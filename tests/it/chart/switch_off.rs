@@ -4,8 +4,7 @@ use kube::api::PostParams;
 
 use super::helm::{NAMESPACE, RELEASE, wait_for};
 use super::helm_cluster::{HelmCluster, requesting_pod, wait_until_gating};
-use crate::support::tools::run_to_exit;
-use crate::support::{PodFacts as _, SLUICE, dry_run};
+use crate::support::{Output, PodFacts as _, SLUICE, dry_run, run_to_exit};
 
 impl HelmCluster {
     /// Switches Sluice off, and checks that it deleted `kind` and that new pods start.
@@ -14,7 +13,11 @@ impl HelmCluster {
         command
             .arg("switch-off")
             .env("KUBECONFIG", self.plane.kubeconfig());
-        let (code, printed, stderr) = run_to_exit(&mut command);
+        let Output {
+            code,
+            stdout: printed,
+            stderr,
+        } = run_to_exit(&mut command);
         assert_eq!(code, Some(0), "{printed}{stderr}");
         let restore = format!("helm upgrade {RELEASE} CHART -n {NAMESPACE}");
         for part in [

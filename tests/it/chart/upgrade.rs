@@ -27,7 +27,7 @@ use super::helm::{Helm, NAMESPACE, RELEASE, chart};
 use super::policy_barrier::wait_for_validating_policies;
 use super::process::{Process, Program};
 use super::running_release::{RunningRelease, fixture, start_cluster};
-use crate::support::{Fixture, SLUICE, wait_for_crds};
+use crate::support::{Fixture, SLUICE, run_to_exit, wait_for_crds};
 
 /// Environment variable: the directory with the earlier version's `sluice` binary and `chart`.
 const EARLIER: &str = "SLUICE_TESTENV_EARLIER";
@@ -238,10 +238,8 @@ impl Fleet {
         let mut command = Command::new(binary);
         command.args(["holders", key, "-o", "json", "-n", fixture.namespace()]);
         let command = command.env("KUBECONFIG", fixture.plane().kubeconfig());
-        let output = command.output().unwrap();
-        let stderr = String::from_utf8_lossy(&output.stderr);
-        assert!(output.status.success(), "{key}: {stderr}");
-        let report: Value = serde_json::from_slice(&output.stdout).unwrap();
+        let report: Value =
+            serde_json::from_str(&run_to_exit(command).expect_success(key)).unwrap();
         let names = report["items"].as_array().unwrap().iter();
         names
             .map(|it| it["name"].as_str().unwrap().to_owned())

@@ -6,7 +6,7 @@ use k8s_openapi::api::batch::v1::Job;
 
 use super::helm::Helm;
 use super::scenarios::TestNamespace;
-use crate::support::{Shell, read_repository_file};
+use crate::support::{Shell, read_page};
 
 const CHART: &str = "{apiVersion: v2, name: shop, version: 0.1.0}";
 const POD: &str = "
@@ -22,11 +22,8 @@ spec:
 
 /// Returns the code blocks of the section.
 fn examples() -> [String; 3] {
-    let page = read_repository_file("docs/integrations.md");
-    let (_, section) = page.split_once("### Helm\n").unwrap();
-    let (section, _) = section.split_once("\n##").unwrap();
-    let blocks = section.split("```").skip(1).step_by(2);
-    let blocks = blocks.map(|block| block.split_once('\n').unwrap().1.trim().to_owned());
+    let section = read_page("docs/integrations.md").section("Helm");
+    let blocks = section.all_blocks().map(|(_, code)| code.trim().to_owned());
     Vec::from_iter(blocks).try_into().unwrap()
 }
 

@@ -5,8 +5,8 @@ use std::process::{Command, Stdio};
 
 use super::holder_of;
 use super::run::{is_alive, send_signal};
-use crate::support::tools::{require_pid_namespaces, run_to_exit, search_path};
-use crate::support::{Fixture, SLUICE};
+use crate::support::tools::{require_pid_namespaces, search_path};
+use crate::support::{Fixture, Output, SLUICE, run_to_exit};
 
 /// Builds a script command with `sluice` on its `PATH` and the namespace in `$NS`.
 pub(super) fn script(fixture: &Fixture, text: &str) -> Command {
@@ -27,7 +27,11 @@ pub(super) fn script(fixture: &Fixture, text: &str) -> Command {
 async fn script_acquires_and_releases() {
     let fixture = Fixture::with_limit("cli-acquire", "gpu", 1).await;
     fixture.create_ready_lock("door").await;
-    let (code, out, stderr) = run_to_exit(&mut script(
+    let Output {
+        code,
+        stdout: out,
+        stderr,
+    } = run_to_exit(&mut script(
         &fixture,
         r#"
         claim=$(sluice acquire -n $NS --parent $$ --slots gpu --timeout 30s) || exit 3
@@ -48,12 +52,12 @@ async fn script_acquires_and_releases() {
     assert!(lines[4].starts_with("door="), "{out}");
     fixture.wait_for_holders("gpu", []).await;
     fixture.wait_for_lock_holders("door", []).await;
-    let (code, _, stderr) = run_to_exit(&mut script(
+    let Output { code, stderr, .. } = run_to_exit(&mut script(
         &fixture,
         "sluice acquire -n $NS --parent $$ --slots nowhere",
     ));
     assert_eq!(code, Some(123), "{stderr}");
-    let (code, _, stderr) = run_to_exit(&mut script(
+    let Output { code, stderr, .. } = run_to_exit(&mut script(
         &fixture,
         "sluice acquire -n $NS --parent 4000000 --slots gpu",
     ));
@@ -87,8 +91,11 @@ async fn script_stops_when_acquiring_fails() {
             2,
         ),
     ] {
-        let (code, out, stderr) =
-            run_to_exit(&mut script(&fixture, &format!("{text}echo unlocked")));
+        let Output {
+            code,
+            stdout: out,
+            stderr,
+        } = run_to_exit(&mut script(&fixture, &format!("{text}echo unlocked")));
         assert_eq!((code, out.as_str()), (Some(expected), ""), "{text}{stderr}");
     }
     fixture.finish().await;
@@ -128,7 +135,11 @@ async fn script_exit_releases_slots_and_loss_terminates_script() {
 #[tokio::test]
 async fn script_whose_keeper_is_killed_gets_sigterm() {
     let fixture = Fixture::with_limit("cli-acquire-keeper", "gpu", 1).await;
-    let (code, out, stderr) = run_to_exit(&mut script(
+    let Output {
+        code,
+        stdout: out,
+        stderr,
+    } = run_to_exit(&mut script(
         &fixture,
         r#"
         keeper=$(sluice acquire -n $NS --parent $$ --slots gpu -o json | grep '"keeper"' | tr -dc 0-9)
@@ -154,7 +165,11 @@ async fn container_init_script_can_acquire() {
             keeper=$(sluice acquire -n $NS --parent $$ --slots gpu -o json | grep \"keeper\" | tr -dc 0-9)
             kill -KILL $keeper; SECONDS=0; until [ $SECONDS = 2 ]; do :; done; sleep 600; echo "$$ $?"
         '"#;
-    let (code, out, stderr) = run_to_exit(&mut script(&fixture, text));
+    let Output {
+        code,
+        stdout: out,
+        stderr,
+    } = run_to_exit(&mut script(&fixture, text));
     assert_eq!((code, out.trim()), (Some(0), "1 143"), "{stderr}");
     fixture.finish().await;
 }

@@ -7,13 +7,12 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use super::output_json;
-use crate::support::tools::run_to_exit;
-use crate::support::{Fixture, PodFacts as _, Shell};
+use crate::support::{Fixture, Output, PodFacts as _, Shell, run_to_exit};
 
 /// Waits until `why` suggests a command that starts with `prefix`, then runs all such commands.
 async fn follow(fixture: &Fixture, subject: &str, prefix: &str) {
     let commands = || -> Vec<String> {
-        let (_, stdout, _) =
+        let Output { stdout, .. } =
             run_to_exit(&mut fixture.sluice_command(&format!("why {subject} -o json")));
         let explanation: Value = serde_json::from_str(&stdout).unwrap_or_default();
         let message = explanation["message"].as_str().unwrap_or_default();
@@ -95,7 +94,7 @@ async fn rollout_on_a_shared_limit_recovers_either_way() {
         // The command reads the whole cluster, which other tests share.
         tokio::time::sleep(Duration::from_secs(5)).await;
         run_to_exit(&mut fixture.bare_sluice_command("check"))
-            .1
+            .stdout
             .contains(&problem)
     };
     fixture
@@ -136,7 +135,7 @@ async fn annotation_of_a_job_that_has_no_effect_is_named() {
         let why = format!("why job/{name}");
         let is_named = async || {
             run_to_exit(&mut fixture.sluice_command(&why))
-                .1
+                .stdout
                 .contains(expected)
         };
         fixture.wait_for(expected, is_named).await;
@@ -153,7 +152,7 @@ async fn paused_deployment_with_a_corrected_template_recovers_step_by_step() {
     let has_pod = async || !fixture.list_pods().await.is_empty();
     fixture.wait_for("the first pod", has_pod).await;
     let patch = json!({"spec": {"paused": true, "template": {"metadata": {"annotations": {"sluice.dev/slots": "db"}}}}});
-    fixture.run_kubectl(&format!("patch deployment/web -p {patch}"));
+    fixture.run_kubectl(&format!("patch deployment/web -p '{patch}'"));
     follow(&fixture, "deploy/web", "kubectl rollout resume").await;
     wait_for_recovery(&fixture, 1).await;
     fixture.run_kubectl("set env deployment/web VERSION=2");

@@ -12,10 +12,9 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use sluice::client::{AcquireError, Client, LockError, LockManager as _, configuration_of};
 
-use super::hold::outcome;
 use super::run::send_signal;
-use crate::support::tools::{Process, run_to_exit};
-use crate::support::{Fixture, Link, Proxy, Shell};
+use crate::support::tools::Process;
+use crate::support::{Fixture, Link, Output, Proxy, Shell, run_async, run_to_exit};
 
 const SLOW_PLUGIN: &str =
     "sleep 6; echo '{apiVersion: client.authentication.k8s.io/v1, status: {token: expired}}'";
@@ -104,7 +103,7 @@ async fn check_commands(fixture: &Fixture, row: &Row, path: &Path, namespace: &s
     };
     let check = async |(_, line): &(&str, String)| {
         let line = line.replace("OPTIONS", &options);
-        let (code, stderr) = outcome(fixture.bare_sluice_command(&line)).await;
+        let Output { code, stderr, .. } = run_async(fixture.bare_sluice_command(&line)).await;
         let last = stderr.lines().last().unwrap_or_default();
         let is_right = code == Some(row.exit) && row.is_named_by(last);
         (!is_right).then(|| format!("{}: {line}: {code:?} {stderr}", row.cause))
@@ -274,7 +273,7 @@ async fn one_cause_gives_one_error() {
 async fn suggested_commands_help() {
     let fixture = Fixture::with_limit("cli-suggested", "db--primary", 1).await;
     let shell = Shell::open(fixture.plane(), fixture.namespace()).await;
-    let stderr = |line: &str| run_to_exit(&mut fixture.sluice_command(line)).2;
+    let stderr = |line: &str| run_to_exit(&mut fixture.sluice_command(line)).stderr;
     let follow = async |line: &str| {
         let message = stderr(line);
         let commands: Vec<&str> = message.split('`').skip(1).step_by(2).collect();

@@ -1,26 +1,23 @@
 //! Tests that commands that modify limits and locks apply the change and report it accurately.
 
+use insta::assert_snapshot;
 use serde_json::json;
 
 use super::output_json;
 use crate::support::Fixture;
-use crate::support::tools::run_to_exit;
 
 #[tokio::test]
 async fn limits_and_locks_are_created_resized_paused_and_resumed() {
     let fixture = Fixture::new("cli-change").await;
-    let ns = fixture.namespace().to_owned();
-    let stdout = fixture.run_sluice("create gpu --slots 1 --order Strict");
-    assert_eq!(stdout, format!("limit {ns}/gpu created with 1 slot\n"));
-    let stderr = fixture.assert_sluice_fails("create gpu --slots 2");
-    assert!(
-        stderr.contains("already exists and was not changed; use `sluice set slots gpu"),
-        "{stderr}"
+    assert_snapshot!(
+        "create",
+        fixture.run_masked("create gpu --slots 1 --order Strict")
     );
-    assert_eq!(
-        fixture.run_sluice("create lock/door"),
-        format!("lock {ns}/door created\n")
+    assert_snapshot!(
+        "create_existing",
+        fixture.run_masked("create gpu --slots 2")
     );
+    assert_snapshot!("create_lock", fixture.run_masked("create lock/door"));
     let manifest = fixture.run_sluice("create db --slots 3 --dry-run");
     assert!(fixture.get_limit_opt("db").await.is_none());
     fixture.apply(&manifest).await;
@@ -30,36 +27,20 @@ async fn limits_and_locks_are_created_resized_paused_and_resumed() {
     assert_eq!(fixture.get_limit("gpu").await.spec()["order"], "Strict");
     fixture.create_granted_pod("a", "gpu").await;
     fixture.pod("b").slots("gpu").create().await;
-    let stdout = fixture.run_sluice("set slots gpu 2");
-    assert_eq!(stdout, format!("limit {ns}/gpu now has 2 slots (was 1)\n"));
+    assert_snapshot!("grow", fixture.run_masked("set slots gpu 2"));
     fixture.wait_for_granted("b").await;
-    let stdout = fixture.run_sluice("set slots climit/gpu 0");
-    assert!(
-        stdout.contains("usage is 2, so no new requests are granted until it fits the limit"),
-        "{stdout}"
-    );
+    assert_snapshot!("shrink", fixture.run_masked("set slots climit/gpu 0"));
     fixture.wait_for_holders("gpu", ["a", "b"]).await;
 
-    let stdout = fixture.run_sluice("pause lock/door");
-    assert!(
-        stdout.starts_with(&format!("lock {ns}/door is paused")),
-        "{stdout}"
-    );
-    assert!(
-        fixture
-            .run_sluice("pause lock/door")
-            .contains("is already paused")
-    );
+    assert_snapshot!("pause", fixture.run_masked("pause lock/door"));
+    assert_snapshot!("pause_again", fixture.run_masked("pause lock/door"));
     fixture.pod("c").locks("door").create().await;
     fixture.wait_for_event("c", "LimitPaused").await;
-    let stdout = fixture.run_sluice("resume --lock door");
-    assert_eq!(stdout, format!("lock {ns}/door is active (was Paused)\n"));
+    assert_snapshot!("resume", fixture.run_masked("resume --lock door"));
     fixture.wait_for_granted("c").await;
     fixture.run_sluice("quarantine lock/door");
     fixture.run_sluice("pause lock/door");
-    let (_, _, note) = run_to_exit(&mut fixture.sluice_command("resume lock/door"));
-    let end_command = format!("`sluice quarantine lock/door -n {ns} --end`");
-    assert!(note.contains(&end_command), "{note}");
+    assert_snapshot!("resume_quarantined", fixture.run_masked("resume lock/door"));
     fixture.run_sluice("quarantine lock/door --end");
     fixture.finish().await;
 }
@@ -67,19 +48,13 @@ async fn limits_and_locks_are_created_resized_paused_and_resumed() {
 #[tokio::test]
 async fn workers_limit_is_changed_through_its_family() {
     let fixture = Fixture::new("cli-family").await;
-    let ns = fixture.namespace().to_owned();
-    let stdout = fixture.run_sluice("create gpu --slots 1 --per-worker --override two=3");
-    assert_eq!(
-        stdout,
-        format!("limit {ns}/gpu created with 1 slot per worker\n")
+    assert_snapshot!(
+        "create_family",
+        fixture.run_masked("create gpu --slots 1 --per-worker --override two=3")
     );
     fixture.pod("a").slots("gpu").worker("one").create().await;
     fixture.wait_for_granted("a").await;
-    let stdout = fixture.run_sluice("set slots gpu:one 2");
-    assert!(
-        stdout.contains(&format!("worker one of limit {ns}/gpu now has 2 slots")),
-        "{stdout}"
-    );
+    assert_snapshot!("resize_worker", fixture.run_masked("set slots gpu:one 2"));
     fixture
         .wait_for_limit("gpu--one", "overridden", |it| it.spec()["slots"] == 2)
         .await;
@@ -87,10 +62,11 @@ async fn workers_limit_is_changed_through_its_family() {
     assert_eq!(*overrides, json!({"one": 2, "two": 3}));
     // The limit of this worker does not exist yet.
     fixture.run_sluice("set slots gpu:three 5");
-    let stderr = fixture.assert_sluice_fails("create gpu:four --slots 1");
-    assert!(stderr.contains("is a per-worker limit"), "{stderr}");
-    let stderr = fixture.assert_sluice_fails("pause gpu:one");
-    assert!(stderr.contains("`sluice pause gpu -n"), "{stderr}");
+    assert_snapshot!(
+        "create_worker",
+        fixture.run_masked("create gpu:four --slots 1")
+    );
+    assert_snapshot!("pause_worker", fixture.run_masked("pause gpu:one"));
     let family = output_json(&fixture, "get gpu");
     assert_eq!(family["workers"][0]["key"], "gpu:one");
     assert_eq!(family["perWorker"], true);

@@ -5,13 +5,15 @@
 
 use serde_json::{Value, json};
 
-use crate::support::Fixture;
-use crate::support::tools::run_to_exit;
+use crate::support::{Fixture, Output, run_to_exit};
 
 /// Runs `sluice check`: returns whether it passed, and the name and result of each check.
 pub(crate) fn findings(fixture: &Fixture, line: &str) -> (bool, Vec<String>) {
-    let (code, printed, stderr) =
-        run_to_exit(&mut fixture.bare_sluice_command(&format!("{line} -o json")));
+    let Output {
+        code,
+        stdout: printed,
+        stderr,
+    } = run_to_exit(&mut fixture.bare_sluice_command(&format!("{line} -o json")));
     let list = serde_json::from_str::<Value>(&printed);
     let list = list.unwrap_or_else(|error| panic!("{error}: {stderr}"));
     let items = list["items"].as_array().unwrap();
@@ -32,7 +34,7 @@ async fn check_pre_reports_missing_permissions() {
 
     let kubeconfig = fixture.plane().kubeconfig_as("stranger", &[]).unwrap();
     let mut check = fixture.bare_sluice_command("check --pre");
-    let (code, stdout, _) = run_to_exit(check.env("KUBECONFIG", kubeconfig));
+    let Output { code, stdout, .. } = run_to_exit(check.env("KUBECONFIG", kubeconfig));
     assert_eq!(code, Some(1));
     let line = stdout.lines().last().unwrap();
     assert!(
@@ -60,7 +62,7 @@ async fn check_reports_each_missing_component() {
     ];
     assert_eq!(results[..5], first);
     let mut nowhere = fixture.bare_sluice_command("check --context nowhere");
-    assert_eq!(run_to_exit(&mut nowhere).0, Some(1));
+    assert_eq!(run_to_exit(&mut nowhere).code, Some(1));
 }
 
 #[tokio::test]
@@ -84,7 +86,7 @@ async fn check_detects_releases_that_share_a_namespace() {
             .apply_json(json!({"apiVersion": "apps/v1", "kind": "Deployment", "metadata": metadata, "spec": spec}))
             .await;
     };
-    let output = || run_to_exit(&mut fixture.bare_sluice_command("check")).1;
+    let output = || run_to_exit(&mut fixture.bare_sluice_command("check")).stdout;
     install("red", "a,b").await;
     install("blue", "c").await;
     let text = output();

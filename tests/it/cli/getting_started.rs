@@ -5,8 +5,7 @@ use serde_json::json;
 
 use super::run::{Running, run};
 use super::{holder_of, output_json};
-use crate::support::Fixture;
-use crate::support::tools::run_to_exit;
+use crate::support::{Fixture, Output, run_to_exit};
 
 /// Returns the reason and message that `sluice why` reports.
 fn why(fixture: &Fixture, subject: &str) -> (String, String) {
@@ -32,7 +31,11 @@ async fn commands_report_a_missing_controller() {
     fixture.run_sluice("create lock/deploy");
     fixture.pod("first").slots("gpu").create().await;
     let started = std::time::Instant::now();
-    let (code, out, stderr) = run(&fixture, "lock deploy --timeout 4s", "echo ran");
+    let Output {
+        code,
+        stdout: out,
+        stderr,
+    } = run(&fixture, "lock deploy --timeout 4s", "echo ran");
     assert_eq!((code, out.as_str()), (Some(125), ""), "{stderr}");
     assert!(stderr.contains("no controller is responding"), "{stderr}");
     let message = why_becomes(&fixture, "first", "NoController").await;
@@ -57,7 +60,11 @@ async fn errors_suggest_a_flag_or_command() {
         ("--slots build", 123, "add --worker NAME"),
         ("--slots build --timeout 10", 2, "needs a unit, as in 10s"),
     ] {
-        let (actual, out, stderr) = run(&fixture, &format!("run {request}"), "echo ran");
+        let Output {
+            code: actual,
+            stdout: out,
+            stderr,
+        } = run(&fixture, &format!("run {request}"), "echo ran");
         assert_eq!(
             (actual, out.as_str()),
             (Some(code), ""),
@@ -78,7 +85,7 @@ async fn errors_suggest_a_flag_or_command() {
     let stranger = fixture.plane().kubeconfig_as("stranger", &[]).unwrap();
     let line = format!("run --slots build:w1 -n {} -- true", fixture.namespace());
     let mut command = fixture.bare_sluice_command(&line);
-    let (_, _, stderr) = run_to_exit(command.env("KUBECONFIG", stranger));
+    let Output { stderr, .. } = run_to_exit(command.env("KUBECONFIG", stranger));
     assert!(stderr.contains("sluice-claimer role"), "{stderr}");
     fixture.finish().await;
 }
@@ -94,14 +101,22 @@ async fn commands_accept_the_names_that_they_print() {
     fixture.wait_for_lock_holders("deploy", ["a"]).await;
     fixture.terminate_pod("a").await;
     let request = "run --slots climit/gpu --lock lock/deploy";
-    let (code, out, stderr) = run(&fixture, request, "echo $SLUICE_TOKENS $SLUICE_LOCK_TOKENS");
+    let Output {
+        code,
+        stdout: out,
+        stderr,
+    } = run(&fixture, request, "echo $SLUICE_TOKENS $SLUICE_LOCK_TOKENS");
     assert_eq!(code, Some(0), "{stderr}");
     assert!(out.starts_with("gpu=") && out.contains(" deploy="), "{out}");
 
     // Only families have workers, so `--worker` does not apply to `gpu`.
     fixture.create_family("build", 1).await;
     let request = "run --slots gpu,build --worker w1";
-    let (code, out, stderr) = run(&fixture, request, "echo $SLUICE_TOKENS");
+    let Output {
+        code,
+        stdout: out,
+        stderr,
+    } = run(&fixture, request, "echo $SLUICE_TOKENS");
     assert_eq!(code, Some(0), "{stderr}");
     let is_named = |key: &str| out.trim().split(',').any(|it| it.starts_with(key));
     assert!(is_named("gpu=") && is_named("build:w1="), "{out}");
@@ -207,7 +222,7 @@ async fn wait_and_denial_messages_give_the_cause() {
     let (own, other) = (fixture.nth_namespace(0), fixture.nth_namespace(1));
     own.create_ready_limit("gpu", 1).await;
     own.run_sluice("pause gpu");
-    let (code, _, stderr) = run(&fixture, "run --slots gpu --timeout 3s", "true");
+    let Output { code, stderr, .. } = run(&fixture, "run --slots gpu --timeout 3s", "true");
     assert_eq!(code, Some(124), "{stderr}");
     assert!(stderr.contains("limit gpu is paused"), "{stderr}");
     assert!(!stderr.contains("slots are held"), "{stderr}");
@@ -215,7 +230,7 @@ async fn wait_and_denial_messages_give_the_cause() {
     // A limit that does not serve this namespace: waiting would not help.
     other.create_ready_limit("matlab", 2).await;
     let matlab = format!("{}/matlab", other.namespace());
-    let (code, _, stderr) = run(&fixture, &format!("run --slots {matlab}"), "true");
+    let Output { code, stderr, .. } = run(&fixture, &format!("run --slots {matlab}"), "true");
     assert_eq!(code, Some(123), "{stderr}");
     assert!(stderr.contains("does not serve this namespace"), "{stderr}");
 
@@ -223,7 +238,7 @@ async fn wait_and_denial_messages_give_the_cause() {
     let open = json!({"slots": 1, "allowedNamespaces": {"from": "All"}});
     other.create_limit("arnold", open).await;
     let hint = format!("use {}/arnold to refer to it", other.namespace());
-    let (code, _, stderr) = run(&fixture, "run --slots arnold", "true");
+    let Output { code, stderr, .. } = run(&fixture, "run --slots arnold", "true");
     assert_eq!(code, Some(123), "{stderr}");
     assert!(stderr.contains(&hint), "{stderr}");
     own.pod("render").slots("arnold").create().await;

@@ -2,23 +2,23 @@
 
 use std::process::Command;
 
-use crate::support::tools::run_to_exit;
-use crate::support::{SLUICE, read_repository_file};
+use insta::assert_snapshot;
 
-/// Returns the exit code and all output of a command line, on a terminal with this many columns.
-fn run(line: &str, columns: usize) -> (Option<i32>, String) {
+use crate::support::{Output, SLUICE, read_page, run_to_exit, words};
+
+/// Runs a command line on a terminal with this many columns.
+fn run(line: &str, columns: usize) -> Output {
     let mut command = Command::new(&*SLUICE);
-    command.args(line.split_whitespace());
-    let (code, out, errors) = run_to_exit(command.env("COLUMNS", columns.to_string()));
-    (code, out + &errors)
+    command.args(words(line)).env_clear();
+    run_to_exit(command.env("COLUMNS", columns.to_string()))
 }
 
 /// Returns the commands in the manual, such as `set slots`.
 fn documented_commands() -> Vec<String> {
-    let manual = read_repository_file("docs/cli.md");
+    let manual = read_page("docs/cli.md");
     let headings = manual
-        .lines()
-        .filter_map(|it| it.strip_prefix("## sluice "));
+        .headings()
+        .filter_map(|it| it.strip_prefix("sluice "));
     let commands: Vec<String> = headings.map(str::to_owned).collect();
     assert!(commands.len() > 20, "{commands:?}");
     commands
@@ -26,24 +26,23 @@ fn documented_commands() -> Vec<String> {
 
 #[test]
 fn overview_has_groups_examples_and_every_command() {
-    for (line, expected_code) in [("--help", 0), ("-h", 0), ("help", 0), ("", 2)] {
-        let (code, help) = run(line, 80);
-        assert_eq!(code, Some(expected_code), "{help}");
-        assert!(help.contains("\nTroubleshoot:\n  why "), "{help}");
-        assert!(help.contains("\nExamples:\n  sluice create "), "{help}");
-
-        for command in documented_commands() {
-            let name = command.split(' ').next().unwrap();
-            assert!(help.contains(&format!("\n  {name} ")), "{name}: {help}");
-        }
+    let help = run("--help", 80);
+    assert_snapshot!("overview", help);
+    for command in documented_commands() {
+        let name = command.split(' ').next().unwrap();
+        assert!(help.stdout.contains(&format!("\n  {name} ")), "{name}");
     }
+
+    assert_eq!(run("help", 80).expect_success("help"), help.stdout);
+    assert_snapshot!("short_overview", run("-h", 80));
+    assert_snapshot!("no_command", run("", 80));
 }
 
 #[test]
 fn help_fits_the_terminal() {
     for command in documented_commands().into_iter().chain([String::new()]) {
         for (flag, columns, width) in [("--help", 72, 72), ("-h", 80, 80), ("--help", 250, 100)] {
-            let (_, help) = run(&format!("{command} {flag}"), columns);
+            let help = run(&format!("{command} {flag}"), columns).text();
             // A usage line and a single word, such as a default value, cannot be wrapped.
             let is_wrappable =
                 |line: &&str| !line.starts_with("Usage:") && line.trim().contains(' ');
@@ -56,9 +55,7 @@ fn help_fits_the_terminal() {
 
 #[test]
 fn hidden_commands_are_not_offered() {
-    let (code, error) = run("scale gpu", 80);
-    assert_eq!(code, Some(2), "{error}");
-    assert!(error.contains("`sluice set slots KEY N`"), "{error}");
+    assert_snapshot!("scale", run("scale gpu", 80));
 
     for line in [
         "scale",
@@ -66,7 +63,7 @@ fn hidden_commands_are_not_offered() {
         "completion elvish",
         "completion powershell",
     ] {
-        let (_, text) = run(line, 80);
+        let text = run(line, 80).text();
         for hidden in ["steal", "unlock", "guardian"] {
             assert!(!text.contains(hidden), "{line} offers {hidden}");
         }

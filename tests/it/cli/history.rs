@@ -11,8 +11,10 @@ use jiff::{Timestamp, ToSpan as _};
 use serde_json::{Value, json};
 
 use super::column;
-use crate::support::tools::{run_to_exit, tool, words};
-use crate::support::{Fixture, SLUICE, Shell, commands, read_repository_file};
+use crate::support::tools::tool;
+use crate::support::{
+    Fixture, Markdown, Output, SLUICE, Shell, commands, read_repository_file, run_to_exit, words,
+};
 
 const PAGE: &str = "docs/history.md";
 
@@ -61,7 +63,7 @@ fn serve(folder: &Path, previous: String, current: String) -> PathBuf {
 }
 
 /// Runs `sluice history` with empty standard input.
-fn history(kubeconfig: &Path, line: &str) -> (Option<i32>, String, String) {
+fn history(kubeconfig: &Path, line: &str) -> Output {
     let mut command = Command::new(&*SLUICE);
     command.arg("history").args(words(line));
     run_to_exit(command.env("KUBECONFIG", kubeconfig))
@@ -94,7 +96,11 @@ async fn history_spans_a_controller_crash() {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("current.log");
     std::fs::write(&file, &current).unwrap();
-    let (code, output, notes) = history(&serve(folder.path(), previous, current), "db -o json");
+    let Output {
+        code,
+        stdout: output,
+        stderr: notes,
+    } = history(&serve(folder.path(), previous, current), "db -o json");
     assert_eq!(code, Some(0), "{notes}");
     let result: Value = serde_json::from_str(&output).unwrap();
     assert_eq!(column(&result, "name"), ["first", "second"]);
@@ -114,12 +120,12 @@ async fn history_spans_a_controller_crash() {
 
     // Files need no kubeconfig, and a release line describes the whole lease.
     let none = Path::new("/no/kubeconfig");
-    let (_, table, _) = history(none, &file.display().to_string());
+    let Output { stdout: table, .. } = history(none, &file.display().to_string());
     assert!(
         table.contains("pod/first") && table.contains("pod/second"),
         "{table}"
     );
-    let (_, table, _) = history(none, &format!("db {} --at 1h", file.display()));
+    let Output { stdout: table, .. } = history(none, &format!("db {} --at 1h", file.display()));
     assert!(
         table.contains("is unknown") && !table.contains("not held"),
         "{table}"
@@ -151,7 +157,11 @@ async fn errors_name_their_cause() {
         (none, "db --at noon", 2, "such as 03:00"),
         (none, "db --at 1h --since 2h", 2, "cannot be used with"),
     ] {
-        let (actual, _, error) = history(kubeconfig, line);
+        let Output {
+            code: actual,
+            stderr: error,
+            ..
+        } = history(kubeconfig, line);
         assert!(
             actual == Some(code) && error.contains(message),
             "{line}: {error}"
@@ -214,10 +224,13 @@ async fn examples_work_as_documented() {
         kubeconfig.display(),
         tool("jq", "jq").parent().unwrap().display()
     );
-    let query = page.split("```sh\njq ").nth(1).unwrap();
-    let query = format!("jq {}", query.split("```").next().unwrap());
-    let exports = page.split("```sh\n# Loki").nth(1).unwrap();
-    let exports = exports.split("```").next().unwrap().split("\n\n");
+    let page = Markdown::parse(&page);
+    let block = |start| page.blocks("sh").find(|it| it.starts_with(start)).unwrap();
+    let query = block("jq ").to_owned();
+    let exports = block("# Loki")
+        .strip_prefix("# Loki")
+        .unwrap()
+        .split("\n\n");
     let exports = exports.map(str::to_owned);
     for line in commands(PAGE).into_iter().chain([query]).chain(exports) {
         let line = line

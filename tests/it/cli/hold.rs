@@ -2,7 +2,7 @@
 //! `hold_expiry.rs` tests when a hold ends, and `hold_faults.rs` lost responses and old CRDs.
 
 use std::os::unix::process::ExitStatusExt as _;
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 
 use jiff::{SignedDuration, Timestamp};
 use serde_json::json;
@@ -11,22 +11,18 @@ use sluice::api::{ClaimPhase, SlotClaim};
 use super::acquire::script;
 use super::run::{send_signal, wait_for_line_in};
 use super::{column, output_json};
-use crate::support::tools::{Process, run_to_exit};
-use crate::support::{Fixture, Shell, TestNamespace, three_names, tokens_of};
-
-/// Runs a command without blocking the test's other tasks. Returns its exit code and its stderr.
-pub(super) async fn outcome(command: Command) -> (Option<i32>, String) {
-    let output = tokio::process::Command::from(command).output().await;
-    let output = output.unwrap();
-    (
-        output.status.code(),
-        String::from_utf8(output.stderr).unwrap(),
-    )
-}
+use crate::support::tools::Process;
+use crate::support::{
+    Fixture, Output, Shell, TestNamespace, run_async, run_to_exit, three_names, tokens_of,
+};
 
 /// Runs `sluice hold`, and checks its exit code and a part of its stderr.
 pub(super) async fn expect(namespace: &TestNamespace, line: &str, code: i32, message: &str) {
-    let (found, stderr) = outcome(namespace.sluice_command(&format!("hold {line}"))).await;
+    let Output {
+        code: found,
+        stderr,
+        ..
+    } = run_async(namespace.sluice_command(&format!("hold {line}"))).await;
     assert!(
         found == Some(code) && stderr.contains(message),
         "hold {line}: {found:?}: {stderr}"
@@ -97,7 +93,11 @@ async fn hold_outlives_its_command_and_is_extended_and_released() {
         sluice release -n $NS --claim "$SLUICE_CLAIM" >&2
         eval "$(sluice hold {claim} -n $NS --for 1m --export)""#
     );
-    let (code, stdout, stderr) = run_to_exit(&mut script(&fixture, &text));
+    let Output {
+        code,
+        stdout,
+        stderr,
+    } = run_to_exit(&mut script(&fixture, &text));
     assert_eq!(
         stdout,
         format!("{name} staging={token} amber\n{claim}\n:4\n")
@@ -303,7 +303,8 @@ mod timed {
         assert_eq!(until(&fixture, "a").await, end);
         let line = format!("--lock schema --until {}", after(8));
         expect(&fixture, &line, 124, "was not granted").await;
-        let completed = run_to_exit(&mut script(&fixture, "sluice __complete lock -n $NS sch")).1;
+        let completed =
+            run_to_exit(&mut script(&fixture, "sluice __complete lock -n $NS sch")).stdout;
         assert_eq!(completed, "schema\n:4\n");
 
         fixture.run_sluice("create lock/production --mode Disabled");

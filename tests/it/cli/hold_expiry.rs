@@ -10,9 +10,9 @@ use sluice::api::ClaimPhase;
 use sluice::api::claim::MAX_HOLD_SECONDS;
 use sluice_checker::{Invariant, Kind, ObjectRef};
 
-use super::hold::{expect, outcome, until, waiter};
+use super::hold::{expect, until, waiter};
 use super::http_proxy::HttpProxy;
-use crate::support::{Fault, Fixture, TestNamespace, reason_of, tokens_of};
+use crate::support::{Fault, Fixture, Output, TestNamespace, reason_of, run_async, tokens_of};
 
 /// The longest that a hold outlives its end time, and that a dead waiter holds its slots.
 const GRACE: SignedDuration = SignedDuration::from_secs(15);
@@ -79,7 +79,7 @@ async fn dead_waiter_costs_15_seconds(fixture: &Fixture) {
 async fn extension_loses_to_the_expiry(fixture: &Fixture, proxy: &HttpProxy) {
     hold(fixture, "race", "1s").await;
     proxy.faults().stall = Some("PATCH");
-    let extension = outcome(proxy.sluice(fixture, "hold claim/race --for 1h"));
+    let extension = run_async(proxy.sluice(fixture, "hold claim/race --for 1h"));
     let expiry = async {
         fixture
             .wait_for_claim_phase("race", ClaimPhase::Revoked)
@@ -87,7 +87,7 @@ async fn extension_loses_to_the_expiry(fixture: &Fixture, proxy: &HttpProxy) {
         assert_ne!(proxy.faults().stalled, 0);
         proxy.faults().stall = None;
     };
-    let ((code, stderr), ()) = tokio::join!(extension, expiry);
+    let (Output { code, stderr, .. }, ()) = tokio::join!(extension, expiry);
     assert_eq!(code, Some(122), "{stderr}");
     fixture.wait_for_holders("race", []).await;
 }

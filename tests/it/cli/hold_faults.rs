@@ -7,11 +7,11 @@ use std::process::Stdio;
 use jiff::SignedDuration;
 use serde_json::json;
 
-use super::hold::{assert_ends_in_hours, expect, outcome};
+use super::hold::{assert_ends_in_hours, expect};
 use super::http_proxy::HttpProxy;
 use super::run::send_signal;
 use crate::support::tools::Process;
-use crate::support::{Fixture, dry_run};
+use crate::support::{Fixture, Output, dry_run, run_async};
 
 #[tokio::test]
 async fn lost_responses_neither_fail_nor_duplicate_a_hold() {
@@ -19,7 +19,11 @@ async fn lost_responses_neither_fail_nor_duplicate_a_hold() {
     let proxy = HttpProxy::start(&fixture);
     let hold = async |line: &str, lose: &[&'static str]| {
         proxy.faults().lose = lose.to_vec();
-        let (found, stderr) = outcome(proxy.sluice(&fixture, &format!("hold {line}"))).await;
+        let Output {
+            code: found,
+            stderr,
+            ..
+        } = run_async(proxy.sluice(&fixture, &format!("hold {line}"))).await;
         assert_eq!(found, Some(0), "{line}: {stderr}");
         assert_eq!(proxy.faults().lose, [""; 0], "{line}");
     };
@@ -35,7 +39,11 @@ async fn lost_responses_neither_fail_nor_duplicate_a_hold() {
     proxy.faults().lose = vec!["POST", "PATCH"];
     for seconds in [3, 10, 30] {
         let line = format!("hold staging=2 --for 1h --timeout {seconds}s --id timed-out");
-        let (found, stderr) = outcome(proxy.sluice(&fixture, &line)).await;
+        let Output {
+            code: found,
+            stderr,
+            ..
+        } = run_async(proxy.sluice(&fixture, &line)).await;
         assert_eq!(found, Some(124), "{line}: {stderr}");
         if proxy.faults().lose.is_empty() {
             break;

@@ -11,7 +11,7 @@ use serde_json::Value;
 use tempfile::TempDir;
 
 use super::column;
-use crate::support::Fixture;
+use crate::support::{Fixture, Output, run_to_exit};
 
 /// The kubeconfig that every case starts from.
 const BASE: &str = "\
@@ -75,15 +75,17 @@ fn list_limits(
     folder: &TempDir,
     list: &str,
 ) -> (Option<Vec<String>>, String) {
-    let output = command
+    command
         .env("KUBECONFIG", list)
         .env("HOME", folder.path())
-        .stdin(Stdio::null())
-        .output()
-        .unwrap();
-    let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
-    let listed = output.status.success().then(|| {
-        let list: Value = serde_json::from_slice(&output.stdout).unwrap();
+        .stdin(Stdio::null());
+    let Output {
+        code,
+        stdout,
+        stderr,
+    } = run_to_exit(&mut command);
+    let listed = (code == Some(0)).then(|| {
+        let list: Value = serde_json::from_str(&stdout).unwrap();
         list
     });
     let names = |list: Value| match list["kind"].as_str() {

@@ -6,8 +6,7 @@ use std::process::{Command, Stdio};
 use sluice::api::ClaimPhase;
 
 use super::run::{Running, UNTIL_GO, under};
-use crate::support::tools::run_to_exit;
-use crate::support::{Fixture, phase_of};
+use crate::support::{Fixture, Output, phase_of, run_to_exit};
 
 /// Runs a program on a pseudo-terminal, and prints the terminal's output.
 const TERMINAL: &str = "python3 -c 'import pty, sys; sys.exit(pty.spawn(sys.argv[1:]) >> 8)'";
@@ -36,10 +35,10 @@ async fn skipped_command_prints_nothing_with_quiet() {
     for timeout in ["0", "2s"] {
         let flags = format!("--quiet --timeout {timeout}");
         let done = run_to_exit(&mut contender(&fixture, &flags));
-        assert_eq!(done, (Some(124), String::new(), String::new()));
+        assert_eq!((done.code, done.text()), (Some(124), String::new()));
     }
     // Other errors are still reported.
-    let (code, _, stderr) =
+    let Output { code, stderr, .. } =
         run_to_exit(&mut fixture.sluice_command("acquire -q --parent 4000000 --lock door"));
     assert_eq!(code, Some(2));
     assert!(stderr.contains("--parent"), "{stderr}");
@@ -104,7 +103,11 @@ mod timed {
         let holder = start_holder(&fixture).await;
         let screen = |term: &str| {
             let mut command = under(TERMINAL, &contender(&fixture, "--timeout 4s"));
-            let (code, screen, _) = run_to_exit(command.env("TERM", term));
+            let Output {
+                code,
+                stdout: screen,
+                ..
+            } = run_to_exit(command.env("TERM", term));
             assert_eq!(code, Some(124), "{screen}");
             screen
         };

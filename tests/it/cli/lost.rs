@@ -4,12 +4,12 @@
 use std::io::Write as _;
 use std::path::Path;
 use std::process::Command;
+use std::time::Duration;
 
 use super::acquire::script;
 use super::holder_of;
 use super::run::{is_alive, send_signal, wait_for_line_in};
-use crate::support::tools::run_to_exit;
-use crate::support::{Fixture, Link, Proxy};
+use crate::support::{Fixture, Link, Output, Proxy, run_to_exit};
 
 /// Starts a long-running program that writes its process ID to a file.
 const WORK: &str = r#"sh -c 'echo $$ > work; exec sleep 600'"#;
@@ -215,7 +215,11 @@ async fn nested_script_does_not_release_the_outer_claim() {
         ASKED="--lock door" bash inner; echo "inner: $?"
         # The shell replaces itself with its only command, so the outer script is the caller.
         bash -c 'sluice release -n $NS --claim "$SLUICE_CLAIM"'"#;
-    let (code, out, stderr) = run_to_exit(script(&fixture, outer).current_dir(folder.path()));
+    let Output {
+        code,
+        stdout: out,
+        stderr,
+    } = run_to_exit(script(&fixture, outer).current_dir(folder.path()));
     let lines: Vec<&str> = out.lines().collect();
     assert_eq!(lines[..3], ["inner: 124", "inner: 2", "1"], "{out}{stderr}");
     assert_eq!(lines[3], "inner works", "{out}{stderr}");

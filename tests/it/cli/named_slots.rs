@@ -6,21 +6,23 @@ use sluice_testenv::Page;
 use super::acquire::script;
 use super::output_json;
 use super::ui::wait_for_text;
-use crate::support::Fixture;
 use crate::support::browser::Browser;
-use crate::support::tools::run_to_exit;
+use crate::support::{Fixture, Output, run_to_exit};
 
 /// Runs a command that must succeed, and returns its stderr.
 fn notes(fixture: &Fixture, line: &str) -> String {
-    let (code, _, stderr) = run_to_exit(&mut fixture.sluice_command(line));
+    let Output { code, stderr, .. } = run_to_exit(&mut fixture.sluice_command(line));
     assert_eq!(code, Some(0), "{line}: {stderr}");
     stderr
 }
 
 /// Asserts that a command fails with the exit code `code` and a message that contains `expected`.
 fn assert_fails(fixture: &Fixture, line: &str, code: i32, expected: &str) {
-    let (actual, _, stderr) =
-        run_to_exit(&mut fixture.bare_sluice_command(&in_namespace(fixture, line)));
+    let Output {
+        code: actual,
+        stderr,
+        ..
+    } = run_to_exit(&mut fixture.bare_sluice_command(&in_namespace(fixture, line)));
     assert_eq!(actual, Some(code), "{line}: {stderr}");
     assert!(stderr.contains(expected), "{line}: {stderr}");
 }
@@ -160,8 +162,11 @@ async fn workers_name_is_paused_in_its_family() {
         json!({"w:0": "ECC errors", "2": ""})
     );
     let run = "run --slots gpu=2 --worker w --timeout 60s -- printenv SLUICE_SLOT_NAMES_GPU";
-    let (_, names, stderr) =
-        run_to_exit(&mut fixture.bare_sluice_command(&in_namespace(&fixture, run)));
+    let Output {
+        stdout: names,
+        stderr,
+        ..
+    } = run_to_exit(&mut fixture.bare_sluice_command(&in_namespace(&fixture, run)));
     assert_eq!(names, "1,3\n", "{stderr}");
 
     assert_fails(
@@ -183,7 +188,8 @@ async fn workers_name_is_paused_in_its_family() {
             fixture.namespace()
         );
         // Completion returns no candidates if the server takes more than two seconds.
-        let completes = async || run_to_exit(&mut fixture.bare_sluice_command(&line)).1 == expected;
+        let completes =
+            async || run_to_exit(&mut fixture.bare_sluice_command(&line)).stdout == expected;
         fixture.wait_for(&line, completes).await;
     }
     fixture.run_sluice("resume gpu:w --name 0");
@@ -242,7 +248,11 @@ async fn commands_and_scripts_receive_only_their_own_names() {
     for (key, names) in [("env", "amber"), ("a-b", "x"), ("a.b", "y")] {
         fixture.run_sluice(&format!("create {key} --names {names}"));
     }
-    let (code, stdout, stderr) = run_to_exit(&mut script(
+    let Output {
+        code,
+        stdout,
+        stderr,
+    } = run_to_exit(&mut script(
         &fixture,
         r#"
         set -e

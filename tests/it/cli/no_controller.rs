@@ -1,7 +1,7 @@
 //! Tests CLI output when no controller is running, so limits and pods still carry the last state
 //! that was written.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use serde_json::{Value, json};
 
@@ -10,8 +10,7 @@ use super::live::open;
 use super::output_json;
 use super::run::run;
 use super::ui::wait_for_text;
-use crate::support::tools::run_to_exit;
-use crate::support::{Fixture, PodFacts as _};
+use crate::support::{Fixture, Output, PodFacts as _, run_to_exit};
 
 /// The prefix of every command's first message.
 const NO_GRANTS_NOTE: &str = "nothing has been granted since ";
@@ -67,7 +66,7 @@ async fn commands_lead_with_the_missing_controller() {
                 &format!("{line} to report the missing controller first"),
                 async || {
                     run_to_exit(&mut fixture.sluice_command(line))
-                        .2
+                        .stderr
                         .starts_with(&first)
                 },
             )
@@ -83,7 +82,7 @@ async fn commands_lead_with_the_missing_controller() {
         limits.contains("NoController") && !limits.contains("True"),
         "{limits}"
     );
-    let (code, _, stderr) = run(&fixture, "run --slots one --timeout 2s", "true");
+    let Output { code, stderr, .. } = run(&fixture, "run --slots one --timeout 2s", "true");
     assert_eq!(code, Some(125), "{stderr}");
     let all_report_it = stderr
         .lines()
@@ -135,7 +134,7 @@ async fn unserved_namespace_is_reported(fixture: &Fixture) {
     let (_, results) = findings(fixture, "check");
     assert!(results.contains(&"pods failed".to_owned()), "{results:?}");
 
-    let (code, _, stderr) =
+    let Output { code, stderr, .. } =
         run_to_exit(&mut fixture.bare_sluice_command(fix.strip_prefix("sluice ").unwrap()));
     assert_eq!(code, Some(0), "{fix}: {stderr}");
     assert!(!fixture.get_pod("b").await.is_gated());

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use super::run::{COMMAND_TIMEOUT, IGNORES_SIGTERM, Running, UNTIL_GO, is_alive, send_signal};
 use super::{column, output_json};
-use crate::support::{Fixture, Link, Proxy};
+use crate::support::{Fixture, Link, Proxy, sleep_until};
 
 /// Returns a script that records whether the process with this ID is alive. A zombie counts as dead, because its
 /// stopped parent cannot reap it.

@@ -4,8 +4,7 @@
 use serde_json::json;
 
 use super::acquire::script;
-use crate::support::Fixture;
-use crate::support::tools::run_to_exit;
+use crate::support::{Fixture, Output, run_to_exit};
 
 #[tokio::test]
 async fn ineffective_options_cause_a_warning() {
@@ -61,7 +60,7 @@ async fn ineffective_options_cause_a_warning() {
         (create, "--reserve-after-seconds 5 --settle-seconds 5", ""),
     ] {
         let text = format!("sluice {command} -n $NS {rest}; exit");
-        let (code, _, stderr) = run_to_exit(&mut script(&fixture, &text));
+        let Output { code, stderr, .. } = run_to_exit(&mut script(&fixture, &text));
         assert_eq!(code, Some(0), "{text}: {stderr}");
         let count = stderr.matches(&format!("warning: {warning}")).count();
         assert_eq!(count, usize::from(!warning.is_empty()), "{text}: {stderr}");

@@ -12,8 +12,7 @@ use std::time::{Duration, Instant};
 
 use super::holder_of;
 use super::run::{Running, UNTIL_GO, is_alive, under};
-use crate::support::tools::run_to_exit;
-use crate::support::{Fixture, repository};
+use crate::support::{Fixture, Output, repository, run_to_exit, sleep_until};
 
 /// Longest time from the loss of the slots until `sluice` would have killed the command.
 const GRACE: Duration = Duration::from_secs(6);
@@ -23,7 +22,8 @@ fn preload_prefix(directory: &Path) -> String {
     let library = directory.join("other_user.so");
     let mut cc = Command::new("cc");
     cc.args(["-shared", "-fPIC", "-o"]).arg(&library);
-    let (code, _, stderr) = run_to_exit(cc.arg(repository().join("tests/it/cli/other_user.c")));
+    let Output { code, stderr, .. } =
+        run_to_exit(cc.arg(repository().join("tests/it/cli/other_user.c")));
     assert_eq!(code, Some(0), "{stderr}");
     format!("env 'LD_PRELOAD={}'", library.display())
 }

@@ -2,14 +2,14 @@
 //! `--if-unavailable`, and releases. `tests/workloads` tests the SDK's timing.
 
 use std::process::Command;
+use std::time::Duration;
 
 use serde_json::json;
 
 use super::lost::lose;
 use super::output_json;
 use super::run::{Running, UNTIL_GO};
-use crate::support::tools::run_to_exit;
-use crate::support::{Fixture, Link, Proxy};
+use crate::support::{Fixture, Link, Output, Proxy, run_to_exit};
 
 fn through(proxy: &Proxy, fixture: &Fixture, line: &str) -> Command {
     let mut command = fixture.sluice_command(line);
@@ -62,8 +62,11 @@ async fn options_that_cannot_work_are_rejected() {
         ("run --slots env --on-loss continue", "has slot names"),
         ("run --slots gpu --lease 20s --grace 11s", "maximum of 10 s"),
     ] {
-        let (code, out, stderr) =
-            run_to_exit(fixture.sluice_command(line).args(["--", "echo", "ran"]));
+        let Output {
+            code,
+            stdout: out,
+            stderr,
+        } = run_to_exit(fixture.sluice_command(line).args(["--", "echo", "ran"]));
         assert!(
             code != Some(0) && out.is_empty() && stderr.contains(cause),
             "{stderr}"
@@ -100,7 +103,11 @@ async fn command_proceeds_only_in_an_outage() {
     let proxy = Proxy::to_server(&fixture);
     let line = "run --slots gpu --if-unavailable proceed";
     let proceeds = |cause: &str| {
-        let (code, out, stderr) = run_to_exit(through(&proxy, &fixture, line).args([
+        let Output {
+            code,
+            stdout: out,
+            stderr,
+        } = run_to_exit(through(&proxy, &fixture, line).args([
             "--",
             "printenv",
             "SLUICE_BYPASSED",
@@ -166,7 +173,7 @@ async fn release_is_retried_and_reports_slots_that_stay_held() {
             &format!("release claim/demo --wait-seconds {wait}"),
         )
     };
-    let (code, _, stderr) = run_to_exit(&mut release("1s"));
+    let Output { code, stderr, .. } = run_to_exit(&mut release("1s"));
     assert!(
         code == Some(1) && stderr.contains("the slots are still held"),
         "{stderr}"
@@ -231,7 +238,7 @@ async fn expired_grant_is_requeued_unless_it_may_be_superseded() {
     wait_for_expiries(&fixture, 3).await;
     proxy.set(Link::Healthy);
     for (command, expected) in commands {
-        let (code, _, stderr) = command.await.unwrap();
+        let Output { code, stderr, .. } = command.await.unwrap();
         assert_eq!(code, Some(expected), "{stderr}");
     }
     fixture.run_sluice("release claim/plain");
@@ -247,7 +254,7 @@ async fn joined_hold_that_gives_up_leaves_the_claim_to_its_creator() {
     fixture.wait_for_queue_length("gpu", 1).await;
     fixture.assert_sluice_fails("hold gpu --for 1m --id ci --timeout 2s");
     fixture.terminate_pod("first").await;
-    let (code, _, stderr) = creator.await.unwrap();
+    let Output { code, stderr, .. } = creator.await.unwrap();
     assert_eq!(code, Some(0), "{stderr}");
     fixture.run_sluice("release claim/ci");
     fixture.finish().await;
@@ -263,7 +270,11 @@ async fn untrusted_certificate_is_no_outage() {
     std::fs::write(&file, config.to_string()).unwrap();
     let mut command =
         fixture.sluice_command("run --slots gpu --if-unavailable proceed -- echo ran");
-    let (code, out, stderr) = run_to_exit(command.env("KUBECONFIG", file.path()));
+    let Output {
+        code,
+        stdout: out,
+        stderr,
+    } = run_to_exit(command.env("KUBECONFIG", file.path()));
     assert!(
         code == Some(123) && out.is_empty() && stderr.contains("certificate"),
         "{stderr}"

@@ -8,11 +8,10 @@ use futures::future::join_all;
 use tempfile::TempDir;
 
 use super::acquire::script;
-use super::hold::outcome;
 use super::lost::lose;
 use super::run::{Running, is_alive, send_signal, wait_for_line_in};
-use crate::support::Fixture;
-use crate::support::tools::{require_pid_namespaces, run_to_exit};
+use crate::support::tools::require_pid_namespaces;
+use crate::support::{Fixture, Output, run_async, run_to_exit};
 
 /// A program that runs until the file `go` exists or its folder is removed.
 const WORK: &str = "echo $$ > pid; while [ -e work ] && [ ! -e go ]; do sleep 0.1; done";
@@ -70,7 +69,7 @@ impl Script {
 /// Returns the exit code of a command that waits for the slot of a limit.
 async fn try_run(fixture: &Fixture, limit: &str, timeout: &str) -> Option<i32> {
     let line = format!("run --slots {limit} --timeout {timeout} -- true");
-    let (code, _) = outcome(fixture.sluice_command(&line)).await;
+    let Output { code, .. } = run_async(fixture.sluice_command(&line)).await;
     code
 }
 
@@ -165,7 +164,7 @@ async fn next_script_of_a_container_does_not_delay_the_release() {
         [ "$(id -u)" = 0 ] || box="$box --user --map-root-user"
         $box setsid bash -c 'bash -c "$0" && bash -c "$0"; exit' \
             'sluice acquire -n $NS --parent $$ --slots gpu --timeout 30s; exit'"#;
-    let (code, _, stderr) = run_to_exit(&mut script(&fixture, text));
+    let Output { code, stderr, .. } = run_to_exit(&mut script(&fixture, text));
     assert_eq!(code, Some(0), "{stderr}");
     fixture.finish().await;
 }

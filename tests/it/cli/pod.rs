@@ -7,8 +7,7 @@ use super::column;
 use super::no_overlap::liveness_probe;
 use super::output_json;
 use super::run::{IGNORES_SIGTERM, Running, UNTIL_GO, is_alive};
-use crate::support::Fixture;
-use crate::support::tools::run_to_exit;
+use crate::support::{Fixture, Output, run_to_exit};
 
 /// Starts `sluice run --pod` with a script, as a container of this pod would.
 fn start(fixture: &Fixture, uid: &str, script: &str) -> Running {
@@ -60,7 +59,7 @@ async fn run_with_pod_names_the_missing_variable() {
         .await;
     let mut command = fixture.bare_sluice_command("run --pod --slots gpu -- true");
     command.env("SLUICE_POD_NAME", "w");
-    let (code, _, stderr) = run_to_exit(command.env_remove("SLUICE_POD_UID"));
+    let Output { code, stderr, .. } = run_to_exit(command.env_remove("SLUICE_POD_UID"));
     assert_eq!(code, Some(2), "{stderr}");
     assert!(
         stderr.contains("--pod: failed to identify the pod: SLUICE_POD_UID is not set"),

@@ -1,11 +1,11 @@
 //! Tests that query commands report the actual state: counts, holders, the controller's queue order
 //! and wait reasons.
 
+use insta::assert_snapshot;
 use serde_json::json;
 
 use super::{column, output_json};
-use crate::support::tools::words;
-use crate::support::{Fixture, PodFacts as _};
+use crate::support::{Fixture, PodFacts as _, run_to_exit};
 
 #[tokio::test]
 async fn limits_and_locks_are_listed_with_usage() {
@@ -16,17 +16,7 @@ async fn limits_and_locks_are_listed_with_usage() {
     fixture.pod("b").slots("gpu").create().await;
     fixture.wait_for_queue_length("gpu", 1).await;
 
-    let text = fixture.run_sluice("limits");
-    let lines = text.lines().map(|it| words(it).join(" "));
-    assert_eq!(
-        lines.collect::<Vec<_>>(),
-        [
-            "KEY SLOTS IN-USE WAITING MODE READY REASON",
-            "gpu 2 2 1 Active True Granting",
-            "lock/door - 1 0 Active True Granting",
-        ],
-        "{text}"
-    );
+    assert_snapshot!("limits", fixture.run_masked("limits"));
     let list = output_json(&fixture, "limits");
     assert_eq!(column(&list, "key"), ["gpu", "door"]);
     assert_eq!(column(&list, "inUse"), ["2", "1"]);
@@ -41,16 +31,13 @@ async fn limits_and_locks_are_listed_with_usage() {
     let own = everywhere.matches(fixture.namespace());
     assert_eq!(own.count(), 2, "{everywhere}");
 
-    let why = fixture.run_sluice("why climit/gpu");
-    assert!(why.contains("/gpu: Full\n"), "{why}");
+    assert_snapshot!("why_limit", fixture.run_masked("why climit/gpu"));
 
     let one = output_json(&fixture, "get gpu");
     assert_eq!(one["slots"], 2);
     assert_eq!(one["spec"]["order"], "Backfill");
     assert!(one["lastToken"].as_u64().unwrap() > 0);
-    let text = fixture.run_sluice("get lock/door");
-    let is_policy_row = |line: &str| words(line) == ["releasePolicy", "Presumed"];
-    assert!(text.lines().any(is_policy_row), "{text}");
+    assert_snapshot!("get_lock", fixture.run_masked("get lock/door"));
     fixture.finish().await;
 }
 
@@ -71,13 +58,7 @@ async fn holders_are_listed_with_the_phases_of_their_pods() {
     assert_eq!(column(&list, "adopted"), ["false", "false"]);
     assert_eq!(list["items"][1]["uid"], b.id());
     assert_eq!(list["items"][1]["token"], b.token("gpu").unwrap());
-    let text = fixture.run_sluice("holders --lock door");
-    let row: Vec<&str> = text.lines().nth(1).unwrap().split_whitespace().collect();
-    assert_eq!(
-        (row[1], row[2], row[7]),
-        ("a", "shared", "Running"),
-        "{text}"
-    );
+    assert_snapshot!("lock_holders", fixture.run_masked("holders --lock door"));
 
     // A running pod that was created without a gate is counted, although its slots do not fit.
     fixture.pod("past").ungated().slots("gpu=3").create().await;
@@ -92,10 +73,7 @@ async fn holders_are_listed_with_the_phases_of_their_pods() {
         .await;
     let list = output_json(&fixture, "holders gpu");
     assert!(column(&list, "name").contains(&"past".to_owned()), "{list}");
-    assert_eq!(
-        fixture.run_sluice("holders db"),
-        format!("limit {}/db has no holders\n", fixture.namespace())
-    );
+    assert_snapshot!("no_holders", fixture.run_masked("holders db"));
     fixture.finish().await;
 }
 
@@ -151,9 +129,7 @@ async fn queue_is_served_in_the_displayed_order() {
         .await;
     fixture.terminate_pod("aside").await;
     fixture.wait_for_granted("other").await;
-    let ns = fixture.namespace();
-    let nothing = format!("no pods or claims are waiting for limit {ns}/gpu\n");
-    assert_eq!(fixture.run_sluice("queue gpu"), nothing);
+    assert_snapshot!("empty_queue", fixture.run_masked("queue gpu"));
     fixture.finish().await;
 }
 
@@ -203,11 +179,7 @@ async fn why_reports_wait_reasons_and_held_slots() {
         message.starts_with(&format!("it has held 2 slots of limit {ns}/gpu since ")),
         "{message}"
     );
-    let text = fixture.run_sluice("why pod/second");
-    assert!(
-        text.contains(&format!("pod {ns}/second has been waiting for")),
-        "{text}"
-    );
+    assert_snapshot!("why_pod", fixture.run_masked("why pod/second"));
     let plain = fixture.pod("plain").ungated().create().await;
     assert_eq!(plain.annotation("sluice.dev/slots"), None);
     assert_eq!(why("plain").0, "NotOurs");
@@ -226,21 +198,11 @@ async fn crds_match_the_repository_and_top_requires_a_terminal() {
     let fixture = Fixture::builder("cli-local").controllers(0).start().await;
     let directory = tempfile::tempdir().unwrap();
     let mut crds = fixture.bare_sluice_command("crds --output");
-    assert!(
-        crds.arg(directory.path())
-            .output()
-            .unwrap()
-            .status
-            .success()
-    );
+    run_to_exit(crds.arg(directory.path())).expect_success("crds");
     let written = std::fs::read_to_string(directory.path().join("locks.yaml")).unwrap();
     assert_eq!(
         written,
         crate::support::read_repository_file("crds/locks.yaml")
     );
-    let stderr = fixture.assert_sluice_fails("top");
-    assert!(
-        stderr.contains("standard output is not a terminal"),
-        "{stderr}"
-    );
+    assert_snapshot!("top_without_terminal", fixture.run_masked("top"));
 }

@@ -7,8 +7,8 @@ use sluice_testenv::write_script;
 
 use super::output_json;
 use super::run::{Running, UNTIL_GO};
-use crate::support::tools::{Process, run_to_exit};
-use crate::support::{Fixture, Shell, commands};
+use crate::support::tools::Process;
+use crate::support::{Fixture, Output, Shell, commands, run_to_exit};
 
 /// Writes a script that prints these uses, and returns its path.
 fn script(folder: &tempfile::TempDir, uses: &str) -> String {
@@ -178,7 +178,11 @@ async fn process_counts_once_whatever_its_description() {
     );
     let count = |host: &str| {
         let line = report(&fixture, "matlab", &format!("echo {host} 2"));
-        let (_, output, notes) = run_to_exit(&mut fixture.bare_sluice_command(&line));
+        let Output {
+            stdout: output,
+            stderr: notes,
+            ..
+        } = run_to_exit(&mut fixture.bare_sluice_command(&line));
         output + &notes
     };
     for host in hosts {

@@ -3,11 +3,10 @@
 use std::os::unix::fs::symlink;
 use std::process::Command;
 
-use crate::support::repository;
-use crate::support::tools::run_to_exit;
+use crate::support::{Output, repository, run_to_exit};
 
 /// Runs `flexlm-users` for the feature `solver`, with an `lmutil` that prints `status`.
-fn flexlm_users(status: &str) -> (Option<i32>, String, String) {
+fn flexlm_users(status: &str) -> Output {
     // `lmutil lmstat …` runs `sh lmstat …`.
     let folder = tempfile::tempdir().unwrap();
     symlink("/bin/sh", folder.path().join("lmutil")).unwrap();
@@ -53,7 +52,11 @@ fn flexlm_users_finds_the_host_and_count_of_a_line() {
         let result = flexlm_users(&(feature(count) + &user(words, suffix)));
         assert_eq!(
             result,
-            (Some(0), format!("{host} {count}\n"), String::new())
+            Output {
+                code: Some(0),
+                stdout: format!("{host} {count}\n"),
+                stderr: String::new()
+            }
         );
     }
 }
@@ -75,10 +78,18 @@ fn flexlm_users_adds_up_to_the_totals_of_all_servers() {
     ] {
         assert_eq!(
             flexlm_users(&status),
-            (Some(0), expected.to_owned(), String::new())
+            Output {
+                code: Some(0),
+                stdout: expected.to_owned(),
+                stderr: String::new()
+            }
         );
     }
-    let (_, shared, warning) = flexlm_users(&(feature(1) + &user("ana desk-1 :0", "").repeat(2)));
+    let Output {
+        stdout: shared,
+        stderr: warning,
+        ..
+    } = flexlm_users(&(feature(1) + &user("ana desk-1 :0", "").repeat(2)));
     assert_eq!(shared, "desk-1 1\ndesk-1 0\n");
     assert!(warning.contains("exceed the total"), "{warning}");
 }
@@ -110,12 +121,16 @@ fn flexlm_users_prints_nothing_if_it_is_uncertain() {
             "cannot parse the line",
         ),
     ] {
-        let (code, output, error) = flexlm_users(&format!("{first}{rest}"));
+        let Output {
+            code,
+            stdout: output,
+            stderr: error,
+        } = flexlm_users(&format!("{first}{rest}"));
         assert_eq!((code, output.as_str()), (Some(1), ""), "{rest}");
         assert!(error.contains(cause), "{error}");
     }
     for status in ["", "Users of solver:  (Uncounted, node-locked)\n"] {
-        assert!(flexlm_users(status).2.contains("no server counts"));
+        assert!(flexlm_users(status).stderr.contains("no server counts"));
     }
 }
 
@@ -131,8 +146,9 @@ fn postgres_users_ignores_psqlrc_and_stops_at_its_permission_check() {
     command
         .args(["-c", "chmod +x psql && PATH=. \"$0\""])
         .current_dir(&folder);
-    let (_, arguments, _) =
-        run_to_exit(command.arg(repository().join("examples/outside/postgres-users")));
+    let Output {
+        stdout: arguments, ..
+    } = run_to_exit(command.arg(repository().join("examples/outside/postgres-users")));
     for expected in ["-X\n", "\nON_ERROR_STOP=1\n", "pg_has_role"] {
         assert!(arguments.contains(expected), "{arguments}");
     }

@@ -1,6 +1,8 @@
 //! Tests that events, statuses and the CLI agree on the state of a request, even for users with
 //! limited read access and when only the controller knows the cause.
 
+use std::time::Duration;
+
 use serde_json::{Value, json};
 use sluice::api::names;
 
@@ -8,8 +10,7 @@ use super::live::open;
 use super::run::Running;
 use super::ui::wait_for_text;
 use super::{column, output_json};
-use crate::support::tools::run_to_exit;
-use crate::support::{Fixture, PodFacts as _};
+use crate::support::{Fixture, Output, PodFacts as _, run_to_exit};
 
 /// Deadline for the controller to give up and report that its pod writes are denied, in seconds.
 const DENIAL_TIMEOUT_SECONDS: u64 = 150;
@@ -111,7 +112,11 @@ async fn tenant_gets_the_controllers_wait_reason() {
     let name = format!("claim/{}", claim.metadata.name.unwrap());
     let why_as_user = |subject: &str| -> Value {
         let mut command = own.sluice_command(&format!("why {subject} -o json"));
-        let (_, printed, stderr) = run_to_exit(command.env("KUBECONFIG", kubeconfig));
+        let Output {
+            stdout: printed,
+            stderr,
+            ..
+        } = run_to_exit(command.env("KUBECONFIG", kubeconfig));
         serde_json::from_str(&printed).expect(&stderr)
     };
     let explanation = why_as_user(&name);
@@ -153,7 +158,7 @@ async fn advice_unblocks_a_rolling_update() {
     let pod = fixture.pod("").slots("web");
     fixture.create_deployment("web", 3, pod).await;
     let no_surge = r#"{"spec":{"strategy":{"rollingUpdate":{"maxSurge":0,"maxUnavailable":1}}}}"#;
-    fixture.run_kubectl(&format!("patch deployment/web -p {no_surge}"));
+    fixture.run_kubectl(&format!("patch deployment/web -p '{no_surge}'"));
     fixture.wait_for_held_and_waiting("web", 2, 1).await;
     // No update is in progress: there are just more replicas than slots.
     let (_, message) = why(&fixture, "deployment.apps/web");
@@ -183,7 +188,7 @@ async fn advice_unblocks_a_rolling_update() {
             ))
         })
         .await;
-    fixture.run_kubectl(&format!("patch deployment/web -p {patch}"));
+    fixture.run_kubectl(&format!("patch deployment/web -p '{patch}'"));
     fixture
         .wait_for("a new pod to be running", async || {
             new().await.iter().any(|it| it.phase() == "Running")
@@ -293,7 +298,7 @@ async fn why_explains_pods_that_are_not_waiting() {
 async fn exit_codes_match_the_documentation() {
     let fixture = Fixture::with_limit("told-codes", "gpu", 1).await;
     fixture.create_ready_lock("deploy").await;
-    let code = |line: &str| run_to_exit(&mut fixture.bare_sluice_command(line)).0;
+    let code = |line: &str| run_to_exit(&mut fixture.bare_sluice_command(line)).code;
     let here = format!("-n {}", fixture.namespace());
     for (expected, lines) in [
         (

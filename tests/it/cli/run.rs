@@ -9,8 +9,7 @@ use std::time::Duration;
 use tempfile::TempDir;
 
 use super::{column, holder_of, output_json};
-use crate::support::Fixture;
-use crate::support::tools::{run_to_exit, words};
+use crate::support::{Fixture, Output, run_to_exit, words};
 
 /// Timeout for waiting on a command.
 pub(super) const COMMAND_TIMEOUT: Duration = Duration::from_secs(60);
@@ -105,8 +104,8 @@ pub(super) async fn wait_for_line_in(fixture: &Fixture, path: &Path) -> String {
 
 /// Wraps `command` so that `program` starts it.
 pub(super) fn under(program: &str, command: &Command) -> Command {
-    let words: Vec<&str> = words(program);
-    let mut whole = Command::new(words[0]);
+    let words = words(program);
+    let mut whole = Command::new(&words[0]);
     whole.args(&words[1..]).arg(command.get_program());
     whole.args(command.get_args());
     whole.envs(
@@ -137,9 +136,13 @@ fn code(status: ExitStatus) -> Option<i32> {
 }
 
 /// Runs a script to completion, and returns the exit code, stdout and stderr of `sluice`.
-pub(super) fn run(fixture: &Fixture, line: &str, script: &str) -> (Option<i32>, String, String) {
+pub(super) fn run(fixture: &Fixture, line: &str, script: &str) -> Output {
     let (status, out, stderr) = Running::start(fixture, line, script).wait();
-    (code(status), out, stderr)
+    Output {
+        code: code(status),
+        stdout: out,
+        stderr,
+    }
 }
 
 /// Returns the names of the namespace's claims.
@@ -168,7 +171,11 @@ async fn command_without_a_request_does_not_run() {
         "run --slots gpu --lock ''",
         "lock ''",
     ] {
-        let (code, out, stderr) = run(&fixture, request, "echo ran");
+        let Output {
+            code,
+            stdout: out,
+            stderr,
+        } = run(&fixture, request, "echo ran");
         assert_eq!((code, out.as_str()), (Some(2), ""), "{request}: {stderr}");
     }
 }
@@ -223,7 +230,11 @@ async fn every_outcome_of_run_has_its_exit_code() {
         ("run --slots GPU", "echo ran", 2, "--slots"),
         ("run --lease 1s", "echo ran", 2, ""),
     ] {
-        let (code, out, stderr) = run(&fixture, line, script);
+        let Output {
+            code,
+            stdout: out,
+            stderr,
+        } = run(&fixture, line, script);
         assert_eq!(
             (code, out.as_str()),
             (Some(expected), ""),
@@ -234,18 +245,22 @@ async fn every_outcome_of_run_has_its_exit_code() {
     let ns = fixture.namespace();
     for (program, expected) in [("/nowhere/program", 127), ("/etc/passwd", 126)] {
         let line = format!("{slots} -n {ns} -- {program}");
-        let (code, ..) = run_to_exit(&mut fixture.bare_sluice_command(&line));
+        let Output { code, .. } = run_to_exit(&mut fixture.bare_sluice_command(&line));
         assert_eq!(code, Some(expected), "{program}");
     }
     let mut lost = fixture.bare_sluice_command("run --slots gpu -- true");
     let lost = run_to_exit(lost.env("KUBECONFIG", "/nowhere/config"));
-    assert_eq!(lost.0, Some(125), "{lost:?}");
+    assert_eq!(lost.code, Some(125), "{lost:?}");
 
     let holder = Running::start(&fixture, slots, "echo > held; exec sleep 600");
     holder.wait_for_line(&fixture, "held").await;
     for timeout in ["0", "2s"] {
         let line = format!("{slots} --timeout {timeout}");
-        let (late, out, stderr) = run(&fixture, &line, "echo ran");
+        let Output {
+            code: late,
+            stdout: out,
+            stderr,
+        } = run(&fixture, &line, "echo ran");
         assert_eq!((late, out.as_str()), (Some(124), ""), "{timeout}: {stderr}");
         assert!(stderr.contains("gpu"), "{stderr}");
     }
@@ -311,13 +326,19 @@ async fn lock_is_exclusive_or_shared() {
     for reader in &readers {
         reader.wait_for_line(&fixture, "held").await;
     }
-    let (late, _, stderr) = run(&fixture, "lock door --timeout 0", "echo ran");
+    let Output {
+        code: late, stderr, ..
+    } = run(&fixture, "lock door --timeout 0", "echo ran");
     assert_eq!(late, Some(124), "{stderr}");
     for reader in readers {
         let (status, _, stderr) = reader.unblock_and_wait();
         assert_eq!(status.code(), Some(0), "{stderr}");
     }
-    let (code, out, stderr) = run(&fixture, "lock door", "echo $SLUICE_LOCK_TOKENS");
+    let Output {
+        code,
+        stdout: out,
+        stderr,
+    } = run(&fixture, "lock door", "echo $SLUICE_LOCK_TOKENS");
     assert_eq!(code, Some(0), "{stderr}");
     assert!(out.starts_with("door="), "{out}");
     fixture.finish().await;

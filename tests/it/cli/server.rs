@@ -7,8 +7,8 @@ use std::process::Command;
 use serde_json::{Value, json};
 
 use super::column;
-use crate::support::tools::{run_to_exit, search_path, tool};
-use crate::support::{Fixture, SLUICE};
+use crate::support::tools::{search_path, tool};
+use crate::support::{Fixture, Output, SLUICE, run_to_exit};
 
 #[tokio::test]
 async fn kubeconfig_context_and_namespace_match_kubectl() {
@@ -30,7 +30,11 @@ async fn kubeconfig_context_and_namespace_match_kubectl() {
     let keys = |more: &str| {
         let line = format!("limits -o json --kubeconfig {path} {more}");
         let mut command = fixture.bare_sluice_command(&line);
-        let (code, printed, stderr) = run_to_exit(command.env("KUBECONFIG", "/nowhere"));
+        let Output {
+            code,
+            stdout: printed,
+            stderr,
+        } = run_to_exit(command.env("KUBECONFIG", "/nowhere"));
         assert_eq!(code, Some(0), "{more}: {stderr}");
         column(&serde_json::from_str(&printed).unwrap(), "key")
     };
@@ -106,7 +110,7 @@ async fn errors_name_the_object_and_the_fix() {
     }
     let stranger = fixture.plane().kubeconfig_as("stranger", &[]).unwrap();
     let mut command = fixture.sluice_command("limits");
-    let (_, _, stderr) = run_to_exit(command.env("KUBECONFIG", stranger));
+    let Output { stderr, .. } = run_to_exit(command.env("KUBECONFIG", stranger));
     assert!(
         stderr.contains("failed to list concurrencylimits") && stderr.contains("sluice-viewer"),
         "{stderr}"
@@ -128,7 +132,11 @@ async fn tenant_output_respects_its_permissions() {
     let kubeconfig = own.create_user_with_rules(rules).await;
     let run = |line: &str| {
         let mut command = own.sluice_command(line);
-        let (code, out, stderr) = run_to_exit(command.env("KUBECONFIG", &kubeconfig));
+        let Output {
+            code,
+            stdout: out,
+            stderr,
+        } = run_to_exit(command.env("KUBECONFIG", &kubeconfig));
         assert_eq!(code, Some(0), "{line}: {stderr}");
         (out, stderr)
     };
@@ -165,7 +173,7 @@ async fn command_works_as_a_kubectl_plugin() {
     let folder = tempfile::tempdir().unwrap();
     let plugin = folder.path().join("kubectl-sluice");
     symlink(&*SLUICE, &plugin).unwrap();
-    let (_, help, _) = run_to_exit(Command::new(&plugin).args(["queue", "--help"]));
+    let Output { stdout: help, .. } = run_to_exit(Command::new(&plugin).args(["queue", "--help"]));
     assert!(help.contains("Usage: kubectl sluice queue"), "{help}");
     assert!(help.contains("\n  kubectl sluice queue matlab"), "{help}");
     let path = std::env::join_paths(
@@ -178,18 +186,23 @@ async fn command_works_as_a_kubectl_plugin() {
         .plane()
         .kubectl(&["sluice", "limits", "-n", fixture.namespace()])
         .unwrap();
-    let (_, limits, stderr) = run_to_exit(kubectl.env("PATH", path));
+    let Output {
+        stdout: limits,
+        stderr,
+        ..
+    } = run_to_exit(kubectl.env("PATH", path));
     assert!(limits.contains("gpu"), "{stderr}");
 
     for shell in ["elvish", "powershell"] {
         let mut completion = fixture.bare_sluice_command(&format!("completion {shell}"));
-        let (_, script, _) = run_to_exit(&mut completion);
+        let Output { stdout: script, .. } = run_to_exit(&mut completion);
         assert!(script.contains("holders"), "{shell}: {script}");
     }
     let plain = fixture.run_sluice("get gpu");
     assert!(!plain.contains('\u{1b}'), "{plain:?}");
     for (variable, is_coloured) in [("CLICOLOR_FORCE", true), ("NO_COLOR", false)] {
-        let (_, stdout, _) = run_to_exit(fixture.sluice_command("get gpu").env(variable, "1"));
+        let Output { stdout, .. } =
+            run_to_exit(fixture.sluice_command("get gpu").env(variable, "1"));
         assert_eq!(
             stdout.contains('\u{1b}'),
             is_coloured,
@@ -229,7 +242,7 @@ async fn shells_complete_object_names() {
                     shell.args(["-c", script]).env("LINE", &line);
                     shell.env("PATH", &folders).env("HOME", home.path());
                     shell.env("KUBECONFIG", fixture.plane().kubeconfig());
-                    run_to_exit(&mut shell).1.trim() == completed
+                    run_to_exit(&mut shell).stdout.trim() == completed
                 })
                 .await;
         }

@@ -4,13 +4,16 @@
 use serde_json::json;
 
 use super::acquire::script;
-use crate::support::Fixture;
-use crate::support::tools::run_to_exit;
+use crate::support::{Fixture, Output, run_to_exit};
 
 /// Runs each script, and checks its exit code and that its output has one string but not another.
 pub(super) fn check(fixture: &Fixture, cases: &[(&str, i32, &str, &str)]) {
     for (text, expected, present, absent) in cases {
-        let (code, stdout, stderr) = run_to_exit(&mut script(fixture, text));
+        let Output {
+            code,
+            stdout,
+            stderr,
+        } = run_to_exit(&mut script(fixture, text));
         let output = stdout + &stderr;
         assert!(
             code == Some(*expected) && output.contains(present) && !output.contains(absent),

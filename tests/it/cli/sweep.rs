@@ -16,10 +16,9 @@ use serde_json::json;
 use sluice::api::claim::{ClaimKind, ClaimPhase};
 use sluice::client::{AcquireError, Client, LockError, LockManager as _, configuration_of};
 
-use super::hold::outcome;
 use super::http_proxy::{Fault, Faults, HttpProxy};
 use super::run::send_signal;
-use crate::support::{Fixture, ProxyResponse, phase_of};
+use crate::support::{Fixture, Output, ProxyResponse, phase_of, run_async};
 
 const FAULTS: [Fault; 6] = [
     Fault::Replaced(ProxyResponse::Throttled),
@@ -75,15 +74,19 @@ impl Run<'_> {
         let run = || {
             let mut command = self.proxy.sluice(self.fixture, &line);
             command.env("SLUICE_WORKER", "Worker_1");
-            outcome(command)
+            run_async(command)
         };
 
-        let (mut code, mut stderr) = run().await;
+        let Output {
+            mut code,
+            mut stderr,
+            ..
+        } = run().await;
         let is_release = line.starts_with("release");
         let denied = if is_release { 1 } else { 123 };
         if self.is_denied_once && code == Some(denied) {
             assert!(!stderr.is_empty(), "{line} failed silently");
-            (code, stderr) = run().await;
+            Output { code, stderr, .. } = run().await;
             // If only the confirmation was denied, there is nothing left to release.
             if is_release && code == Some(1) && self.open_claims().await.is_empty() {
                 return;
@@ -117,7 +120,7 @@ impl Run<'_> {
 
     async fn direct(&self, line: &str) {
         let line = line.replace("NAME", &self.name);
-        let (code, stderr) = outcome(self.fixture.sluice_command(&line)).await;
+        let Output { code, stderr, .. } = run_async(self.fixture.sluice_command(&line)).await;
         assert_eq!(code, Some(0), "{line}: {stderr}");
     }
 

@@ -8,7 +8,7 @@ use std::process::{Command, Stdio};
 use futures::{StreamExt as _, stream};
 
 use crate::support::tools::{require_pid_namespaces, search_path, tool};
-use crate::support::{Fixture, SLUICE, repository};
+use crate::support::{Fixture, SLUICE, repository, run_to_exit};
 
 /// Number of situations that run concurrently. They mostly sleep.
 const CONCURRENCY: usize = 6;
@@ -26,7 +26,8 @@ fn situations(text: &str) -> Vec<String> {
 fn observed(name: &str, run: &str, kubeconfig: &std::path::Path) -> String {
     let folder = tempfile::tempdir().unwrap();
     let file = repository().join("tests/it/cli/transparency/situations.sh");
-    let output = Command::new("timeout")
+    let mut command = Command::new("timeout");
+    command
         .args(["-k", "1", TIMEOUT_SECONDS, "bash"])
         .arg(file)
         .arg(name)
@@ -36,10 +37,8 @@ fn observed(name: &str, run: &str, kubeconfig: &std::path::Path) -> String {
         .current_dir(folder.path())
         .stdin(Stdio::null())
         // Shells report process IDs on stderr, which differ each time.
-        .stderr(Stdio::null())
-        .output()
-        .unwrap();
-    String::from_utf8_lossy(&output.stdout).into_owned()
+        .stderr(Stdio::null());
+    run_to_exit(&mut command).stdout
 }
 
 #[tokio::test]

@@ -6,8 +6,7 @@ use kube::api::{Patch, PatchParams};
 use serde_json::json;
 
 use super::output_json;
-use crate::support::tools::run_to_exit;
-use crate::support::{Fixture, PodFacts as _};
+use crate::support::{Fixture, Output, PodFacts as _, run_to_exit};
 
 /// Returns the arguments of the `sluice release` that is recommended for a holder of the limit `strict`.
 fn release(fixture: &Fixture, holder: &Pod) -> String {
@@ -20,7 +19,11 @@ fn release(fixture: &Fixture, holder: &Pod) -> String {
 
 /// Returns the standard output and standard error of a command, whatever its exit code.
 fn output(fixture: &Fixture, line: &str) -> String {
-    let (_, out, error) = run_to_exit(&mut fixture.sluice_command(line));
+    let Output {
+        stdout: out,
+        stderr: error,
+        ..
+    } = run_to_exit(&mut fixture.sluice_command(line));
     out + &error
 }
 
@@ -36,7 +39,11 @@ async fn holder_awaiting_proof_is_reported_with_a_working_fix() {
         .await;
     fixture.wait_for_queue_length("strict", 1).await;
     let fix = release(&fixture, &holder);
-    assert!(!output(&fixture, "why deploy/web").contains("sluice release"));
+    assert!(
+        !fixture
+            .run_sluice("why deploy/web")
+            .contains("sluice release")
+    );
 
     let all_report = |problem: &str| {
         let commands = [
@@ -69,7 +76,11 @@ async fn holder_awaiting_proof_is_reported_with_a_working_fix() {
         json!([{"apiGroups": ["sluice.dev"], "resources": ["*"], "verbs": ["get", "list"]}]);
     let kubeconfig = fixture.create_user_with_rules(rules).await;
     let mut why = fixture.sluice_command("why climit/strict");
-    let (code, text, notes) = run_to_exit(why.env("KUBECONFIG", kubeconfig));
+    let Output {
+        code,
+        stdout: text,
+        stderr: notes,
+    } = run_to_exit(why.env("KUBECONFIG", kubeconfig));
     assert_eq!(code, Some(0), "{notes}");
     assert!(!text.contains("terminated"), "{text}");
     assert!(
@@ -87,7 +98,11 @@ async fn holder_awaiting_proof_is_reported_with_a_working_fix() {
     // The test command already has `-n`.
     fixture.run_sluice(&fix.replace(&format!(" -n {}", fixture.namespace()), ""));
     fixture.wait_for_held_and_waiting("strict", 1, 0).await;
-    assert!(!output(&fixture, "check").contains(holder.id()));
+    // The check fails, because the shared control plane has no admission policies.
+    let check = run_to_exit(&mut fixture.sluice_command("check"));
+    assert_eq!(check.code, Some(1), "{check}");
+    assert!(check.stdout.contains("limits"), "{check}");
+    assert!(!check.to_string().contains(holder.id()), "{check}");
     fixture.finish().await;
 }
 

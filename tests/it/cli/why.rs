@@ -6,9 +6,8 @@ use sluice_testenv::Page;
 
 use super::output_json;
 use super::ui::wait_for_text;
-use crate::support::Fixture;
 use crate::support::browser::Browser;
-use crate::support::tools::run_to_exit;
+use crate::support::{Fixture, Output, run_to_exit};
 
 #[tokio::test]
 async fn hold_is_displayed_with_its_user_reason_and_end() {
@@ -44,7 +43,11 @@ async fn hold_is_displayed_with_its_user_reason_and_end() {
         "why next",
         "why staging",
     ] {
-        let (_, out, notes) = run_to_exit(fixture.sluice_command(line).env("TZ", "JST-9"));
+        let Output {
+            stdout: out,
+            stderr: notes,
+            ..
+        } = run_to_exit(fixture.sluice_command(line).env("TZ", "JST-9"));
         let text = out + &notes;
         for part in ["ana", "demo", &local.to_string()] {
             assert!(text.contains(part), "{line}: no {part} in {text}");
@@ -93,8 +96,11 @@ async fn hold_is_hidden_without_read_permission() {
     let rules = json!([{"apiGroups": ["*"], "resources": ["*"], "verbs": ["get", "list"]}]);
     let kubeconfig = own.create_user_with_rules(rules).await;
     for line in ["why next", "why gpu", "holders gpu", "queue gpu"] {
-        let (code, out, notes) =
-            run_to_exit(own.sluice_command(line).env("KUBECONFIG", &kubeconfig));
+        let Output {
+            code,
+            stdout: out,
+            stderr: notes,
+        } = run_to_exit(own.sluice_command(line).env("KUBECONFIG", &kubeconfig));
         assert_eq!(code, Some(0), "{line}: {notes}");
         assert!(!(out + &notes).contains("merger"), "{line}");
     }
@@ -142,7 +148,7 @@ async fn why_and_check_name_the_deployment_beside_which_a_request_cannot_fit() {
     fixture.patch_pod("web-5d4f-abcde", owned).await;
     fixture.wait_for_granted("web-5d4f-abcde").await;
     fixture.run_kubectl(
-        r#"patch pod web-5d4f-abcde --subresource=status --patch={"status":{"phase":"Running"}}"#,
+        r#"patch pod web-5d4f-abcde --subresource=status --patch='{"status":{"phase":"Running"}}'"#,
     );
     fixture.pod("large").slots("gpu=2").create().await;
     fixture.wait_for_queue_length("gpu", 1).await;
@@ -153,7 +159,8 @@ async fn why_and_check_name_the_deployment_beside_which_a_request_cannot_fit() {
         format!("cannot start while limit {namespace}/gpu is held by Deployment {namespace}/web,");
     let why = fixture.run_sluice("why large");
     assert!(why.contains(&cause), "{why}");
-    let (_, check, _) = run_to_exit(&mut fixture.bare_sluice_command("check -o json"));
+    let Output { stdout: check, .. } =
+        run_to_exit(&mut fixture.bare_sluice_command("check -o json"));
     assert!(
         check.contains(&format!("pod {namespace}/large {cause}")),
         "{check}"
@@ -192,7 +199,8 @@ async fn mistakes_in_names_and_annotations_are_explained() {
         .await;
     fixture.run_kubectl("annotate deployment api sluice.dev/slots=warehouse");
     let is_reported = async || {
-        let (_, text, _) = run_to_exit(&mut fixture.sluice_command("why deploy/api"));
+        let Output { stdout: text, .. } =
+            run_to_exit(&mut fixture.sluice_command("why deploy/api"));
         text.contains("outside its pod template")
     };
     fixture
@@ -221,7 +229,7 @@ async fn fix_for_a_corrected_template_starts_the_workload() {
         let fix = format!("suggested fix: {command}");
         let is_suggested = async || {
             run_to_exit(&mut fixture.sluice_command(line))
-                .1
+                .stdout
                 .contains(&fix)
         };
         fixture.wait_for(&fix, is_suggested).await;

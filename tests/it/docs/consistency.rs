@@ -2,27 +2,11 @@
 //! exists, every link resolves to a document and heading, and every reason and metric is
 //! documented.
 
-use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use sluice::ledger::Reason;
 
-use crate::support::{read_repository_file, repository};
-
-/// Recursively collects the files with this extension in a directory.
-pub(crate) fn files(folder: &Path, suffix: &str, found: &mut Vec<PathBuf>) {
-    for entry in std::fs::read_dir(folder).unwrap() {
-        let path = entry.unwrap().path();
-        if path.is_dir() {
-            files(&path, suffix, found);
-        } else if path
-            .extension()
-            .is_some_and(|extension| extension == suffix)
-        {
-            found.push(path);
-        }
-    }
-}
+use crate::support::{Markdown, files, read_page, read_repository_file, repository};
 
 /// The prefixes of the module paths in `tests/failures.md`, and the directories in which the rest of a path starts.
 const MODULE_ROOTS: [(&str, &str); 8] = [
@@ -91,11 +75,9 @@ fn test_cited_in_another_module_is_detected() {
 
 #[test]
 fn tests_cited_in_failures_md_exist() {
-    let text = read_repository_file("tests/failures.md");
-    let named: Vec<&str> = text
-        .split('`')
-        .skip(1)
-        .step_by(2)
+    let page = read_page("tests/failures.md");
+    let named: Vec<&str> = page
+        .spans()
         .filter(|word| word.contains("::") && !word.contains([' ', '…', '<']))
         .filter(|word| !word.ends_with("::"))
         .collect();
@@ -248,8 +230,7 @@ fn documented_chart_values_exist() {
     let values: serde_json::Value = serde_yaml::from_str(&values).unwrap();
     let (mut known, mut unknown) = (0, Vec::new());
     for document in documents() {
-        let text = std::fs::read_to_string(&document).unwrap();
-        for word in text.split('`').skip(1).step_by(2) {
+        for word in parse(&document).spans() {
             let path = word.split([':', '=', ' ']).next().unwrap_or_default();
             let Some((section, key)) = path.split_once('.') else {
                 continue;
@@ -266,21 +247,8 @@ fn documented_chart_values_exist() {
     assert!(known > 15, "only {known} values are named");
 }
 
-/// Returns the anchors that GitHub generates for a document's headings.
-fn anchors(text: &str) -> BTreeSet<String> {
-    let mut is_code = false;
-    let mut anchors = BTreeSet::new();
-    for line in text.lines() {
-        is_code ^= line.starts_with("```");
-        if let Some(heading) = line.strip_prefix('#').filter(|_| !is_code) {
-            let heading = heading.trim_start_matches('#').trim().to_lowercase();
-            let kept = heading
-                .chars()
-                .filter(|it| it.is_alphanumeric() || " -_".contains(*it));
-            anchors.insert(kept.collect::<String>().replace(' ', "-"));
-        }
-    }
-    anchors
+fn parse(document: &Path) -> Markdown {
+    Markdown::parse(&std::fs::read_to_string(document).unwrap())
 }
 
 /// Returns whether a link in `document` resolves to a file and, if it has an anchor, to a heading.
@@ -293,7 +261,7 @@ fn link_resolves(link: &str, document: &Path) -> bool {
         "" => document.to_owned(),
         _ => document.parent().unwrap().join(target),
     };
-    let has_heading = || anchors(&std::fs::read_to_string(&target).unwrap()).contains(anchor);
+    let has_heading = || parse(&target).anchors().contains(anchor);
     target.exists() && (anchor.is_empty() || has_heading())
 }
 
@@ -301,9 +269,7 @@ fn link_resolves(link: &str, document: &Path) -> bool {
 fn every_link_resolves() {
     let mut broken = Vec::new();
     for document in documents() {
-        let text = std::fs::read_to_string(&document).unwrap();
-        let links = text.split("](").skip(1);
-        for link in links.filter_map(|rest| rest.split(')').next()) {
+        for link in parse(&document).links() {
             if !link_resolves(link, &document) {
                 broken.push(format!("{} -> {link}", document.display()));
             }

@@ -1,7 +1,7 @@
 //! Runs the commands in docs/holds.md, and checks that they behave as documented.
 
 use crate::cli::hold::assert_ends_in_hours;
-use crate::support::{Fixture, Shell, commands, read_repository_file};
+use crate::support::{Fixture, Shell, commands, read_page};
 
 const PAGE: &str = "docs/holds.md";
 /// The random name of the first hold, as the page shows it.
@@ -11,34 +11,35 @@ const EXAMPLE: &str = "hold-7xk2p";
 async fn examples_work_as_documented() {
     let fixture = Fixture::new("cli-holds-page").await;
     let shell = Shell::open(fixture.plane(), fixture.namespace()).await;
-    let mut name = EXAMPLE.to_owned();
-    for line in commands(PAGE).iter().filter(|it| !it.contains("$PIPELINE")) {
-        let printed = shell.run(&line.replace(EXAMPLE, &name)).await;
-        if line.starts_with("sluice hold staging") {
-            let (claim, rest) = printed.split_once(' ').unwrap();
-            claim.strip_prefix("claim/").unwrap().clone_into(&mut name);
-            assert!(
-                rest.starts_with("holds staging (amber) until "),
-                "{printed}"
-            );
-            assert_ends_in_hours(&fixture, &name, 4).await;
-        } else if line.starts_with("sluice holders") {
-            assert!(
-                printed.contains(&name) && printed.contains("demo"),
-                "{printed}"
-            );
-        } else if line.starts_with("sluice hold claim/") {
-            assert_ends_in_hours(&fixture, &name, 6).await;
-        }
-    }
-    assert_ne!(name, EXAMPLE);
+    let mut lines = commands(PAGE);
+    lines.retain(|it| !it.contains("$PIPELINE"));
+    let [create, hold, holders, extend, release, create_lock] = lines.try_into().unwrap();
+
+    shell.run(&create).await;
+    let printed = shell.run(&hold).await;
+    let (claim, rest) = printed.split_once(' ').unwrap();
+    let name = claim.strip_prefix("claim/").unwrap();
+    assert!(
+        rest.starts_with("holds staging (amber) until "),
+        "{printed}"
+    );
+    assert_ends_in_hours(&fixture, name, 4).await;
+
+    let printed = shell.run(&holders).await;
+    assert!(
+        printed.contains(name) && printed.contains("demo"),
+        "{printed}"
+    );
+    shell.run(&extend.replace(EXAMPLE, name)).await;
+    assert_ends_in_hours(&fixture, name, 6).await;
+    shell.run(&release.replace(EXAMPLE, name)).await;
     fixture.wait_for_holders("staging", []).await;
 
     // Each job of the pipeline is a separate shell.
     shell.install("deploy", "echo $SLUICE_LOCK_TOKENS");
-    let page = read_repository_file(PAGE);
-    let blocks = page.split("```sh\n").skip(1);
-    let mut blocks = blocks.map(|rest| rest.split("```").next().unwrap());
+    shell.run(&create_lock).await;
+    let page = read_page(PAGE);
+    let mut blocks = page.blocks("sh");
     let pipeline = blocks.find(|it| it.contains("$PIPELINE")).unwrap();
     let [first, second, last] = pipeline
         .split("\n\n")

@@ -6,5 +6,3 @@ mod named_slots;
 mod recipes;
 mod sdk_examples;
 mod workers;
-
-pub(crate) use consistency::files;

@@ -7,16 +7,15 @@ use k8s_openapi::api::core::v1::Pod;
 use serde_json::{Value, json};
 use sluice::api::names;
 
-use crate::support::{Fixture, PodFacts as _, Shell, commands, read_repository_file};
+use crate::support::{Fixture, PodFacts as _, Shell, commands, read_page, read_repository_file};
 
 const PAGE: &str = "docs/named-slots.md";
 const ENVIRONMENTS: [&str; 3] = ["amber", "birch", "cedar"];
 
 /// Returns the page's manifests: a Job, a pod and a Deployment.
 fn manifests() -> [String; 3] {
-    let page = read_repository_file(PAGE);
-    let blocks = page.split("```yaml\n").skip(1);
-    let blocks = blocks.map(|rest| rest.split("```").next().unwrap().to_owned());
+    let page = read_page(PAGE);
+    let blocks = page.blocks("yaml").map(str::to_owned);
     blocks.collect::<Vec<_>>().try_into().unwrap()
 }
 

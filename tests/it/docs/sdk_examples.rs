@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::docs::files;
+use crate::support::files;
 use crate::support::{read_repository_file, repository};
 
 /// Prefixes of lines that declare a type or a trait.

@@ -3,17 +3,15 @@
 use serde_json::{Value, json};
 
 use super::named_slots::apply_gated;
-use crate::support::{Fixture, Shell, read_repository_file};
+use crate::support::{Fixture, Shell, read_page};
 
 /// Returns the page's code blocks in a language, split at `separator`. There must be exactly `N`
 /// parts, so that none is untested.
 fn code<const N: usize>(language: &str, separator: &str) -> [String; N] {
-    let (page, start) = (
-        read_repository_file("docs/workers.md"),
-        format!("```{language}\n"),
-    );
-    let blocks = page.split(&start).skip(1);
-    let parts = blocks.flat_map(|it| it.split("\n```").next().unwrap().split(separator));
+    let page = read_page("docs/workers.md");
+    let parts = page
+        .blocks(language)
+        .flat_map(|it| it.trim_end().split(separator));
     Vec::from_iter(parts.map(str::to_owned)).try_into().unwrap()
 }
 
@@ -140,17 +138,9 @@ fn cells_without_ages(table: &str) -> Vec<&str> {
 
 #[tokio::test]
 async fn readme_manifests_produce_its_lease() {
-    let readme = read_repository_file("README.md");
-    let block = |start| {
-        readme
-            .split(start)
-            .nth(1)
-            .unwrap()
-            .split("\n```")
-            .next()
-            .unwrap()
-    };
-    let manifests = Vec::from_iter(block("```yaml\n").split("\n---\n"));
+    let readme = read_page("README.md");
+    let block = |language| readme.blocks(language).next().unwrap();
+    let manifests = Vec::from_iter(block("yaml").split("\n---\n"));
     let [limit, lock, pod] = manifests.try_into().unwrap();
     let fixture = Fixture::new("readme").await;
     fixture.apply(limit).await;
@@ -160,7 +150,7 @@ async fn readme_manifests_produce_its_lease() {
     fixture.wait_for_held_and_waiting("gpu", 1, 0).await;
 
     let shell = Shell::open(fixture.plane(), fixture.namespace()).await;
-    let (table, status) = block("```text\n$ ").split_once("\n$ ").unwrap();
+    let (table, status) = block("text")[2..].split_once("\n$ ").unwrap();
     let (command, documented) = table.split_once('\n').unwrap();
     let matches =
         async || cells_without_ages(&shell.run(command).await) == cells_without_ages(documented);

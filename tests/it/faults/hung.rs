@@ -2,7 +2,7 @@
 //! tasks keep running: `/healthz` fails, Lease renewal stops, and another controller becomes the
 //! leader.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use crate::support::{Fault, Fixture, PodFacts as _};
 

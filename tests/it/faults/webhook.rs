@@ -3,7 +3,7 @@
 //! own webhook.
 
 use std::net::TcpListener;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use futures::StreamExt as _;
 use k8s_openapi::api::admissionregistration::v1::{

@@ -5,6 +5,7 @@ use serde_json::json;
 
 use super::cluster::{PolicyCluster, annotated, assert_denied, labelled, pod, workload};
 use crate::chart::helm::wait_for;
+use crate::support::run_to_exit;
 
 by_policy_and_webhook! {
     late_annotations_are_reported,
@@ -18,7 +19,7 @@ fn annotate(cluster: &PolicyCluster, user: &str, object: &str, annotation: &str)
     let arguments = ["annotate", object, annotation, "--as", user];
     let mut kubectl = cluster.plane.kubectl(&arguments).unwrap();
     kubectl.args(["--overwrite", "--dry-run=server", "-n", &cluster.namespace]);
-    String::from_utf8(kubectl.output().unwrap().stderr).unwrap()
+    run_to_exit(&mut kubectl).stderr
 }
 
 async fn late_annotations_are_reported(cluster: PolicyCluster) {

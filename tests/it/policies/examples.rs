@@ -4,9 +4,8 @@
 use serde_json::Value;
 
 use super::cluster::policy_cluster;
-use crate::docs::files;
 use crate::support::repository;
-use crate::support::tools::run_to_exit;
+use crate::support::{Markdown, Output, files, run_to_exit};
 
 #[tokio::test]
 async fn server_accepts_every_example() {
@@ -78,8 +77,8 @@ async fn applying_an_example_again_changes_nothing() {
     files(&repository().join("docs"), "md", &mut pages);
     for page in pages {
         let text = std::fs::read_to_string(page).unwrap();
-        let blocks = text.split("```yaml\n").skip(1);
-        let blocks = blocks.filter_map(|rest| rest.split("```").next());
+        let page = Markdown::parse(&text);
+        let blocks = page.blocks("yaml");
         let is_ours = |object: &Value| object["apiVersion"] == "sluice.dev/v1alpha1";
         objects.extend(blocks.flat_map(parse_objects).filter(is_ours));
     }
@@ -138,10 +137,14 @@ async fn apply_repeatedly(objects: &[Value], order: [bool; 3]) -> String {
     let mut first = None;
     let mut all_stderr = String::new();
     for is_server_side in order {
-        let (_, _, stderr) = kubectl("apply", &format!("--server-side={is_server_side}"));
+        let Output { stderr, .. } = kubectl("apply", &format!("--server-side={is_server_side}"));
         all_stderr.push_str(&stderr);
 
-        let (code, stored, _) = kubectl("get", "--output=json");
+        let Output {
+            code,
+            stdout: stored,
+            ..
+        } = kubectl("get", "--output=json");
         assert_eq!(code, Some(0), "{order:?}: {all_stderr}");
         let stored: Value = serde_json::from_str(&stored).unwrap();
         let stored = stored["items"].as_array().unwrap().clone();

@@ -8,7 +8,7 @@ use super::cluster::{
     labelled, limit_status, patch_at, pod, policy_cluster,
 };
 use crate::chart::helm::wait_for;
-use crate::support::tools::{run_to_exit, words};
+use crate::support::{Output, run_to_exit, words};
 
 /// Returns patches that no user can apply to an ungated pod, each with its denial message.
 fn forbidden_after_grant() -> Vec<(Value, String)> {
@@ -288,7 +288,8 @@ async fn only_the_controller_writes_the_status_of_limits_and_locks() {
     assert_eq!(written.data["status"]["waiting"], 3);
     // Users may change the spec of a limit, also through `scale`.
     let scale = format!("scale climit/gpu --replicas=8 -n {}", cluster.namespace);
-    let (code, _, stderr) = run_to_exit(&mut cluster.plane.kubectl(&words(&scale)).unwrap());
+    let Output { code, stderr, .. } =
+        run_to_exit(cluster.plane.kubectl(&[]).unwrap().args(words(&scale)));
     assert_eq!(code, Some(0), "{stderr}");
     let unrelated = pod("unrelated", json!({}));
     cluster.create_dry_run(&unrelated).await.unwrap();

@@ -15,8 +15,7 @@ use sluice_testenv::{ControlPlane, Options};
 use super::cluster::{PolicyCluster, create, create_dry, pod, policy_cluster, workload};
 use super::grammar::{WORKLOADS, whole_job};
 use crate::chart::helm::{Helm, wait_for};
-use crate::support::SLUICE;
-use crate::support::tools::run_to_exit;
+use crate::support::{Output, SLUICE, run_to_exit};
 
 impl PolicyCluster {
     /// Applies an object as an administrator in a dry run, and returns kubectl's warnings.
@@ -486,7 +485,9 @@ async fn pause_is_never_dropped_silently() {
     std::fs::write(file.path(), unpaused.to_string()).unwrap();
     let arguments = ["replace", "-n", &cluster.namespace, "-f"];
     let mut replace = cluster.plane.kubectl(&arguments).unwrap();
-    let (_, _, warnings) = run_to_exit(replace.arg(file.path()));
+    let Output {
+        stderr: warnings, ..
+    } = run_to_exit(replace.arg(file.path()));
     assert!(
         warnings.contains("was paused, and is resumed"),
         "{warnings}"
@@ -565,7 +566,7 @@ async fn capped_priority_causes_a_warning() {
         sluice.env("KUBECONFIG", cluster.plane.kubeconfig());
         sluice.args(["run", "-n", &cluster.namespace, "--slots", "gpu"]);
         sluice.args(["--timeout", "2s", "--priority", priority, "--", "true"]);
-        run_to_exit(&mut sluice).2
+        run_to_exit(&mut sluice).stderr
     };
     wait_for("the warning", async || match stderr("10") {
         text if text.contains("warning: --priority:") && text.contains("lowered to 0") => Ok(()),

@@ -17,8 +17,7 @@ use super::cluster::{
 };
 use super::replicas::{CONFIGURATION, Replicas, wait_until_gating};
 use crate::chart::helm::{Helm, NAMESPACE, RELEASE, wait_for};
-use crate::support::SLUICE;
-use crate::support::tools::run_to_exit;
+use crate::support::{Output, SLUICE, run_to_exit};
 
 /// The last version without `v1` mutating policies.
 const VERSION: &str = "1.35";
@@ -158,7 +157,7 @@ impl WebhookRelease {
         check
             .arg("check")
             .env("KUBECONFIG", self.plane.kubeconfig());
-        let (code, stdout, _) = run_to_exit(&mut check);
+        let Output { code, stdout, .. } = run_to_exit(&mut check);
         let is_admission = |line: &&str| line.split_whitespace().nth(1) == Some("admission");
         let line = stdout.lines().find(is_admission).unwrap();
         assert!(

@@ -16,8 +16,7 @@ use super::cluster::{OLDEST, annotation, create_dry, is_gated, pod, workload};
 use super::replicas::Replicas;
 use crate::chart::helm::{Helm, wait_for};
 use crate::chart::running_release::RunningRelease;
-use crate::support::tools::{run_to_exit, words};
-use crate::support::{Fixture, SLUICE};
+use crate::support::{Fixture, Output, SLUICE, run_to_exit, words};
 
 #[tokio::test]
 async fn by_policy() {
@@ -169,7 +168,7 @@ async fn expect_output(plane: &ControlPlane, line: &str, expected: &str) -> Stri
     wait_for(
         &format!("`sluice {line}` to print {expected:?}"),
         async || {
-            let (_, stdout, stderr) = run_to_exit(&mut sluice_command(plane, line));
+            let Output { stdout, stderr, .. } = run_to_exit(&mut sluice_command(plane, line));
             stdout
                 .contains(expected)
                 .then(|| stdout.clone())
@@ -192,11 +191,17 @@ fn sluice(plane: &ControlPlane, line: &str) -> String {
 }
 
 fn kubectl(plane: &ControlPlane, line: &str) -> String {
-    succeed(plane.kubectl(&words(line)).unwrap())
+    let mut kubectl = plane.kubectl(&[]).unwrap();
+    kubectl.args(words(line));
+    succeed(kubectl)
 }
 
 fn succeed(mut command: Command) -> String {
-    let (code, stdout, stderr) = run_to_exit(&mut command);
+    let Output {
+        code,
+        stdout,
+        stderr,
+    } = run_to_exit(&mut command);
     assert_eq!(code, Some(0), "{command:?}: {stderr}");
     stdout
 }

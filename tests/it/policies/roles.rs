@@ -5,8 +5,7 @@ use std::process::Command;
 
 use super::cluster::{PolicyCluster, policy_cluster};
 use crate::chart::helm::wait_for;
-use crate::support::SLUICE;
-use crate::support::tools::{run_to_exit, words};
+use crate::support::{Output, SLUICE, run_to_exit, words};
 
 /// Runs a `sluice` or `kubectl` command line as a user, and returns its stderr if it fails.
 fn run_as(cluster: &PolicyCluster, user: &str, line: &str) -> Result<(), String> {
@@ -22,7 +21,7 @@ fn run_as(cluster: &PolicyCluster, user: &str, line: &str) -> Result<(), String>
             "KUBECONFIG",
             cluster.plane.kubeconfig_as(user, &[]).unwrap(),
         );
-    let (code, _, stderr) = run_to_exit(&mut command);
+    let Output { code, stderr, .. } = run_to_exit(&mut command);
     if code != Some(0) {
         return Err(format!("{line}: {stderr}"));
     }
@@ -35,8 +34,9 @@ async fn admin_changes_limits_and_viewer_only_reads_them() {
     let read = "kubectl get concurrencylimits,locks.sluice.dev,slotclaims";
     for (user, role) in [("lead", "sluice-admin"), ("guest", "sluice-viewer")] {
         let bind = format!("kubectl create rolebinding {user} --clusterrole={role} --user={user}");
-        let mut kubectl = cluster.plane.kubectl(&words(&bind)[1..]).unwrap();
-        let (code, _, stderr) = run_to_exit(kubectl.args(["-n", &cluster.namespace]));
+        let mut kubectl = cluster.plane.kubectl(&[]).unwrap();
+        kubectl.args(&words(&bind)[1..]);
+        let Output { code, stderr, .. } = run_to_exit(kubectl.args(["-n", &cluster.namespace]));
         assert_eq!(code, Some(0), "{stderr}");
         wait_for("the role to apply", async || run_as(&cluster, user, read)).await;
     }

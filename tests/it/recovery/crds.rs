@@ -1,6 +1,8 @@
 //! Deletes the CRDs, and with them all limits, while pods are holding and waiting, then reapplies
 //! everything.
 
+use std::time::Duration;
+
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
 use kube::Api;
 use serde_json::json;
@@ -8,8 +10,7 @@ use sluice::api::served::DOCUMENT;
 use sluice_testenv::{ControlPlane, FakeNodes, NodeOptions, Options};
 
 use crate::cli::check::findings;
-use crate::support::Fixture;
-use crate::support::tools::run_to_exit;
+use crate::support::{Fixture, Output, run_to_exit};
 
 /// A watch on a deleted kind retries with exponential backoff, capped at 30 seconds.
 const WATCH_RECOVERY_SECONDS: u64 = 90;
@@ -35,7 +36,11 @@ async fn commands_name_a_missing_crd() {
             ("hold lock/a --for 1h", 123),
             ("release claim/a --ignore-not-found", 1),
         ] {
-            let (found, _, stderr) = run_to_exit(&mut fixture.sluice_command(line));
+            let Output {
+                code: found,
+                stderr,
+                ..
+            } = run_to_exit(&mut fixture.sluice_command(line));
             assert_eq!(found, Some(code), "{line}: {stderr}");
             let cause = "CRD slotclaims.sluice.dev is not installed";
             assert!(stderr.contains(cause), "{line}: {stderr}");

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use sluice::api::ClaimPhase;
 
-use crate::support::{Fixture, SHORT_LEASE_SECONDS, reason_of};
+use crate::support::{Fixture, SHORT_LEASE_SECONDS, reason_of, sleep_until};
 
 /// A short lease has expired after this time without a renewal.
 const EXPIRY: Duration = Duration::from_millis(SHORT_LEASE_SECONDS as u64 * 1050);

@@ -6,7 +6,7 @@ use futures::StreamExt as _;
 use futures::stream;
 use sluice::api::ClaimPhase;
 
-use crate::support::{Fixture, phase_of};
+use crate::support::{Fixture, phase_of, sleep_until};
 
 /// Number of concurrent API requests.
 const CONCURRENCY: usize = 16;

@@ -3,6 +3,8 @@
 //! Whatever timestamp a holder writes, its claim must still expire, and an operator must be able to
 //! release it.
 
+use std::time::Duration;
+
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
 use kube::Api;
 use kube::api::{Patch, PatchParams};

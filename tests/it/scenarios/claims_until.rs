@@ -26,7 +26,7 @@ async fn hold_gets_a_day_and_its_deletion_shortens_the_linger_time() {
     assert!(table.contains("UNTIL") && table.contains(&end), "{table}");
     let linger = |name: &str| {
         let path = format!("{{.status.leases[?(@.name==\"{name}\")].lingerSeconds}}");
-        let text = fixture.run_kubectl(&format!("get climit gpu -o jsonpath={path}"));
+        let text = fixture.run_kubectl(&format!("get climit gpu -o jsonpath='{path}'"));
         text.trim().parse::<u32>().unwrap()
     };
     fixture.delete_claim("invalid").await;

@@ -1,6 +1,7 @@
 //! Tests that routine failures of one tenant or server do not affect anything else.
 
 use std::sync::atomic::{AtomicI32, Ordering};
+use std::time::Duration;
 
 use serde_json::json;
 

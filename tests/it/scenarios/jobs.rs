@@ -1,5 +1,7 @@
 //! Tests Jobs that request their slots as a whole.
 
+use std::time::Duration;
+
 use k8s_openapi::api::batch::v1::Job;
 use kube::api::{DeleteParams, Patch, PatchParams, PropagationPolicy};
 use serde_json::{Value, json};

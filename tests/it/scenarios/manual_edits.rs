@@ -1,5 +1,7 @@
 //! Tests manually edited and deleted pods, and pod name reuse.
 
+use std::time::Duration;
+
 use serde_json::json;
 
 use crate::support::{Fixture, PodFacts as _};

@@ -3,9 +3,9 @@
 use serde_json::json;
 use sluice::api::{ClaimPhase, names};
 
-use crate::support::tools::run_to_exit;
 use crate::support::{
-    Fixture, PodFacts as _, name_annotations, reason_of, rule_message, three_names, tokens_of,
+    Fixture, Output, PodFacts as _, name_annotations, reason_of, rule_message, run_to_exit,
+    three_names, tokens_of,
 };
 
 #[tokio::test]
@@ -139,7 +139,7 @@ async fn rolling_update_needs_a_spare_name_or_no_surge() {
     assert_eq!(fixture.get_limit("id").await.holders(), old);
 
     let no_surge = r#"{"spec":{"strategy":{"rollingUpdate":{"maxSurge":0,"maxUnavailable":1}}}}"#;
-    fixture.run_kubectl(&format!("patch deployment/web -p {no_surge}"));
+    fixture.run_kubectl(&format!("patch deployment/web -p '{no_surge}'"));
     fixture
         .wait_for_limit("id", "held by two new pods", |it| {
             it.holders().len() == 2 && it.holders().is_disjoint(&old)
@@ -231,7 +231,8 @@ async fn pod_that_starts_without_a_grant_has_no_names() {
     );
     let mut run = fixture.sluice_command("run --slots missing --if-missing ignore");
     run.args(["--", "sh", "-c", "echo ${SLUICE_SLOT_NAMES_MISSING-unset}"]);
-    let (_, stdout, stderr) = run_to_exit(run.env("SLUICE_SLOT_NAMES_MISSING", "inherited"));
+    let Output { stdout, stderr, .. } =
+        run_to_exit(run.env("SLUICE_SLOT_NAMES_MISSING", "inherited"));
     assert_eq!(stdout, "unset\n", "{stderr}");
 
     let mut spec = three_names();
@@ -242,7 +243,7 @@ async fn pod_that_starts_without_a_grant_has_no_names() {
     let revision = fixture.plane().revision().await.unwrap();
     fixture.assume(|it| it.gates_opened_from(revision));
     let ungate = format!("ungate-all --namespaces={}", fixture.namespace());
-    let (code, _, stderr) = run_to_exit(&mut fixture.bare_sluice_command(&ungate));
+    let Output { code, stderr, .. } = run_to_exit(&mut fixture.bare_sluice_command(&ungate));
     assert_eq!(code, Some(0), "{stderr}");
     assert_eq!(
         name_annotations(&fixture.wait_for_running("ungated").await),

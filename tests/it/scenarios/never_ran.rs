@@ -4,6 +4,8 @@
 //! The fake kubelet reports each cause as a real kubelet does: with containers that never start, or
 //! with no containers.
 
+use std::time::Duration;
+
 use k8s_openapi::api::core::v1::Namespace;
 use kube::Api;
 use kube::api::{DeleteParams, Patch, PatchParams};

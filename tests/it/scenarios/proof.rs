@@ -1,6 +1,8 @@
 //! Tests `releasePolicy: Confirmed`: slots are released only on proof of termination or by an
 //! operator.
 
+use std::time::Duration;
+
 use serde_json::json;
 use sluice_testenv::{ControlPlane, FakeNodes, NodeOptions, Options};
 

@@ -2,8 +2,7 @@
 
 use serde_json::json;
 
-use crate::support::Fixture;
-use crate::support::tools::run_to_exit;
+use crate::support::{Fixture, Output, run_to_exit};
 
 const BIG_CO: &str = "gpu--big-co-4322f781";
 
@@ -78,7 +77,7 @@ async fn command_finds_its_worker_and_reports_a_full_family() {
     fixture.wait_for_granted("a").await;
     let run = |options: &str| {
         let mut command = fixture.sluice_command(&format!("run {options} -- true"));
-        let (code, _, stderr) = run_to_exit(command.env("SLUICE_WORKER", "big_co"));
+        let Output { code, stderr, .. } = run_to_exit(command.env("SLUICE_WORKER", "big_co"));
         (code == Some(0), stderr)
     };
     let (succeeded, stderr) = run("--slots plain");
@@ -102,7 +101,9 @@ async fn setting_applies_or_is_reported() {
     fixture.create_limit("gpu", family).await;
     let warning = fixture.wait_for_event("gpu", "UnmatchedSetting").await;
     assert!(warning.contains("\"gpu:w\""), "{warning}");
-    let (_, findings, _) = run_to_exit(&mut fixture.sluice_command("check"));
+    let Output {
+        stdout: findings, ..
+    } = run_to_exit(&mut fixture.sluice_command("check"));
     assert!(findings.contains(&warning), "{findings}");
 
     fixture.pod("a").slots("gpu").worker("w").create().await;

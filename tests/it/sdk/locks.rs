@@ -1,5 +1,7 @@
 //! Tests of locks that need a cluster: cleanup, permissions and a missing controller.
 
+use std::time::Duration;
+
 use k8s_openapi::api::rbac::v1::{Role, RoleBinding};
 use kube::api::PostParams;
 use serde_json::{from_value, json};

@@ -9,7 +9,7 @@ use sluice::client::{Client, Loss, OnLoss, Pod};
 
 use super::helpers::{LEASE, short_lease_builder, short_lease_client, wait_for_empty};
 use super::holder_log::HolderLog;
-use crate::support::{Fixture, Link, PodFacts as _, Proxy};
+use crate::support::{Fixture, Link, PodFacts as _, Proxy, sleep_until};
 
 /// Connects a client that reaches the API server only through this proxy.
 async fn client_through(fixture: &Fixture, proxy: &Proxy, pod: Option<Pod>) -> Client {

@@ -15,7 +15,7 @@ use sluice::client::{AcquireError, Client, Loss, Pod};
 use super::faulty::{Call, FaultyStore};
 use super::helpers::{LEASE, finish_empty, short_lease_builder, short_lease_client};
 use super::holder_log::HolderLog;
-use crate::support::Fixture;
+use crate::support::{Fixture, sleep_until};
 
 async fn client_in(fixture: &Fixture, pod: &Pod) -> Client {
     short_lease_builder(fixture)

@@ -16,8 +16,7 @@ use sluice_testenv::RUN_FOR;
 use super::LONG_TIMER_SECONDS;
 use super::fixture::TestNamespace;
 use super::pod::PodBuilder;
-use super::tools::{run_to_exit, words};
-use crate::support::SLUICE;
+use crate::support::{Output, SLUICE, run_to_exit, words};
 
 /// The cluster-scoped kinds in test manifests.
 const CLUSTER_KINDS: [&str; 7] = [
@@ -303,8 +302,12 @@ impl TestNamespace {
 
     /// Runs kubectl in this namespace with this [command line](words), and returns its stdout.
     pub(crate) fn run_kubectl(&self, line: &str) -> String {
-        let all = [&["-n", self.namespace()], &*words(line)].concat();
-        let (code, stdout, stderr) = run_to_exit(&mut self.plane().kubectl(&all).unwrap());
+        let mut kubectl = self.plane().kubectl(&["-n", self.namespace()]).unwrap();
+        let Output {
+            code,
+            stdout,
+            stderr,
+        } = run_to_exit(kubectl.args(words(line)));
         if code != Some(0) {
             self.fail(&format!("kubectl {line}: {stderr}"));
         }
@@ -313,7 +316,11 @@ impl TestNamespace {
 
     /// Runs `sluice` with only the admin's kubeconfig, and returns its stdout.
     pub(crate) fn run_sluice(&self, line: &str) -> String {
-        let (code, stdout, stderr) = run_to_exit(&mut self.sluice_command(line));
+        let Output {
+            code,
+            stdout,
+            stderr,
+        } = run_to_exit(&mut self.sluice_command(line));
         if code != Some(0) {
             self.fail(&format!("sluice {line}: {stderr}"));
         }
@@ -322,7 +329,7 @@ impl TestNamespace {
 
     /// Runs `sluice`, asserts that it fails, and returns its stderr.
     pub(crate) fn assert_sluice_fails(&self, line: &str) -> String {
-        let (code, _, stderr) = run_to_exit(&mut self.sluice_command(line));
+        let Output { code, stderr, .. } = run_to_exit(&mut self.sluice_command(line));
         if code == Some(0) {
             self.fail(&format!("sluice {line} did not fail"));
         }
@@ -335,7 +342,7 @@ impl TestNamespace {
         let mut command = self.bare_sluice_command(options);
         if !words(options)
             .iter()
-            .any(|it| matches!(*it, "--all" | "-n"))
+            .any(|it| matches!(it.as_str(), "--all" | "-n"))
         {
             command.args(["--namespace", self.namespace()]);
         }

@@ -29,3 +29,10 @@ pub(crate) static SLUICE: LazyLock<PathBuf> = LazyLock::new(|| {
     std::fs::rename(new, &command).unwrap();
     command
 });
+
+/// Recursively collects the files with this extension in a directory.
+pub(crate) fn files(folder: &Path, extension: &str, found: &mut Vec<PathBuf>) {
+    let entries = walkdir::WalkDir::new(folder).sort_by_file_name();
+    let paths = entries.into_iter().map(|it| it.unwrap().into_path());
+    found.extend(paths.filter(|path| path.extension().is_some_and(|it| it == extension)));
+}

@@ -4,6 +4,8 @@
 //! The seed is printed. Set `SLUICE_TEST_SEED` to repeat the same choices; the cluster may still
 //! process them in a different order.
 
+use std::time::Duration;
+
 use fastrand::Rng;
 use kube::api::{DeleteParams, Patch, PatchParams};
 use serde_json::json;

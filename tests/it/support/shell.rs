@@ -2,19 +2,22 @@
 
 use std::ffi::OsString;
 use std::path::Path;
+use std::process::Command;
 
 use sluice_testenv::{ControlPlane, write_script};
 use tempfile::TempDir;
-use tokio::process::Command;
 
-use super::{SLUICE, read_repository_file, repository};
+use super::{Markdown, SLUICE, read_repository_file, repository, run_async};
+
+/// Parses a Markdown file in the repository.
+pub(crate) fn read_page(path: &str) -> Markdown {
+    Markdown::parse(&read_repository_file(path))
+}
 
 /// Returns the `kubectl` and `sluice` commands in a document: from `sh` blocks, and after a `$` in `console` blocks.
 pub(crate) fn commands(document: &str) -> Vec<String> {
-    let text = read_repository_file(document);
-    let blocks = text.split("```").skip(1).step_by(2);
-    let lines = blocks.flat_map(|block| {
-        let (language, code) = block.split_once('\n').unwrap_or_default();
+    let page = read_page(document);
+    let lines = page.all_blocks().flat_map(|(language, code)| {
         let typed = move |line| match language {
             "sh" => Some(line),
             "console" => str::strip_prefix(line, "$ "),
@@ -70,18 +73,13 @@ impl Shell {
 
     /// Runs a command line in the repository's root directory, and returns its stdout.
     pub(crate) async fn run(&self, line: &str) -> String {
-        let output = Command::new("sh")
+        let mut shell = Command::new("sh");
+        shell
             .args(["-c", line])
             .current_dir(repository())
             .env("HOME", self.home.path())
             .env("KUBECONFIG", self.home.path().join("config"))
-            .env("PATH", &self.path)
-            .output()
-            .await
-            .unwrap();
-        let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-        let (stdout, stderr) = (text(&output.stdout), text(&output.stderr));
-        assert!(output.status.success(), "{line}: {stdout}{stderr}");
-        stdout
+            .env("PATH", &self.path);
+        run_async(shell).await.expect_success(line)
     }
 }

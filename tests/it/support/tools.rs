@@ -10,6 +10,8 @@ use std::process::{Child, Command};
 use sluice_testenv::{assets, http_client};
 use tokio::runtime::{Builder, Runtime};
 
+use crate::support::{Output, run_to_exit};
+
 /// Returns the `PATH` with the programs that `tests/run` installed in front.
 pub(crate) fn search_path() -> OsString {
     let system = std::env::var_os("PATH").unwrap_or_default();
@@ -46,30 +48,12 @@ pub(crate) fn installed(path: &str) -> PathBuf {
 pub(crate) fn require_pid_namespaces() {
     let script = r#"[ "$(id -u)" = 0 ] || user="--user --map-root-user"
         unshare $user --pid --fork --mount-proc true"#;
-    let (code, _, stderr) = run_to_exit(Command::new("sh").args(["-c", script]));
+    let Output { code, stderr, .. } = run_to_exit(Command::new("sh").args(["-c", script]));
     assert!(
         code == Some(0),
         "cannot create a PID namespace: {stderr}On Ubuntu 24.04 and later, run \
          `sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0`; in a container, use --privileged"
     );
-}
-
-/// Splits a command line into arguments. Text in single quotes is one argument.
-pub(crate) fn words(line: &str) -> Vec<&str> {
-    let parts = line.split('\'').enumerate();
-    let words = parts.flat_map(|(number, part)| match number % 2 {
-        0 => part.split_whitespace().collect(),
-        _ => vec![part],
-    });
-    words.collect()
-}
-
-/// Runs a command to completion, and returns its exit code, stdout and stderr.
-pub(crate) fn run_to_exit(command: &mut Command) -> (Option<i32>, String, String) {
-    let output = command.output().unwrap();
-    let text = |bytes| String::from_utf8(bytes).unwrap();
-    let (stdout, stderr) = (text(output.stdout), text(output.stderr));
-    (output.status.code(), stdout, stderr)
 }
 
 /// A child process that is killed on drop.

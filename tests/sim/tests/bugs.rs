@@ -66,11 +66,9 @@ fn list_has_every_bug_once() {
 
 /// Appends the contents of all Rust files below a directory to `text`.
 fn sources(folder: &Path, text: &mut String) {
-    for entry in std::fs::read_dir(folder).unwrap() {
-        let path = entry.unwrap().path();
-        if path.is_dir() {
-            sources(&path, text);
-        } else if path.extension().is_some_and(|it| it == "rs") {
+    for entry in walkdir::WalkDir::new(folder) {
+        let path = entry.unwrap().into_path();
+        if path.extension().is_some_and(|it| it == "rs") {
             text.push_str(&std::fs::read_to_string(&path).unwrap());
         }
     }

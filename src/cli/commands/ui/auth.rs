@@ -14,6 +14,7 @@
 
 use http::header::{AUTHORIZATION, HOST};
 use http::{HeaderMap, Method, StatusCode};
+use subtle::ConstantTimeEq as _;
 
 use super::routes::file;
 
@@ -72,20 +73,11 @@ pub(super) fn authorize(
     let presented = text(AUTHORIZATION)
         .strip_prefix("Bearer ")
         .unwrap_or_default();
-    if constant_time_eq(presented, token) {
+    if presented.as_bytes().ct_eq(token.as_bytes()).into() {
         Ok(None)
     } else {
         Err(StatusCode::UNAUTHORIZED)
     }
-}
-
-/// Compares two strings in constant time.
-fn constant_time_eq(presented: &str, token: &str) -> bool {
-    let differing = presented
-        .bytes()
-        .zip(token.bytes())
-        .fold(0, |sum, (left, right)| sum | (left ^ right));
-    presented.len() == token.len() && differing == 0
 }
 
 #[cfg(test)]

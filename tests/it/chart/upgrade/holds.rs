@@ -11,8 +11,7 @@ use sluice_checker::{Invariant, Kind, ObjectRef};
 use super::{Fleet, earlier_folder};
 use crate::chart::claims::claim;
 use crate::chart::helm::{RELEASE, chart};
-use crate::support::tools::run_to_exit;
-use crate::support::{Fixture, dry_run, phase_of};
+use crate::support::{Fixture, Output, dry_run, phase_of, run_to_exit};
 
 #[tokio::test]
 #[ignore = "needs an earlier version; tests/testenv/rollback runs it"]
@@ -52,7 +51,7 @@ async fn holds_from_an_earlier_version_and_back() {
     release
         .args(["release", "claim/demo", "-n", fixture.namespace()])
         .env("KUBECONFIG", fixture.plane().kubeconfig());
-    let (code, _, stderr) = run_to_exit(&mut release);
+    let Output { code, stderr, .. } = run_to_exit(&mut release);
     assert_eq!(code, Some(0), "{stderr}");
     fixture.wait_for_holders("staging", []).await;
     // The old CRD stores the released claim without `until`, which no other write may remove.
@@ -69,8 +68,11 @@ async fn holds_fail(fixture: &Fixture, cause: &str) {
         "staging --for 5m --id ci-7",
         "capped --for 1h",
     ] {
-        let (code, stdout, stderr) =
-            run_to_exit(&mut fixture.sluice_command(&format!("hold {line}")));
+        let Output {
+            code,
+            stdout,
+            stderr,
+        } = run_to_exit(&mut fixture.sluice_command(&format!("hold {line}")));
         assert_eq!((code, stdout.as_str()), (Some(125), ""), "{line}: {stderr}");
         assert!(stderr.contains(cause), "{line}: {stderr}");
         let claims = fixture.list_claims().await;

@@ -14,8 +14,9 @@ use sluice::client::{Client, NameError};
 use super::{Fleet, earlier_folder};
 use crate::chart::claims::claim;
 use crate::chart::helm::{RELEASE, chart};
-use crate::support::tools::run_to_exit;
-use crate::support::{Fixture, PodFacts as _, SLUICE, dry_run, name_annotations, rule_message};
+use crate::support::{
+    Fixture, Output, PodFacts as _, SLUICE, dry_run, name_annotations, rule_message, run_to_exit,
+};
 
 #[tokio::test]
 #[ignore = "needs an earlier version; tests/testenv/rollback runs it"]
@@ -108,7 +109,11 @@ fn run_under_slot(fixture: &Fixture, binary: &Path, limit: &str) -> String {
         .arg(kubectl.get_program())
         .arg(fixture.plane().directory().join("kubectl"))
         .env("KUBECONFIG", fixture.plane().kubeconfig());
-    let (code, stdout, stderr) = run_to_exit(&mut command);
+    let Output {
+        code,
+        stdout,
+        stderr,
+    } = run_to_exit(&mut command);
     assert_eq!(code, Some(0), "{stderr}");
     stdout
 }

@@ -10,8 +10,7 @@ use serde_json::Value;
 
 use super::Differences;
 use super::shapes::{Kind, LOST_POD, MISSING_LIMIT, STATES, Shape, State};
-use crate::support::tools::{run_to_exit, words};
-use crate::support::{Fixture, SLUICE, read_repository_file};
+use crate::support::{Fixture, Output, SLUICE, read_repository_file, run_to_exit, words};
 
 type Comparison = fn(&Cli<'_>, Shape);
 
@@ -81,7 +80,7 @@ struct Cli<'a> {
 }
 
 /// The result of a command.
-struct Output<'a> {
+struct Checked<'a> {
     line: String,
     code: Option<i32>,
     stdout: String,
@@ -91,11 +90,11 @@ struct Output<'a> {
 }
 
 impl Cli<'_> {
-    fn run(&self, line: &str) -> Output<'_> {
+    fn run(&self, line: &str) -> Checked<'_> {
         self.run_in(&["-n", self.namespace], line)
     }
 
-    fn run_in(&self, scope: &[&str], line: &str) -> Output<'_> {
+    fn run_in(&self, scope: &[&str], line: &str) -> Checked<'_> {
         let (options, program) = line.split_at(line.find(" -- ").unwrap_or(line.len()));
         let mut command = Command::new(&*SLUICE);
         command
@@ -104,8 +103,12 @@ impl Cli<'_> {
             .args(words(program))
             .env("KUBECONFIG", &self.kubeconfig)
             .stdin(Stdio::null());
-        let (code, stdout, stderr) = run_to_exit(&mut command);
-        Output {
+        let Output {
+            code,
+            stdout,
+            stderr,
+        } = run_to_exit(&mut command);
+        Checked {
             line: line.to_owned(),
             code,
             text: format!("{stdout}{stderr}"),
@@ -115,7 +118,7 @@ impl Cli<'_> {
     }
 }
 
-impl Output<'_> {
+impl Checked<'_> {
     fn json(&self) -> Value {
         serde_json::from_str(&self.stdout).unwrap_or_default()
     }
@@ -218,7 +221,11 @@ fn check(cli: &Cli<'_>, shapes: &[Shape]) {
         .filter(|it| it.state == State::Paused && it.kind != Kind::Worker);
     let described = paused.filter(|it| output.text.contains(&it.resume_command(cli.namespace)));
     cli.found.equal("pauses in check", &described.count(), &5);
-    let is_rest = |line: &str| words(line).starts_with(&["warning", "paused", "and", "1", "more:"]);
+    let is_rest = |line: &str| {
+        line.split_whitespace()
+            .take(5)
+            .eq(["warning", "paused", "and", "1", "more:"])
+    };
     cli.found.equal(
         "other pauses in check",
         &output.text.lines().any(is_rest),

@@ -1,6 +1,7 @@
 //! Compares the views of each lasting reason to wait with the manual, after its events have expired.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use futures::future::join_all;
 use serde_json::{Value, json};
@@ -9,8 +10,7 @@ use sluice::ledger::Reason;
 
 use super::Differences;
 use crate::cli::output_json;
-use crate::support::tools::run_to_exit;
-use crate::support::{Fixture, read_repository_file};
+use crate::support::{Fixture, Output, read_repository_file, run_to_exit};
 
 /// Rejects the writes that three of the cases need.
 const POLICY: &str = "!object.metadata.name.startsWith('limitnotcreated--') \
@@ -196,7 +196,7 @@ fn metric(fixture: &Fixture, metric: &str, label: &str) -> u64 {
 async fn reported_by_check(fixture: &Fixture, cases: &[Case]) -> BTreeSet<String> {
     let mut reported = BTreeSet::new();
     loop {
-        let (_, output, _) = run_to_exit(&mut fixture.bare_sluice_command("check"));
+        let Output { stdout: output, .. } = run_to_exit(&mut fixture.bare_sluice_command("check"));
         let names = cases.iter().map(Case::name);
         let names =
             Vec::from_iter(names.filter(|name| output.contains(&format!("/{name} cannot start"))));

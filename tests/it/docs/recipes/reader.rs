@@ -6,7 +6,7 @@ use serde_json::Value;
 use sluice::api::ClaimPhase;
 
 use crate::chart::helm::rendered;
-use crate::support::{Fixture, Shell, TIMEOUT_SECONDS, phase_of, read_repository_file, reason_of};
+use crate::support::{Fixture, Markdown, Shell, TIMEOUT_SECONDS, phase_of, read_page, reason_of};
 
 pub(super) const PAGE: &str = "docs/recipes.md";
 
@@ -18,21 +18,16 @@ echo "end $RUN" >> ~/log
 exit ${CODE:-0}"#;
 
 /// One section of the page.
-pub(super) struct Recipe(String);
+pub(super) struct Recipe(Markdown);
 
 impl Recipe {
     pub(super) fn named(heading: &str) -> Self {
-        let page = read_repository_file(PAGE);
-        let section = page.split_once(&format!("\n## {heading}\n"));
-        let (_, rest) = section.unwrap_or_else(|| panic!("{PAGE} has no heading `{heading}`"));
-        Self(rest.split("\n## ").next().unwrap().to_owned())
+        Self(read_page(PAGE).section(heading))
     }
 
     /// Returns the code blocks in this language.
     pub(super) fn blocks(&self, language: &str) -> Vec<&str> {
-        let blocks = self.0.split("```").skip(1).step_by(2);
-        let code = blocks.filter_map(|it| it.strip_prefix(language)?.strip_prefix('\n'));
-        code.collect()
+        self.0.blocks(language).collect()
     }
 
     /// Returns the lines of all shell blocks.

@@ -11,8 +11,7 @@ use crate::policies::cluster::{
     annotated, annotation, assert_denied, create, create_dry, create_users, expect_denial,
     is_gated, labelled, patch, pod, workload,
 };
-use crate::support::read_repository_file;
-use crate::support::tools::run_to_exit;
+use crate::support::{Output, read_repository_file, run_to_exit};
 
 /// The rules and the cases.
 pub(super) struct Table(Value);
@@ -198,8 +197,8 @@ fn manifest_can_be_applied_again(plane: &ControlPlane) {
             file.path().to_str().unwrap(),
         ];
         let apply = || run_to_exit(&mut plane.kubectl(&arguments).unwrap());
-        assert_eq!(apply().0, Some(0), "{name}");
-        let (code, _, stderr) = apply();
+        assert_eq!(apply().code, Some(0), "{name}");
+        let Output { code, stderr, .. } = apply();
         assert_eq!(code == Some(0), is_accepted, "{name}: {stderr}");
         assert_eq!(
             stderr.contains("list the entries of the rules"),

@@ -7,12 +7,11 @@ use serde_json::Value;
 
 /// Returns the lines of all source files of the SDK.
 fn sdk_lines() -> Vec<String> {
-    let mut paths = vec![Path::new(env!("CARGO_MANIFEST_DIR")).join("../../crates/client/src")];
+    let sources = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../crates/client/src");
     let mut lines = Vec::new();
-    while let Some(path) = paths.pop() {
-        if path.is_dir() {
-            paths.extend(path.read_dir().unwrap().map(|it| it.unwrap().path()));
-        } else if path.extension().is_some_and(|it| it == "rs") {
+    for entry in walkdir::WalkDir::new(sources) {
+        let path = entry.unwrap().into_path();
+        if path.extension().is_some_and(|it| it == "rs") {
             lines.extend(
                 std::fs::read_to_string(path)
                     .unwrap()

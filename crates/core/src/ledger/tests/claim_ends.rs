@@ -13,10 +13,11 @@ use crate::*;
 fn cancelling_during_a_grant_leaks_nothing() {
     let mut harness = harness(&[("gpu", 1)]);
     let one = create(&mut harness, claim("one", "gpu=1", 600));
-    // The lease is written, and the patch that grants the claim is in flight.
-    for _ in 0..4 {
-        harness.step();
+    while holders(&harness, "gpu").is_empty() {
+        assert!(harness.step(), "no lease was written");
     }
+    assert_eq!(phase(&harness, &one), Some(ClaimPhase::Pending));
+
     release(&mut harness, &one);
     harness.settle_seconds(3);
     assert_eq!(phase(&harness, &one), None);
