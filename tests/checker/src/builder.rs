@@ -125,7 +125,8 @@ impl Script {
             }
             ["renew", name, seq] => format!(r#"edit {name} renew={{"seq":{seq}}}"#),
             ["hold", name, key, ref spec @ ..] => {
-                let (until, spec) = (time(self.seconds), spec.join(" "));
+                let until = time(self.seconds);
+                let spec = spec.join(" ");
                 let renew = json!({"seq": 0, "until": until});
                 format!("claim {name} {key} leaseDurationSeconds=86400 renew={renew} {spec}")
             }
@@ -251,6 +252,7 @@ impl Script {
                 status["schema"] = json!(3);
             }
         }
+
         for change in changes {
             if let Some(lease) = change.strip_prefix('+') {
                 self.token += 1;

@@ -55,18 +55,21 @@ impl Claimant {
             self.granted_seq = claim.seq;
             self.renewed_at = now;
         }
+
         if claim.seq != self.last.seq {
             self.renewed_at = now;
         }
         if claim.phase == Phase::Revoked {
             self.revoked_at.get_or_insert(now);
         }
+
         if claim.phase.is_final() || claim.release {
             self.ended_at.get_or_insert(now);
         }
         if gone {
             self.gone_at.get_or_insert(now);
         }
+
         self.was_hold |= claim.until_ms.is_some();
         self.gone = gone;
         self.last = Arc::clone(claim);

@@ -86,7 +86,9 @@ impl Phase {
 
 impl Claim {
     pub(super) fn read(namespace: &str, name: &str, object: &Value) -> Self {
-        let (metadata, spec, status) = (&object["metadata"], &object["spec"], &object["status"]);
+        let metadata = &object["metadata"];
+        let spec = &object["spec"];
+        let status = &object["status"];
         let attempt = Attempt::from_field(&status["attempt"]);
         let grants = status["grants"].as_array();
         let phase = Phase::read(status["phase"].as_str());
@@ -174,7 +176,10 @@ fn with_min_slots(spec: &Value) -> Value {
 fn until_ms(spec: &Value) -> Option<i64> {
     let is_ignored =
         spec["podRef"].is_object() || spec["reusable"] == true || spec["kind"] == "RateLimit";
-    let until = spec["renew"]["until"].as_str().filter(|_| !is_ignored)?;
+    if is_ignored {
+        return None;
+    }
+    let until = spec["renew"]["until"].as_str()?;
     Some(until.parse().map_or(i64::MAX, Timestamp::as_millisecond))
 }
 

@@ -250,6 +250,7 @@ impl ClusterState {
         if let Some(limit) = &new {
             self.record_creation(&limit.uid);
         }
+
         let fresh = new
             .as_ref()
             .map_or_else(Vec::new, |limit| self.fresh_entries(&object_ref, limit));
@@ -264,11 +265,13 @@ impl ClusterState {
         let at = self.limits.entry(object_ref.clone()).or_default();
         let highest_before = at.highest_token;
         at.settled.extend(permanently_removed);
+
         match (&old, &new) {
             (Some(old), None) => at.mark_deleted(old),
             (Some(old), Some(new)) => at.was_other_family |= old.family_label != new.family_label,
             _ => {}
         }
+
         if let Some(limit) = &new {
             at.record_version(limit);
         }
@@ -325,6 +328,7 @@ impl ClusterState {
                 .as_ref()
                 .is_some_and(|node| !self.nodes.contains(node));
         }
+
         HolderChange {
             object_ref,
             uid,
@@ -346,6 +350,7 @@ impl ClusterState {
                 .or_insert_with(fresh)
                 .apply(claim, new.is_none(), now);
         }
+
         HolderChange {
             object_ref,
             uid,
@@ -419,6 +424,7 @@ impl LimitHistory {
                 shortest_startup_seconds: None,
             });
         self.had_default_lease |= limit.lease_seconds.is_none();
+
         let lease = limit.lease_seconds.unwrap_or(0);
         self.longest_lease_seconds = self.longest_lease_seconds.max(lease);
         incarnation.last = Arc::clone(limit);

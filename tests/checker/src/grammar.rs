@@ -120,7 +120,8 @@ mod tests {
 
     fn read(slots: &str, locks: &str) -> Result<Vec<String>, String> {
         let some = |text: &'static str| Some(text).filter(|text| !text.is_empty());
-        let (slots, locks) = (slots.to_owned().leak(), locks.to_owned().leak());
+        let slots = slots.to_owned().leak();
+        let locks = locks.to_owned().leak();
         let mentions = mentions("ns", some(slots), some(locks))?;
         Ok(mentions
             .into_iter()

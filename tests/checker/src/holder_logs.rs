@@ -77,6 +77,7 @@ pub fn check_holder_intervals(
             .or_default()
             .extend(pods.into_values());
     }
+
     for interval in intervals {
         let Some((name, leases)) = evidence.grants.get(&interval.claim) else {
             let object_ref = ObjectRef::new(Kind::Claim, "", interval.claim.clone());
@@ -98,6 +99,7 @@ pub fn check_holder_intervals(
             });
         }
     }
+
     for (object_ref, usages) in &usages {
         let slots = evidence
             .slots
@@ -133,6 +135,7 @@ impl Evidence {
                 slots.push((now, new.slots));
             }
         }
+
         let Some(old) = &change.old else { return };
         let counted = change.new.as_deref().is_some_and(counts);
         for entry in old.status.entries() {
@@ -157,6 +160,7 @@ impl Evidence {
         let Some(holder) = cluster.candidate(uid).filter(|it| it.is_granted()) else {
             return;
         };
+
         let record = holder.record().into_iter().flat_map(|it| &it.leases);
         let counted = record.filter(|lease| lease.token != 0 && !lease.rate);
         match holder {
@@ -165,14 +169,12 @@ impl Evidence {
                 let copies = claim.last.copies;
                 let leases = counted.map(|it| (it.limit.clone(), it.amount.shared_by(copies)));
                 let leases: Vec<_> = leases.collect();
-                for (object_ref, _) in leases
-                    .iter()
-                    .filter(|_| claim.may_consider_valid() && !claim.holds())
-                {
+                let is_lingering = claim.may_consider_valid() && !claim.holds();
+                for (object_ref, _) in &leases {
                     let limit = cluster.limit(object_ref);
                     let forgets = limit
                         .is_none_or(|limit| !counts(limit) && limit.status.entry(uid).is_none());
-                    if forgets {
+                    if is_lingering && forgets {
                         let key = (uid.to_owned(), object_ref.clone());
                         self.exempt_from.entry(key).or_insert(now);
                     }
@@ -227,7 +229,8 @@ fn overcommits(object_ref: &ObjectRef, usages: &[Usage], slots: &[(i64, i64)]) -
         };
         let names: Vec<&str> = active.iter().map(|it| it.name.as_str()).collect();
         if excess && sets.insert(names.join(", ")) {
-            let (names, at) = (names.join(", "), latest.from);
+            let names = names.join(", ");
+            let at = latest.from;
             messages.push(format!(
                 "at {at} µs concurrent holders use a total of {sum}: {names}"
             ));

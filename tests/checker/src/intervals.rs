@@ -69,6 +69,7 @@ impl Intervals {
             });
             open.insert(key, index);
         }
+
         for index in ended.into_values() {
             self.all[index].until_ms = Some(cluster.now);
             self.all[index].is_deleted = change.new.is_none();
@@ -77,9 +78,13 @@ impl Intervals {
 
     /// Returns all intervals except those of void leases, whose holders never received them.
     pub(super) fn used(&self) -> Vec<LeaseInterval> {
-        let is_used = |it: &&LeaseInterval| {
-            let key = (it.limit.clone(), it.lease.uid.clone(), it.lease.token);
-            it.is_adopted || self.granted.contains(&key)
+        let is_used = |interval: &&LeaseInterval| {
+            let key = (
+                interval.limit.clone(),
+                interval.lease.uid.clone(),
+                interval.lease.token,
+            );
+            interval.is_adopted || self.granted.contains(&key)
         };
         self.all.iter().filter(is_used).cloned().collect()
     }

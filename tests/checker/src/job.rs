@@ -15,7 +15,8 @@ const REQUEST_ANNOTATIONS: [&str; 3] = [
 /// Converts one version of a Job to a pod. A Job that has no request, or whose pods make the request, becomes a pod
 /// without annotations.
 pub(super) fn as_pod(job: &Value) -> Value {
-    let (spec, status) = (&job["spec"], &job["status"]);
+    let spec = &job["spec"];
+    let status = &job["status"];
     let requests = |metadata: &Value| {
         let annotations = &metadata["annotations"];
         REQUEST_ANNOTATIONS
@@ -27,12 +28,14 @@ pub(super) fn as_pod(job: &Value) -> Value {
     if !is_whole && let Some(fields) = metadata.as_object_mut() {
         fields.remove("annotations");
     }
+
     let inherited = spec["template"]["metadata"]["labels"].as_object();
     for (key, value) in inherited.into_iter().flatten() {
         if metadata["labels"].get(key).is_none() {
             metadata["labels"][key] = value.clone();
         }
     }
+
     let has = |kind: &str| {
         let mut conditions = status["conditions"].as_array().into_iter().flatten();
         conditions.any(|it| it["type"] == kind && it["status"] == "True")
@@ -47,6 +50,7 @@ pub(super) fn as_pod(job: &Value) -> Value {
     } else {
         json!([])
     };
+
     // A Job that has started has pods on some node.
     let node = if waits { "" } else { "any" };
     let (phase, state) = match (has("Complete"), has("Failed")) {

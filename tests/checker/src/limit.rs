@@ -130,7 +130,8 @@ pub struct Status {
 
 impl Limit {
     pub(super) fn read(kind: Kind, object: &Value) -> Self {
-        let (metadata, spec) = (&object["metadata"], &object["spec"]);
+        let metadata = &object["metadata"];
+        let spec = &object["spec"];
         let family = &spec["perWorker"];
         let workers_max = family["maxWorkers"].as_u64();
         let released = metadata["annotations"][RELEASE].as_str();
@@ -205,10 +206,12 @@ fn outside(kind: Kind, object: &Value) -> i64 {
         && spec["perWorker"].is_null()
         && spec["decay"].is_null()
         && spec["slotNames"].is_null();
+    if !counts {
+        return 0;
+    }
+
     let reported = object["metadata"]["annotations"][OUTSIDE].as_str();
-    let number = reported
-        .filter(|_| counts)
-        .and_then(|it| it.split(' ').next());
+    let number = reported.and_then(|it| it.split(' ').next());
     number.and_then(|it| it.parse().ok()).unwrap_or(0)
 }
 
@@ -220,6 +223,7 @@ impl Status {
                 .filter(|non_empty| !non_empty.is_empty());
             non_empty.map(ToOwned::to_owned)
         };
+
         let mut unreadable = 0;
         let mut entries = |list: &str| -> Vec<Entry> {
             let all = status[list].as_array().map_or(&[][..], Vec::as_slice);
@@ -227,7 +231,9 @@ impl Status {
             unreadable += all.len() - readable.len();
             readable
         };
-        let (leases, adopted) = (entries("leases"), entries("adopted"));
+
+        let leases = entries("leases");
+        let adopted = entries("adopted");
         let level = &status["level"];
         Self {
             schema: status["schema"].as_i64().unwrap_or(0),

@@ -72,7 +72,8 @@ fn owner_kind(metadata: &Value) -> Option<String> {
 
 impl Pod {
     pub(super) fn read(namespace: &str, name: &str, object: &Value) -> Self {
-        let (metadata, spec) = (&object["metadata"], &object["spec"]);
+        let metadata = &object["metadata"];
+        let spec = &object["spec"];
         let annotation = |key: &str| metadata["annotations"][key].as_str();
         let is_ours = |gate: &Value| gate["name"] == GATE;
         let granted = annotation(GRANTED).map(ToOwned::to_owned);
@@ -141,6 +142,7 @@ fn is_over(object: &Value) -> bool {
         let message = status["message"].as_str();
         return message.is_some_and(|it| it.starts_with("Pod was rejected: "));
     }
+
     let unmet = |kind: &str| {
         let mut conditions = list(&status["conditions"]).iter();
         conditions.find(|it| it["type"] == kind && it["status"] == "False")

@@ -22,6 +22,8 @@ use super::waiters::{LEASES_MAX, grantable};
 
 /// How late a controller may handle a claim, in seconds.
 const OVERDUE_SECONDS: i64 = 10;
+/// The time of an event before the first timestamp in the history.
+const UNKNOWN_MS: i64 = 0;
 
 /// Checks the final state: no terminated holder is counted, every live one is, and no grantable request is waiting.
 #[must_use]
@@ -30,16 +32,17 @@ pub fn check_quiescent(history: &History, assumptions: &Assumptions) -> Vec<Viol
     for version in history.versions() {
         cluster.apply(version);
     }
+
     let mut report = Report::new(assumptions);
     report.revision = history.revision();
     let read = history.read_seconds();
-    let now = read.map_or(cluster.now, |it| it.saturating_mul(1000));
+    let now_ms = read.map_or(cluster.now, |it| it.saturating_mul(1000));
     for (object_ref, at) in &cluster.limits {
         let Some(limit) = at.current.as_deref().filter(|limit| counts(limit)) else {
             continue;
         };
         let mut add = |message| report.add(Invariant::Quiescence, object_ref, message);
-        leftovers(&cluster, object_ref, limit, now)
+        leftovers(&cluster, object_ref, limit, now_ms)
             .into_iter()
             .for_each(&mut add);
         uncounted_holders(&cluster, object_ref, limit)
@@ -49,14 +52,16 @@ pub fn check_quiescent(history: &History, assumptions: &Assumptions) -> Vec<Viol
             add("it has not finished its recount".into());
         }
     }
+
     for claimant in cluster.claims.values() {
-        if let Some(message) = overdue(claimant, now, assumptions) {
+        if let Some(message) = overdue(claimant, now_ms, assumptions) {
             let claim = &claimant.last;
             let object_ref =
                 ObjectRef::new(Kind::Claim, claim.namespace.clone(), claim.name.clone());
             report.add(Invariant::Quiescence, &object_ref, message);
         }
     }
+
     for (object_ref, message) in grantable(&cluster) {
         report.add(Invariant::Quiescence, &object_ref, message);
     }
@@ -73,7 +78,7 @@ fn leftovers(
     cluster: &ClusterState,
     object_ref: &ObjectRef,
     limit: &Limit,
-    now: i64,
+    now_ms: i64,
 ) -> Vec<String> {
     let reason = |entry: &Entry| match cluster.candidate(&entry.uid) {
         None => Some("which never existed"),
@@ -81,11 +86,11 @@ fn leftovers(
         Some(_) if was_released(cluster, object_ref, limit, &entry.uid) => {
             Some("which an operator released")
         }
-        Some(Candidate::Pod(pod)) if entry.kind == "Pod" && has_started(pod, limit, now) => {
+        Some(Candidate::Pod(pod)) if entry.kind == "Pod" && has_started(pod, limit, now_ms) => {
             Some("which is Ready or has timed out")
         }
         Some(Candidate::Claim(claim)) if claim.gone || claim.last.phase.is_final() => {
-            (!lingers(cluster, object_ref, claim, now)).then_some("which is gone or was revoked")
+            (!lingers(cluster, object_ref, claim, now_ms)).then_some("which is gone or was revoked")
         }
         Some(holder) if abandoned_attempt(holder, entry) => {
             Some("whose request abandoned that attempt")
@@ -95,6 +100,7 @@ fn leftovers(
         }
         Some(_) => None,
     };
+
     let entries = limit.status.entries();
     entries
         .filter_map(|entry| {
@@ -109,23 +115,30 @@ fn leftovers(
 
 /// Returns `true` if a startup limit should have released this pod by now. A failover restarts the
 /// timeout, so this assumes that the leader has been stable for that long.
-fn has_started(pod: &Holder, limit: &Limit, now: i64) -> bool {
+fn has_started(pod: &Holder, limit: &Limit, now_ms: i64) -> bool {
     let timeout = limit.startup_seconds.zip(pod.granted_at);
-    timeout.is_some_and(|(seconds, since)| {
-        let is_overdue = since > 0 && now.saturating_sub(since) / 1000 > seconds + OVERDUE_SECONDS;
+    timeout.is_some_and(|(seconds, since_ms)| {
+        let is_overdue =
+            since_ms > UNKNOWN_MS && seconds_between(since_ms, now_ms) > seconds + OVERDUE_SECONDS;
         pod.end == End::Live && (pod.last.ready || is_overdue)
     })
 }
 
 /// Returns `true` if a deleted or revoked hold still has to occupy its slots.
-fn lingers(cluster: &ClusterState, object_ref: &ObjectRef, claimant: &Claimant, now: i64) -> bool {
-    let since = claimant.revoked_at.or(claimant.gone_at);
-    since
-        .filter(|_| claimant.may_consider_valid())
-        .is_some_and(|since| {
-            let linger = hold::linger_ms(cluster, object_ref, claimant, since);
-            linger.is_some_and(|linger| now.saturating_sub(since) < linger)
-        })
+fn lingers(
+    cluster: &ClusterState,
+    object_ref: &ObjectRef,
+    claimant: &Claimant,
+    now_ms: i64,
+) -> bool {
+    if !claimant.may_consider_valid() {
+        return false;
+    }
+    let since_ms = claimant.revoked_at.or(claimant.gone_at);
+    since_ms.is_some_and(|since_ms| {
+        let linger_ms = hold::linger_ms(cluster, object_ref, claimant, since_ms);
+        linger_ms.is_some_and(|linger_ms| now_ms.saturating_sub(since_ms) < linger_ms)
+    })
 }
 
 /// Returns `true` if the holder no longer needs its lease.
@@ -154,8 +167,8 @@ fn abandoned_attempt(holder: Candidate<'_>, entry: &Entry) -> bool {
 /// Returns `true` if the holder's record names all its slots, and the entry has other names or none.
 fn lacks_names(holder: Candidate<'_>, object_ref: &ObjectRef, entry: &Entry) -> bool {
     let lease = holder.record().and_then(|it| it.lease_on(object_ref));
-    lease.is_some_and(|it| {
-        is_complete(&it.slot_names, it.amount.slots()) && it.slot_names != entry.slot_names
+    lease.is_some_and(|lease| {
+        is_complete(&lease.slot_names, lease.amount.slots()) && lease.slot_names != entry.slot_names
     })
 }
 
@@ -184,7 +197,7 @@ fn uncounted_holders(cluster: &ClusterState, object_ref: &ObjectRef, limit: &Lim
 }
 
 /// Reports a claim that a controller should have revoked, released or deleted by now.
-fn overdue(claimant: &Claimant, now: i64, assumptions: &Assumptions) -> Option<String> {
+fn overdue(claimant: &Claimant, now_ms: i64, assumptions: &Assumptions) -> Option<String> {
     let claim = &claimant.last;
     if claimant.gone {
         return None;
@@ -192,30 +205,50 @@ fn overdue(claimant: &Claimant, now: i64, assumptions: &Assumptions) -> Option<S
     if claim.release && !claim.phase.is_final() {
         return Some("its holder released it, and it is neither gone nor Released".into());
     }
-    let since = |moment: i64| now.saturating_sub(moment) / 1000;
-    let silent = since(claimant.renewed_at);
-    if claimant.holds() && !claim.follows_pod && claimant.renewed_at > 0 {
+
+    let unrenewed_seconds = seconds_between(claimant.renewed_at, now_ms);
+    if claimant.holds() && !claim.follows_pod && claimant.renewed_at > UNKNOWN_MS {
         // A hold gets 15 s after its last renewal, even if that was after its end.
-        let observed = hold::OBSERVED_MS / 1000;
-        if let Some(late) = claim.until_ms.map(since)
-            && late > observed
-            && silent > observed + OVERDUE_SECONDS
+        let observed_seconds = hold::OBSERVED_MS / 1000;
+        if let Some(late_seconds) = claim
+            .until_ms
+            .map(|until_ms| seconds_between(until_ms, now_ms))
+            && late_seconds > observed_seconds
+            && unrenewed_seconds > observed_seconds + OVERDUE_SECONDS
         {
-            return Some(format!("its hold ended {late} s ago, but is still Granted"));
+            return Some(format!(
+                "its hold ended {late_seconds} s ago, but is still Granted"
+            ));
         }
+
         // A take is never revoked. If its client does not release it, it is deleted like a finished claim.
         let is_take = claim.rate && !claim.is_reusable;
-        let lifetime = if is_take {
+        let lifetime_seconds = if is_take {
             assumptions.ended_claims_seconds()
         } else {
             claim.expiry_ms() / 1000
         };
-        let most = lifetime + OVERDUE_SECONDS;
-        return (silent > most)
-            .then(|| format!("it was not renewed for {silent} s, but is still Granted"));
+        if unrenewed_seconds > lifetime_seconds + OVERDUE_SECONDS {
+            return Some(format!(
+                "it was not renewed for {unrenewed_seconds} s, but is still Granted"
+            ));
+        }
+        return None;
     }
-    let ended = since(claimant.ended_at.filter(|it| *it > 0)?);
-    let most = assumptions.ended_claims_seconds() + OVERDUE_SECONDS;
-    (claim.phase.is_final() && ended > most)
-        .then(|| format!("it finished {ended} s ago, but is still retained"))
+
+    let finished_ms = claimant.ended_at.filter(|it| *it > UNKNOWN_MS)?;
+    let retained_seconds = seconds_between(finished_ms, now_ms);
+    if claim.phase.is_final()
+        && retained_seconds > assumptions.ended_claims_seconds() + OVERDUE_SECONDS
+    {
+        return Some(format!(
+            "it finished {retained_seconds} s ago, but is still retained"
+        ));
+    }
+    None
+}
+
+/// Returns the whole seconds between two times.
+fn seconds_between(from_ms: i64, to_ms: i64) -> i64 {
+    to_ms.saturating_sub(from_ms) / 1000
 }

@@ -91,6 +91,7 @@ fn serving(
     let Some(label) = &limit.family_label else {
         return Ok((named, None));
     };
+
     let Some(worker) = labels.get(label) else {
         // As for any limit, a grant from its time as Disabled can arrive while it is still open.
         if limit.mode == Mode::Disabled || limit.status.open && !limit.status.fenced {
@@ -110,6 +111,7 @@ fn serving(
             "label {label}={worker} names no worker of family {named}"
         ));
     }
+
     let name = format!("{}--{worker}", named.name);
     let child = ObjectRef::new(named.kind, named.namespace.clone(), name);
     let incarnations = cluster.limits.get(&named).map(|it| &it.incarnations);

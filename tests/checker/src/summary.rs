@@ -100,10 +100,12 @@ impl fmt::Display for Summary {
                  {status_versions} status writes{rates}"
             )?;
         }
+
         write!(formatter, "{} pods granted", self.grants)?;
         if self.claims > 0 {
             write!(formatter, ", {} claims granted", self.claims)?;
         }
+
         match self.status_writes_per_grant() {
             Some(writes) => write!(
                 formatter,

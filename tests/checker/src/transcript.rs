@@ -39,11 +39,13 @@ impl History {
                 lines.push(format!("{:>7}  {object_ref}: {line}", version.revision));
             }
         }
+
         let skipped = lines.len().saturating_sub(LINES_MAX);
         let mut transcript = String::new();
         if skipped > 0 {
             let _ = writeln!(transcript, "({skipped} earlier lines omitted)");
         }
+
         for line in lines.iter().skip(skipped) {
             let _ = writeln!(transcript, "{line}");
         }
@@ -68,6 +70,7 @@ impl History {
                 uids.extend(status.entries().map(|entry| entry.uid.clone()));
             }
         }
+
         let limits = related.clone();
         let mut cluster = ClusterState::default();
         for version in self.versions() {
@@ -123,6 +126,7 @@ fn limit_line(old: Option<&Limit>, new: Option<&Limit>) -> String {
             }
         }
     }
+
     let nothing = Status::default();
     describe_status(
         old.map_or(&nothing, |old| &old.status),
@@ -138,7 +142,9 @@ fn describe_status(old: &Status, new: &Status, parts: &mut Vec<String>) {
         ("adopted", &old.adopted, &new.adopted),
     ] {
         for entry in new.iter().filter(|entry| !old.contains(entry)) {
-            let (amount, token, attempt) = (entry.amount, entry.token, entry.attempt);
+            let amount = entry.amount;
+            let token = entry.token;
+            let attempt = entry.attempt;
             let names = match entry.slot_names.as_slice() {
                 [] => String::new(),
                 names => format!(" named {}", names.join(",")),
@@ -152,6 +158,7 @@ fn describe_status(old: &Status, new: &Status, parts: &mut Vec<String>) {
             parts.push(format!("{field} - {} (token {})", entry.name, entry.token));
         }
     }
+
     for (field, old, new) in [
         ("fenced", old.fenced, new.fenced),
         ("open", old.open, new.open),
@@ -160,6 +167,7 @@ fn describe_status(old: &Status, new: &Status, parts: &mut Vec<String>) {
             parts.push(format!("{field} {new}"));
         }
     }
+
     if old.last_token != new.last_token {
         parts.push(format!("lastToken {}", new.last_token));
     }
@@ -175,6 +183,7 @@ fn pod_line(old: Option<&Pod>, new: Option<&Pod>) -> String {
             old.map_or("unknown", |old| old.phase.as_str())
         );
     };
+
     let mut parts = Vec::new();
     let Some(old) = old else {
         let gate = if new.gated {
@@ -184,12 +193,14 @@ fn pod_line(old: Option<&Pod>, new: Option<&Pod>) -> String {
         };
         return format!("created ({}), {gate}, {}", new.uid, describe_request(new));
     };
+
     if old.attempt != new.attempt {
         parts.push(
             new.attempt
                 .map_or_else(|| "unreadable attempt".into(), |it| it.to_string()),
         );
     }
+
     if (&old.mentions, &old.rates) != (&new.mentions, &new.rates) {
         parts.push(describe_request(new));
     }
@@ -201,12 +212,14 @@ fn pod_line(old: Option<&Pod>, new: Option<&Pod>) -> String {
     } else if old.granted != new.granted {
         parts.push(format!("record now {:?}", new.granted));
     }
+
     if let (None, Some(node)) = (&old.node, &new.node) {
         parts.push(format!("bound to {node}"));
     }
     if old.phase != new.phase {
         parts.push(format!("{} → {}", old.phase, new.phase));
     }
+
     if !old.stopped && new.stopped {
         parts.push("all containers stopped".into());
     }
@@ -217,7 +230,8 @@ fn pod_line(old: Option<&Pod>, new: Option<&Pod>) -> String {
 }
 
 fn describe_request(pod: &Pod) -> String {
-    let (holds, takes) = (list(&pod.mentions), list(&pod.rates));
+    let holds = list(&pod.mentions);
+    let takes = list(&pod.rates);
     format!("requests {holds}, for a rate {takes}")
 }
 
@@ -241,14 +255,17 @@ fn claim_line(old: Option<&Claim>, new: Option<&Claim>) -> String {
             old.map_or("unknown".into(), |old| format!("{:?}", old.phase))
         );
     };
+
     let mut parts = Vec::new();
     let Some(old) = old else {
         return format!("created ({}), requests {}", new.uid, list(&new.mentions));
     };
+
     if old.phase != new.phase {
         let reason = &new.reason;
         parts.push(format!("{:?} → {:?} {reason}", old.phase, new.phase));
     }
+
     if let (None, Some(Ok(record))) = (&old.record, &new.record) {
         let leases = record.leases.iter();
         let leases: Vec<_> = leases
@@ -256,12 +273,14 @@ fn claim_line(old: Option<&Claim>, new: Option<&Claim>) -> String {
             .collect();
         parts.push(format!("granted {}", leases.join("; ")));
     }
+
     if old.attempt != new.attempt {
         parts.push(
             new.attempt
                 .map_or_else(|| "unreadable attempt".into(), |it| it.to_string()),
         );
     }
+
     if old.seq != new.seq {
         parts.push(format!("renewed, seq {}", new.seq));
     }

@@ -295,12 +295,12 @@ mod tests {
         let actual: Vec<_> = history
             .versions()
             .iter()
-            .map(|it| {
+            .map(|version| {
                 (
-                    it.revision,
-                    it.uid.as_str(),
-                    it.object.is_some(),
-                    it.previous.is_some(),
+                    version.revision,
+                    version.uid.as_str(),
+                    version.object.is_some(),
+                    version.previous.is_some(),
                 )
             })
             .collect();

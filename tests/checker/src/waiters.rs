@@ -132,6 +132,7 @@ fn waiting_pod<'a>(cluster: &ClusterState, pod: &'a Pod) -> Option<Waiter<'a>> {
         priority: pod.priority,
         ignores_missing: pod.ignores_missing,
     };
+
     let requested = || {
         let mut requested = wants(cluster, pod).ok()?;
         requested.extend(rates(cluster, pod).ok()?);
@@ -188,6 +189,7 @@ fn waiter<'a>(
     if named.fold(0, |sum, (_, want)| want.amount.slots().saturating_add(sum)) > REQUEST_NAMES_MAX {
         return None;
     }
+
     let mut lacks_share = false;
     for (object_ref, want) in &wants {
         match fit(cluster, &requester, object_ref, want) {
@@ -197,6 +199,7 @@ fn waiter<'a>(
             Fit::Fits => {}
         }
     }
+
     Some(Waiter {
         requester,
         wants,
@@ -233,11 +236,17 @@ fn fit(
             Fit::NotQueued
         };
     };
+
     let allowed = requester.namespace == object_ref.namespace || limit.allows == Allows::All;
-    let share = limit.namespace_max.filter(|_| limit.decay.is_none());
+    let share = if limit.decay.is_none() {
+        limit.namespace_max
+    } else {
+        None
+    };
     let most = share.map_or(limit.slots, |share| share.min(limit.slots));
     let too_small = limit.kind == Kind::Limit && want.amount.slots() > most;
     let too_small = too_small || exceeds_unpaused_names(object_ref, limit, want.amount);
+
     match limit.mode {
         Mode::Paused => Fit::NotQueued,
         _ if !allowed || limit.status.unreadable > 0 => Fit::NotQueued,
@@ -270,7 +279,8 @@ fn fit(
 /// worker's limit at `object_ref` does not exist yet.
 fn exceeds_unpaused_names(object_ref: &ObjectRef, limit: &Limit, amount: Amount) -> bool {
     let worker = object_ref.name.rsplit_once("--").map(|(_, worker)| worker);
-    let paused = limit.paused_in_service(worker.filter(|_| limit.family_label.is_some()));
+    let is_family = limit.family_label.is_some();
+    let paused = limit.paused_in_service(if is_family { worker } else { None });
     !paused.is_empty() && amount.slots().saturating_add(count(paused.len())) > limit.slots
 }
 

@@ -12,6 +12,7 @@ pub(super) fn segment(name: &str) -> String {
     let mut bits: String = format!("{hash:032b}").chars().rev().take(30).collect();
     let mut stem = String::new();
     let are_punctuation = |a: &u8, b: &u8| b"-_.".contains(a) && b"-_.".contains(b);
+
     for token in name.as_bytes().chunk_by(are_punctuation) {
         let text = String::from_utf8_lossy(token);
         let (readable, omitted) = match token {
@@ -29,6 +30,7 @@ pub(super) fn segment(name: &str) -> String {
         stem += &readable;
         bits += &omitted;
     }
+
     let digits = bits
         .trim_end_matches('0')
         .as_bytes()

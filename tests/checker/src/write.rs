@@ -26,7 +26,8 @@ impl Write {
     /// Reads the object as the API server stores it.
     #[must_use]
     pub fn read(object_ref: &ObjectRef, object: Option<&Value>) -> Self {
-        let (namespace, name) = (&object_ref.namespace, &object_ref.name);
+        let namespace = &object_ref.namespace;
+        let name = &object_ref.name;
         match object_ref.kind {
             kind @ (Kind::Limit | Kind::Lock) => {
                 Self::Limit(object.map(|it| Limit::read(kind, it)))

@@ -121,7 +121,8 @@ impl TestNamespace {
 
     /// Like [`TestNamespace::patch_limit`], but returns any error.
     pub(crate) async fn try_patch_limit(&self, name: &str, patch: Value) -> kube::Result<i64> {
-        let (params, patch) = (PatchParams::default(), Patch::Merge(patch));
+        let params = PatchParams::default();
+        let patch = Patch::Merge(patch);
         let patched = self.limits().patch(name, &params, &patch).await?;
         Ok(revision(&patched))
     }
@@ -137,7 +138,8 @@ impl TestNamespace {
         name: &str,
         status: Value,
     ) -> kube::Result<i64> {
-        let (params, patch) = (PatchParams::default(), json!({"status": status}));
+        let params = PatchParams::default();
+        let patch = json!({"status": status});
         let patch = Patch::Merge(patch);
         let patched = self.limits().patch_status(name, &params, &patch).await?;
         Ok(revision(&patched))
@@ -206,7 +208,8 @@ impl TestNamespace {
     /// Creates a user with only these RBAC rules in this namespace, and returns its kubeconfig.
     pub(crate) async fn create_user_with_rules(&self, rules: Value) -> PathBuf {
         const GROUP: &str = "rbac.authorization.k8s.io";
-        let (version, user) = (format!("{GROUP}/v1"), format!("{}-user", self.namespace()));
+        let version = format!("{GROUP}/v1");
+        let user = format!("{}-user", self.namespace());
         let metadata = json!({"name": user});
         self.apply_json(json!({
             "apiVersion": version, "kind": "Role", "metadata": metadata, "rules": rules,
@@ -262,7 +265,8 @@ impl TestNamespace {
 
     /// Applies a merge patch to a pod, and returns the new resourceVersion.
     pub(crate) async fn patch_pod(&self, pod: &str, patch: Value) -> i64 {
-        let (params, patch) = (PatchParams::default(), Patch::Merge(patch));
+        let params = PatchParams::default();
+        let patch = Patch::Merge(patch);
         revision(&self.pods().patch(pod, &params, &patch).await.unwrap())
     }
 

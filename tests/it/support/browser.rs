@@ -64,6 +64,7 @@ impl Browser {
             status,
         ))
         .unwrap();
+
         let session = browser.send("POST /session", &wanted);
         let id = session["sessionId"].as_str().unwrap();
         browser.session = format!("/session/{id}");

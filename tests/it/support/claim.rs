@@ -62,7 +62,8 @@ impl ClaimBuilder<'_> {
             "metadata": {"name": self.name}, "spec": self.spec,
         });
         let claim: SlotClaim = serde_json::from_value(manifest).unwrap();
-        let (name, claims) = (self.name, self.namespace.claims());
+        let name = self.name;
+        let claims = self.namespace.claims();
         match claims.create(&PostParams::default(), &claim).await {
             Ok(claim) => claim,
             Err(error) => self
@@ -150,7 +151,8 @@ impl TestNamespace {
     }
 
     async fn patch_claim(&self, name: &str, spec: Value) -> bool {
-        let (params, patch) = (PatchParams::default(), Patch::Merge(json!({"spec": spec})));
+        let params = PatchParams::default();
+        let patch = Patch::Merge(json!({"spec": spec}));
         self.claims().patch(name, &params, &patch).await.is_ok()
     }
 

@@ -82,6 +82,7 @@ impl ControllerOptions {
         if !self.namespaces.is_empty() {
             command.args(["--namespaces", &self.namespaces.join(",")]);
         }
+
         if !self.guarded {
             command.env("SLUICE_ADMISSION_POLICIES", "");
         }

@@ -42,6 +42,7 @@ impl Fixture {
         for namespace in self.namespaces() {
             namespace.delete_workloads().await;
         }
+
         self.wait_for("all pods, claims and leases to finish", async || {
             let mut left = false;
             for namespace in self.namespaces() {
@@ -51,12 +52,14 @@ impl Fixture {
             !left
         })
         .await;
+
         let history = self.wait_for_quiescence().await;
         let mut violations = check(&history, &self.shared.assumptions.borrow());
         if !intervals.is_empty() {
             let assumptions = self.shared.assumptions.borrow();
             violations.extend(check_holder_intervals(&history, intervals, &assumptions));
         }
+
         if !violations.is_empty() {
             self.fail(&report(&violations, &history));
         }
@@ -110,8 +113,10 @@ impl Fixture {
 
 impl TestNamespace {
     async fn delete_workloads(&self) {
-        let (background, all) = (DeleteParams::background(), ListParams::default());
-        let (jobs, deployments) = (self.api::<Job>(), self.api::<Deployment>());
+        let background = DeleteParams::background();
+        let all = ListParams::default();
+        let jobs = self.api::<Job>();
+        let deployments = self.api::<Deployment>();
         jobs.delete_collection(&background, &all).await.unwrap();
         let deleted = deployments.delete_collection(&background, &all).await;
         deleted.unwrap();
@@ -134,7 +139,8 @@ impl TestNamespace {
         if pod.metadata.deletion_timestamp.is_some() || pod.annotation(RUN_FOR) == Some("0s") {
         } else if pod.is_bound() {
             let end = json!({"metadata": {"annotations": {(RUN_FOR): "0s"}}});
-            let (params, end) = (PatchParams::default(), Patch::Merge(end));
+            let params = PatchParams::default();
+            let end = Patch::Merge(end);
             let _ = self.pods().patch(&name, &params, &end).await;
         } else {
             let _ = self.pods().delete(&name, &DeleteParams::default()).await;

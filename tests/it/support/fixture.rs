@@ -134,6 +134,7 @@ impl FixtureBuilder {
             None => TestCluster::shared().await,
         };
         let mut namespaces = Vec::new();
+
         for _ in 0..self.namespaces {
             let created = if self.has_suffix {
                 cluster.plane().namespace(&self.prefix).await
@@ -142,10 +143,12 @@ impl FixtureBuilder {
             };
             namespaces.push(created.unwrap());
         }
+
         let mut run = self.run;
         if !self.everywhere {
             run.namespaces.clone_from(&namespaces);
         }
+
         let scope = Scope::namespaces(namespaces.iter().cloned());
         let recording = cluster.recording(scope).await;
         let shared = Rc::new(Shared {
@@ -165,6 +168,7 @@ impl FixtureBuilder {
         let fixture = Fixture {
             namespaces: namespaces.into_iter().map(test_namespace).collect(),
         };
+
         for _ in 0..self.controllers {
             fixture.start_controller();
         }

@@ -108,8 +108,8 @@ impl TestNamespace {
     /// Waits until exactly these pods hold slots of a limit.
     pub(crate) async fn wait_for_holders<const N: usize>(&self, limit: &str, pods: [&str; N]) {
         let expected = BTreeSet::from(pods.map(str::to_owned));
-        self.wait_for_limit(limit, &format!("held by {pods:?}"), |it| {
-            it.holders() == expected
+        self.wait_for_limit(limit, &format!("held by {pods:?}"), |limit| {
+            limit.holders() == expected
         })
         .await;
     }
@@ -117,8 +117,8 @@ impl TestNamespace {
     /// Waits until exactly these pods hold a lock.
     pub(crate) async fn wait_for_lock_holders<const N: usize>(&self, lock: &str, pods: [&str; N]) {
         let expected = BTreeSet::from(pods.map(str::to_owned));
-        self.wait_for_lock(lock, &format!("held by {pods:?}"), |it| {
-            it.holders() == expected
+        self.wait_for_lock(lock, &format!("held by {pods:?}"), |lock| {
+            lock.holders() == expected
         })
         .await;
     }
@@ -126,16 +126,16 @@ impl TestNamespace {
     /// Waits until this many slots of a limit are held, and this many requests are waiting for it.
     pub(crate) async fn wait_for_held_and_waiting(&self, limit: &str, held: i64, waiting: i64) {
         let what = format!("{held} held, {waiting} waiting");
-        self.wait_for_limit(limit, &what, |it| {
-            (it.number("inUse"), it.number("waiting")) == (held, waiting)
+        self.wait_for_limit(limit, &what, |limit| {
+            (limit.number("inUse"), limit.number("waiting")) == (held, waiting)
         })
         .await;
     }
 
     /// Waits until this many requests are waiting for a limit.
     pub(crate) async fn wait_for_queue_length(&self, limit: &str, count: i64) {
-        self.wait_for_limit(limit, &format!("{count} waiting"), |it| {
-            it.number("waiting") == count
+        self.wait_for_limit(limit, &format!("{count} waiting"), |limit| {
+            limit.number("waiting") == count
         })
         .await;
     }
@@ -165,8 +165,8 @@ impl TestNamespace {
 
     /// Waits until the controller has opened the gate of a pod.
     pub(crate) async fn wait_for_granted(&self, pod: &str) -> Pod {
-        self.wait_for_pod(pod, "granted", |it| {
-            !it.is_gated() && it.annotation(names::GRANTED).is_some()
+        self.wait_for_pod(pod, "granted", |pod| {
+            !pod.is_gated() && pod.annotation(names::GRANTED).is_some()
         })
         .await
     }

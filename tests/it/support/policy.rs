@@ -15,6 +15,7 @@ impl TestNamespace {
             "validations": [{"expression": expression, "message": message}],
         });
         let binding = json!({"policyName": name, "validationActions": ["Deny"]});
+
         for (kind, spec) in [
             ("ValidatingAdmissionPolicy", policy),
             ("ValidatingAdmissionPolicyBinding", binding),
@@ -47,7 +48,8 @@ impl TestNamespace {
 
     /// Waits until updates of a pod are allowed or denied, as `expected`.
     pub(crate) async fn wait_for_editable(&self, pod: &str, expected: bool) {
-        let (params, label) = (PatchParams::default().dry_run(), json!({"try": "it"}));
+        let params = PatchParams::default().dry_run();
+        let label = json!({"try": "it"});
         let label = Patch::Merge(json!({"metadata": {"labels": label}}));
         self.wait_for("the policy change to take effect", async || {
             self.pods().patch(pod, &params, &label).await.is_ok() == expected

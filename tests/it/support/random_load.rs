@@ -98,7 +98,8 @@ impl RandomLoad {
                 if found.is_some_and(|pod| pod.is_gated()) {
                     let request = format!("{limit}, {}", self.limit());
                     let patch = json!({"metadata": {"annotations": {(names::SLOTS): request}}});
-                    let (params, patch) = (PatchParams::default(), Patch::Merge(patch));
+                    let params = PatchParams::default();
+                    let patch = Patch::Merge(patch);
                     drop(fixture.pods().patch(&pod, &params, &patch).await);
                 }
             }

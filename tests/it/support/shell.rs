@@ -52,6 +52,7 @@ impl Shell {
             repository().join("examples/outside"),
         ];
         std::fs::create_dir(&own[0]).unwrap();
+
         let usual = std::env::var_os("PATH").unwrap_or_default();
         let path = std::env::join_paths(
             own.into_iter()

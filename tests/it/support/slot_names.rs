@@ -74,8 +74,8 @@ impl TestNamespace {
     /// Waits until a limit lists a holder with exactly these names.
     pub(crate) async fn wait_for_lease_names(&self, limit: &str, holder: &str, names: &str) {
         let what = format!("{holder} holds the names {names:?}");
-        self.wait_for_limit(limit, &what, |it| {
-            it.slot_names(holder).as_deref() == Some(names)
+        self.wait_for_limit(limit, &what, |limit| {
+            limit.slot_names(holder).as_deref() == Some(names)
         })
         .await;
     }

@@ -51,6 +51,7 @@ pub(super) fn state(shared: &Shared) -> String {
             );
         }
     }
+
     for controller in shared.controllers.borrow_mut().iter_mut() {
         let status = controller
             .exit_status()

@@ -256,6 +256,7 @@ fn search<M: Checkable>(
         // Stateright counts the states on a path, not the steps, and skips paths of this length or more.
         builder = builder.target_max_depth(steps + 1);
     }
+
     let checker = builder.spawn_bfs().join();
     let mut discoveries = checker.discoveries();
     let mut counterexamples = Vec::new();
@@ -274,6 +275,7 @@ fn search<M: Checkable>(
             _ => {}
         }
     }
+
     counterexamples.sort_by_key(|it| it.steps.len());
     Report {
         unique_states: checker.unique_state_count(),

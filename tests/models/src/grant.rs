@@ -58,17 +58,17 @@ impl Model for Grant {
 
     fn properties(&self) -> Vec<Property<Self>> {
         let mut properties = vec![
-            Property::always(FITS, |it: &Self, cluster: &ClusterState| {
-                cluster.fits(&it.scope)
+            Property::always(FITS, |model: &Self, cluster: &ClusterState| {
+                cluster.fits(&model.scope)
             }),
             Property::always(ONE_EACH, |_, cluster: &ClusterState| {
                 cluster.one_lease_each()
             }),
-            Property::always(STAYS, |it: &Self, cluster: &ClusterState| {
-                cluster.leases_stay(&it.scope)
+            Property::always(STAYS, |model: &Self, cluster: &ClusterState| {
+                cluster.leases_stay(&model.scope)
             }),
-            Property::always(RUN, |it: &Self, cluster: &ClusterState| {
-                cluster.running_fit(&it.scope)
+            Property::always(RUN, |model: &Self, cluster: &ClusterState| {
+                cluster.running_fit(&model.scope)
             }),
             Property::sometimes(ALL_END, |_, cluster: &ClusterState| cluster.all_ended()),
             Property::sometimes(RUNS_AFTER_ABORT, |_, cluster: &ClusterState| {
@@ -109,6 +109,7 @@ pub(crate) fn configurations() -> Vec<Configuration> {
         scope: scope(wants, last_attempt, in_flight_max),
         rules: Rules::default(),
     };
+
     let two = two_requests();
     let breaks = |bug, property, steps| {
         let mut model = model(two, 2, 3);

@@ -108,14 +108,14 @@ impl Model for Holders {
     }
 
     fn actions(&self, state: &State, actions: &mut Vec<Action>) {
-        let each = PROCESSES.into_iter().flat_map(|it| {
+        let each = PROCESSES.into_iter().flat_map(|process| {
             [
-                Action::Read(it),
-                Action::Renew(it),
-                Action::RenewalArrives(it, true),
-                Action::RenewalArrives(it, false),
-                Action::Exit(it),
-                Action::ReleaseArrives(it),
+                Action::Read(process),
+                Action::Renew(process),
+                Action::RenewalArrives(process, true),
+                Action::RenewalArrives(process, false),
+                Action::Exit(process),
+                Action::ReleaseArrives(process),
             ]
         });
         actions.extend(

@@ -206,9 +206,9 @@ impl Model for Jobs {
                 state.jobs.iter().filter(|it| it.has_pods).count() <= 1
             }),
             Property::always(STAYS, |_, state: &State| {
-                JOBS.into_iter().all(|it| {
-                    let has_lease = state.lease.is_some_and(|lease| lease.0 == it);
-                    has_lease || !state.jobs[it].has_pods
+                JOBS.into_iter().all(|job| {
+                    let has_lease = state.lease.is_some_and(|lease| lease.0 == job);
+                    has_lease || !state.jobs[job].has_pods
                 })
             }),
             Property::sometimes(RUNS_AFTER_ABORT, |_, state: &State| {

@@ -8,7 +8,8 @@ impl ClusterState {
     /// Returns `true` if no controller can act on this lease any longer.
     fn is_garbage(&self, rules: Rules, lease: Lease) -> bool {
         let pod = self.pods[lease.request];
-        let (request, from) = (lease.request, lease.attempt);
+        let request = lease.request;
+        let from = lease.attempt;
         match pod.phase {
             Phase::Ended => true,
             Phase::Gated => {
@@ -94,6 +95,7 @@ impl ClusterState {
                 Some(plan) => self.plan_steps(scope, rules, at, *plan, steps),
             }
         }
+
         if may_send {
             for request in self.gated() {
                 let some = !self.current_leases(request).is_empty();
@@ -106,6 +108,7 @@ impl ClusterState {
             };
             steps.extend((0..LIMITS).filter(garbage).map(Step::Collect));
         }
+
         for write in &self.in_flight {
             steps.push(Step::Arrive(*write));
             steps.push(Step::Lose(*write));
@@ -131,11 +134,13 @@ impl ClusterState {
                 steps.push(Step::Take(at, limit));
             }
         }
+
         let missing = wants.len() - plan.durable.len();
         let enough = missing == 0 || missing == 1 && rules.is(Bug::OpenGateBeforeLastLease);
         if enough && may_send {
             steps.push(Step::OpenGate(at));
         }
+
         let raised = self.pods[plan.request].attempt > plan.attempt;
         if rules.is(Bug::ObservationOutlivesRaise) && raised {
             steps.push(Step::Continue(at));
@@ -163,7 +168,8 @@ impl ClusterState {
             }
             Step::OpenGate(at) => {
                 let plan = self.plans[at].take()?;
-                let (request, attempt) = (plan.request, plan.attempt);
+                let request = plan.request;
+                let attempt = plan.attempt;
                 self.send(Write::OpenGate { request, attempt })?;
             }
             Step::Forget(at) => self.plans[at] = None,

@@ -59,6 +59,7 @@ fn main() -> ExitCode {
         }
         return ExitCode::SUCCESS;
     }
+
     println!(
         "{:>10}  {:>5}  {:>7}  configuration: verdict",
         "states", "depth", "seconds"
@@ -67,6 +68,7 @@ fn main() -> ExitCode {
     for configuration in chosen {
         failures += usize::from(!search(configuration, &arguments));
     }
+
     match failures {
         0 => ExitCode::SUCCESS,
         _ => {

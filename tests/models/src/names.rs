@@ -176,10 +176,11 @@ impl Names {
                 let process = state.processes[at];
                 let tracks = process.name == name && process.phase != ProcessPhase::Done;
                 let claim = state.claims[name].filter(|it| it.session == process.session);
-                claim.filter(|_| !tracks).is_some_and(|claim| {
-                    let gave_up = process.name == name && self.is_own(&process, claim);
-                    gave_up || self.is(Bug::StraysAreReleased) && !claim.released
-                })
+                !tracks
+                    && claim.is_some_and(|claim| {
+                        let gave_up = process.name == name && self.is_own(&process, claim);
+                        gave_up || self.is(Bug::StraysAreReleased) && !claim.released
+                    })
             }
             Action::Delete(name) => state.claims[name].is_some_and(|it| it.released),
         }
@@ -214,18 +215,18 @@ impl Model for Names {
     }
 
     fn actions(&self, state: &State, actions: &mut Vec<Action>) {
-        let all = BOTH.into_iter().flat_map(|it| {
+        let all = BOTH.into_iter().flat_map(|process| {
             [
-                Action::Create(it),
-                Action::CreateLosingResponse(it),
-                Action::Read(it),
-                Action::Grant(it),
-                Action::Start(it),
-                Action::Release(it),
-                Action::GiveUp(it),
-                Action::CleanUp(it, 0),
-                Action::CleanUp(it, 1),
-                Action::Delete(it),
+                Action::Create(process),
+                Action::CreateLosingResponse(process),
+                Action::Read(process),
+                Action::Grant(process),
+                Action::Start(process),
+                Action::Release(process),
+                Action::GiveUp(process),
+                Action::CleanUp(process, 0),
+                Action::CleanUp(process, 1),
+                Action::Delete(process),
             ]
         });
         actions.extend(all.filter(|action| self.may(state, *action)));

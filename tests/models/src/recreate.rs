@@ -118,6 +118,7 @@ impl Recreate {
                 listed[request] = Some(attempt);
             }
         }
+
         let holders = if self.is(RecountBug::HoldersAsListed) {
             state.cluster.running(&self.scope, RECREATED).collect()
         } else {
@@ -129,7 +130,8 @@ impl Recreate {
     /// Whether the listed attempt can still open the gate.
     fn is_unfenced(&self, state: &State, request: Request, listed: Attempt) -> bool {
         let pod = state.cluster.pods[request];
-        let (from, raise) = (listed, |from| Write::Raise { request, from });
+        let from = listed;
+        let raise = |from| Write::Raise { request, from };
         let sent = self.is(RecountBug::CountsWhenRaisesAreSent)
             && state.cluster.in_flight.contains(&raise(from));
         pod.phase == Phase::Gated && pod.attempt == listed && !sent
@@ -262,15 +264,15 @@ impl Model for Recreate {
 
     fn properties(&self) -> Vec<Property<Self>> {
         vec![
-            Property::always(FITS, |it: &Self, state: &State| {
-                state.cluster.fits(&it.scope)
+            Property::always(FITS, |model: &Self, state: &State| {
+                state.cluster.fits(&model.scope)
             }),
             Property::always(ONE_EACH, |_, state: &State| state.cluster.one_lease_each()),
-            Property::always(STAYS, |it: &Self, state: &State| {
-                state.cluster.leases_stay(&it.scope)
+            Property::always(STAYS, |model: &Self, state: &State| {
+                state.cluster.leases_stay(&model.scope)
             }),
-            Property::always(RUN, |it: &Self, state: &State| {
-                state.cluster.running_fit(&it.scope)
+            Property::always(RUN, |model: &Self, state: &State| {
+                state.cluster.running_fit(&model.scope)
             }),
             Property::sometimes(ALL_END, |_, state: &State| {
                 state.recreated > 0 && state.cluster.all_ended()
@@ -318,6 +320,7 @@ pub(crate) fn configurations() -> Vec<Configuration> {
     let two = two_requests();
     let mut narrow = model(two, 2, 2);
     narrow.narrow = true;
+
     let breaks = |mut model: Recreate, bug, steps| {
         model.recount_bug = Some(bug);
         model.breaks(&bug_name(bug), RUN, steps)

@@ -130,10 +130,12 @@ impl Reuse {
         | Action::Die(client)
         | Action::ReleaseOrphan(client)
         | Action::Free(client)) = action;
-        let (claim, local) = (state.claims[client], state.clients[client]);
+        let claim = state.claims[client];
+        let local = state.clients[client];
         let other_waits = state.claims[1 - client] == Claim::Pending;
         let is_recalled = claim == Claim::Granted { recalled: true };
         let is_granted = matches!(claim, Claim::Granted { .. });
+
         match action {
             Action::Create(_) => claim == Claim::None,
             Action::Take(_) => claim == Claim::Pending && state.lease.is_none(),
@@ -178,21 +180,21 @@ impl Model for Reuse {
     }
 
     fn actions(&self, state: &State, actions: &mut Vec<Action>) {
-        let all = CLIENTS.into_iter().flat_map(|it| {
+        let all = CLIENTS.into_iter().flat_map(|client| {
             [
-                Action::Create(it),
-                Action::Take(it),
-                Action::OpenGate(it),
-                Action::ObserveGrant(it),
-                Action::Start(it),
-                Action::Finish(it),
-                Action::Recall(it),
-                Action::ObserveRecall(it),
-                Action::Release(it),
-                Action::ReleaseArrives(it),
-                Action::Die(it),
-                Action::ReleaseOrphan(it),
-                Action::Free(it),
+                Action::Create(client),
+                Action::Take(client),
+                Action::OpenGate(client),
+                Action::ObserveGrant(client),
+                Action::Start(client),
+                Action::Finish(client),
+                Action::Recall(client),
+                Action::ObserveRecall(client),
+                Action::Release(client),
+                Action::ReleaseArrives(client),
+                Action::Die(client),
+                Action::ReleaseOrphan(client),
+                Action::Free(client),
             ]
         });
         actions.extend(all.filter(|action| self.may(state, *action)));

@@ -105,6 +105,7 @@ pub fn run_many(batch: &Batch, progress: impl Fn(u64) + Sync) -> Summary {
         }
         true
     });
+
     let mut sum = sum.into_inner().unwrap_or_else(PoisonError::into_inner);
     sum.took = start.elapsed();
     sum
@@ -296,6 +297,7 @@ impl std::fmt::Display for Summary {
         for (what, took) in &self.healing {
             writeln!(formatter, "{:>8} s at most until {what}", took / SECOND)?;
         }
+
         let seconds = self.took.as_secs_f64();
         writeln!(
             formatter,
@@ -306,6 +308,7 @@ impl std::fmt::Display for Summary {
             self.faults_least.unwrap_or(0),
             self.events as f64 / seconds.max(0.001),
         )?;
+
         match &self.failure {
             None => write!(formatter, "no violation"),
             Some(failure) => write!(formatter, "VIOLATION: {failure}"),

@@ -66,6 +66,7 @@ pub fn run_all(workloads: u64, pairs: u64, threads: usize) -> Report {
             Err(violation) => fail(&report, workload, &BTreeMap::new(), &violation),
         }
     }
+
     thread_pool::each(threads, &jobs, |(workload, points)| {
         if let Err(violation) = run(*workload, points.clone()) {
             fail(&report, *workload, points, &violation);
@@ -108,7 +109,8 @@ fn scripts(workload: u64, writes: u64, pairs: u64) -> Vec<(u64, BTreeMap<u64, Cr
     let mut rng = Rng::new(FIRST_SEED ^ workload);
     for _ in 0..pairs {
         let [one, two] = [rng.one_of(&FAILURE_MODES), rng.one_of(&FAILURE_MODES)];
-        let (first, second) = (rng.roll(writes), rng.roll(writes));
+        let first = rng.roll(writes);
+        let second = rng.roll(writes);
         scripts.push((workload, BTreeMap::from([(first, one), (second, two)])));
     }
     scripts

@@ -42,12 +42,14 @@ impl Connection for Direct {
             let server = self.server();
             (server.log.len(), server.list(kind, scope.as_ref()))
         };
+
         let list = [Watched::Listing]
             .into_iter()
             .chain(listed.into_iter().map(Watched::Listed))
             .chain([Watched::ListEnd]);
         let changes = futures::stream::unfold(length, move |mut at| {
-            let (own, scope) = (own.clone(), scope.clone());
+            let own = own.clone();
+            let scope = scope.clone();
             async move {
                 loop {
                     let event = {

@@ -99,6 +99,7 @@ fn main() -> ExitCode {
             .without_time()
             .init();
     }
+
     let cores = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
     let threads = arguments.threads.unwrap_or(cores);
     let batch = Batch {
@@ -112,6 +113,7 @@ fn main() -> ExitCode {
         has_names: arguments.names,
         ignored: arguments.ignore,
     };
+
     match arguments.command {
         None => seeds(&batch),
         Some(Command::Replay { seed, about }) => replay(&batch, seed, &about),
@@ -212,6 +214,7 @@ fn bugs(only: &str, search: Option<u64>, threads: usize) -> ExitCode {
             return ExitCode::FAILURE;
         }
     };
+
     let chosen = entries.into_iter().filter(|it| it.name.contains(only));
     let chosen: Vec<Entry> = chosen.collect();
     let survivors = AtomicUsize::new(0);
@@ -231,6 +234,7 @@ fn bugs(only: &str, search: Option<u64>, threads: usize) -> ExitCode {
         }
         println!("{name}: {what}{}", lines.concat());
     });
+
     let survivors = survivors.into_inner();
     println!("{} bugs, {survivors} not caught", chosen.len());
     verdict(survivors == 0)

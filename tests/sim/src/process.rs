@@ -95,6 +95,7 @@ impl Process {
             }),
             also_ready: None,
         };
+
         let transport = ModelTransport(FaultyTransport::new(connection.clone(), bug));
         let (lines, history) = sync_channel(HISTORY_LINES_MAX);
         let task = runtime.spawn(async move {

@@ -56,6 +56,7 @@ fn explain(plan: Plan, first: &Violation, about: &[String]) -> Failure {
         about: Vec::new(),
     });
     violation.about.extend(about.iter().cloned());
+
     let fault_log = sim.fault_log.take().unwrap_or_default();
     let skip = fault_log.len().saturating_sub(REPORT_LINES);
     let history = format!(

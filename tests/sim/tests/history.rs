@@ -32,7 +32,8 @@ fn run(seed: u64) -> (Simulation, Result<(), Violation>) {
 fn log_equals_lease_intervals() {
     let first = number("SLUICE_SEED", 1);
     let seeds = number("SLUICE_SEEDS", SEEDS);
-    let (intervals, failures) = (AtomicU64::new(0), Mutex::new(Vec::new()));
+    let intervals = AtomicU64::new(0);
+    let failures = Mutex::new(Vec::new());
     let all: Vec<u64> = (first..first + seeds).collect();
     thread_pool::each(threads(), &all, |seed| {
         let (sim, result) = run(*seed);
@@ -47,7 +48,8 @@ fn log_equals_lease_intervals() {
             }
         }
     });
-    let (intervals, failures) = (intervals.into_inner(), failures.into_inner().unwrap());
+    let intervals = intervals.into_inner();
+    let failures = failures.into_inner().unwrap();
     assert!(failures.is_empty(), "{}", failures.join("\n"));
     assert!(intervals >= 20 * seeds, "only {intervals} intervals");
     println!("{seeds} seeds, {intervals} intervals");

@@ -18,7 +18,9 @@ impl Rule for BatchChain {
         let (Some(old), Some(new)) = (&change.old, &change.new) else {
             return;
         };
-        let (old, new) = (&old.status, &new.status);
+
+        let old = &old.status;
+        let new = &new.status;
         let name = |batch: &Option<String>| batch.clone().unwrap_or_else(|| "none".into());
         if new.batch == old.batch {
             if ledger(old) != ledger(new) {

@@ -29,6 +29,7 @@ impl Rule for Capacity {
             self.outside.remove(&change.object_ref);
             return;
         };
+
         let outside = self.outside.get(&change.object_ref).copied();
         let outside = outside.unwrap_or(new.outside).min(new.outside);
         let is_written = change
@@ -45,6 +46,7 @@ impl Rule for Capacity {
             );
             report.add(Invariant::Capacity, &change.object_ref, message);
         }
+
         let granted_nothing = new.status.leases.is_empty()
             || change
                 .old
@@ -58,12 +60,14 @@ impl Rule for Capacity {
 
 /// Describes the excess over the capacity, if any.
 fn excess(limit: &Limit, outside: i64) -> Option<String> {
-    let (leased, held) = (limit.status.leased(), limit.status.held());
+    let leased = limit.status.leased();
+    let held = limit.status.held();
     if limit.kind == Kind::Lock {
         return limit.status.has_mode_conflict().then(|| {
             format!("an exclusive holder is one of {held}, and this write was not only a release")
         });
     }
+
     (held.saturating_add(outside) > limit.slots).then(|| {
         let elsewhere = match outside {
             0 => String::new(),

@@ -28,6 +28,7 @@ pub(super) fn claim_loss(
     if entry.rate || claim.release && claim.phase != Phase::Pending {
         return None;
     }
+
     let is_void = claim.record().is_some_and(|record| {
         record.lease_on(&change.object_ref).is_none() && entry.attempt < record.attempt
     });
@@ -36,6 +37,7 @@ pub(super) fn claim_loss(
             since.and_then(|it| hold::linger_ms(cluster, &change.object_ref, claimant, it));
         of_hold.unwrap_or_else(|| linger_ms(entry, claimant))
     };
+
     match claim.phase {
         Phase::Denied | Phase::TimedOut | Phase::Released => None,
         Phase::Granted | Phase::Revoked if is_void => None,

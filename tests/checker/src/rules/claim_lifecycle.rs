@@ -34,35 +34,42 @@ impl Rule for ClaimLifecycle {
         let Some(old) = change.old.as_deref() else {
             return;
         };
+
         let mut add = |invariant, message| report.add(invariant, &change.object_ref, message);
         if old.attempt > new.attempt {
             let attempt = |claim: &Claim| claim.attempt.map_or("none".into(), |it| it.to_string());
             let message = format!("{} decreased to {}", attempt(old), attempt(new));
             add(Invariant::Recount, message);
         }
+
         if old.seq > new.seq {
             let message = format!("seq decreased from {} to {}", old.seq, new.seq);
             add(Invariant::ClaimLife, message);
         }
+
         if old.release && !new.release {
             add(Invariant::ClaimLife, "its release was reverted".into());
         }
         if old.mentions != new.mentions {
             add(Invariant::ClaimLife, "its request was changed".into());
         }
+
         if !may_follow(old.phase, new.phase) {
             let message = format!("{:?} became {:?}", old.phase, new.phase);
             add(Invariant::ClaimLife, message);
         }
+
         let was_granted = matches!(old.phase, Phase::Granted | Phase::Revoked);
         if was_granted && new.record.is_some() && terms(old) != terms(new) {
             let message = "the terms of its grant were changed".into();
             add(Invariant::OpenGateOnce, message);
         }
+
         if was_granted && old.copies < new.copies {
             let message = format!("{} acquisitions use it, not {}", new.copies, old.copies);
             add(Invariant::OpenGateOnce, message);
         }
+
         if old.phase == Phase::Granted && new.phase == Phase::Revoked && new.reason == "Expired" {
             let message = cluster
                 .claims
@@ -72,6 +79,7 @@ impl Rule for ClaimLifecycle {
                 add(Invariant::ClaimLife, message);
             }
         }
+
         if new.phase == Phase::Released && !new.release {
             let message = "it is Released, and its holder did not release it".into();
             add(Invariant::ClaimLife, message);
@@ -106,6 +114,7 @@ fn revoked_early(cluster: &ClusterState, claimant: &Claimant, old: &Claim) -> Op
     let renewed_at = Some(claimant.renewed_at).filter(|it| *it > 0)?;
     let passed = cluster.passed_ms(renewed_at);
     let waited = cluster.longest_ms(claimant.created_at, claimant.granted_at?);
+
     // The controller measures the wait with its own clock.
     let half_lease = cluster.at_least(old.lease_seconds.saturating_mul(500));
     let unconfirmed = old.seq == claimant.granted_seq && waited > half_lease;
@@ -125,6 +134,7 @@ fn revoked_early(cluster: &ClusterState, claimant: &Claimant, old: &Claim) -> Op
     if passed >= cluster.at_least(at_least) || hold::has_ended(cluster, claimant) {
         return None;
     }
+
     let seq = old.seq;
     let revoked = format!("it was revoked {passed} ms after its last renewal, seq {seq}");
     let left = |end: i64| end.saturating_sub(cluster.now);

@@ -17,7 +17,9 @@ impl Rule for Epoch {
         let (Some(old), Some(new)) = (&change.old, &change.new) else {
             return;
         };
-        let (old, new) = (&old.status, &new.status);
+
+        let old = &old.status;
+        let new = &new.status;
         let name = |leader: &Option<String>| leader.clone().unwrap_or_else(|| "nobody".into());
         if new.epoch < old.epoch {
             let message = format!(

@@ -46,7 +46,8 @@ impl Rule for Hold {
 }
 
 fn moved_end(change: &HolderChange<Claim>) -> Option<String> {
-    let (old, new) = (change.old.as_deref()?, change.new.as_deref()?);
+    let old = change.old.as_deref()?;
+    let new = change.new.as_deref()?;
     (old.until_ms != new.until_ms && old.seq == new.seq)
         .then(|| "its `until` changed without a higher seq".to_owned())
 }
@@ -79,12 +80,15 @@ fn short_linger(cluster: &ClusterState, change: &LimitChange, entry: &Entry) -> 
     if !is_shortened || claimant.last.release || cluster.exempt_holders.contains(&entry.uid) {
         return None;
     }
-    let (holder, seconds) = (entry.holder(), entry.linger_seconds.unwrap_or(0));
+
+    let holder = entry.holder();
+    let seconds = entry.linger_seconds.unwrap_or(0);
     if claimant.holds() {
         return (seconds < claimant.last.lease_seconds).then(|| {
             format!("the linger of hold {holder} was cut to {seconds} s while it can be extended")
         });
     }
+
     let since = claimant.revoked_at.or(claimant.gone_at);
     let since = since.filter(|it| *it > 0 && claimant.may_consider_valid())?;
     let required = linger_ms(cluster, &change.object_ref, claimant, since)?;
@@ -109,7 +113,8 @@ pub(crate) fn linger_ms(
     claimant: &Claimant,
     since: i64,
 ) -> Option<i64> {
-    let (end, claim) = (cluster.hold_end(claimant)?, &claimant.last);
+    let end = cluster.hold_end(claimant)?;
+    let claim = &claimant.last;
     let held = cluster.incarnation(object_ref, &cluster.limit(object_ref)?.uid)?;
     let written = held.held.get(&claim.uid)?.longest_linger_seconds;
     let whole = written.map_or(claim.linger_ms(), |it| it.saturating_mul(1000));

@@ -31,6 +31,7 @@ impl Rule for Isolation {
                 report.add(Invariant::Isolation, &change.object_ref, message);
             }
         }
+
         if let Some(message) = over_share(change, new) {
             report.add(Invariant::Isolation, &change.object_ref, message);
         }

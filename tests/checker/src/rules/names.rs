@@ -63,6 +63,7 @@ impl Names {
                 self.assigned.insert(key, lease.slot_names.clone());
             }
         }
+
         if !new.is_named() || new.status.batch == old.status.batch {
             return faults;
         }
@@ -72,6 +73,7 @@ impl Names {
                 "the limit has names, but its status was written in format {schema}"
             ));
         }
+
         faults.extend(duplicate_in_leases(new));
         for entry in new.status.entries() {
             let before = old.status.entry(&entry.uid);
@@ -91,15 +93,19 @@ impl Names {
         before: Option<&Entry>,
         entry: &Entry,
     ) -> Option<String> {
-        let holder = cluster.candidate(&entry.uid);
-        let holder = holder.filter(|_| !cluster.exempt_holders.contains(&entry.uid))?;
-        let (name, names) = (entry.holder(), &entry.slot_names);
+        if cluster.exempt_holders.contains(&entry.uid) {
+            return None;
+        }
+        let holder = cluster.candidate(&entry.uid)?;
+        let name = entry.holder();
+        let names = &entry.slot_names;
         if !holder.is_granted() {
             let before = &before?.slot_names;
             return Some(format!(
                 "the lease of {name} changed its names from {before:?} to {names:?}"
             ));
         }
+
         let lease = holder.record()?.lease_on(object_ref);
         let recorded = effective_names(lease.filter(|it| it.token == entry.token)?);
         let original = self.recorded.get(&(entry.uid.clone(), object_ref.clone()));
@@ -113,7 +119,8 @@ impl Names {
         let record = cluster.candidate(uid).and_then(Candidate::record);
         let mut faults = Vec::new();
         for lease in record.into_iter().flat_map(|record| &record.leases) {
-            let (object_ref, names) = (&lease.limit, &lease.slot_names);
+            let object_ref = &lease.limit;
+            let names = &lease.slot_names;
             if !names.is_empty() {
                 let key = (uid.to_owned(), object_ref.clone());
                 self.recorded.insert(key, effective_names(lease).to_vec());
@@ -146,7 +153,8 @@ fn effective_names(lease: &RecordedLease) -> &[String] {
 
 /// Checks a newly granted lease against the version of the limit that contains it.
 fn check_grant(limit: &Limit, lease: &Entry) -> Option<String> {
-    let (holder, names) = (lease.holder(), &lease.slot_names);
+    let holder = lease.holder();
+    let names = &lease.slot_names;
     if limit.has_lost_names() {
         return Some(format!(
             "{holder} was granted although the names of the limit were pruned"
@@ -159,12 +167,14 @@ fn check_grant(limit: &Limit, lease: &Entry) -> Option<String> {
     if lease.kind == "Job" {
         return Some(format!("the whole Job {holder} was granted named slots"));
     }
+
     if !lease.is_named() {
         let amount = lease.amount;
         return Some(format!(
             "{holder} was granted {amount} with the names {names:?}"
         ));
     }
+
     let others = || limit.status.entries().filter(|it| it.uid != lease.uid);
     if let Some(unnamed) = others().find(|it| !it.is_named()) {
         let unnamed = unnamed.holder();
@@ -172,6 +182,7 @@ fn check_grant(limit: &Limit, lease: &Entry) -> Option<String> {
             "{holder} was granted while the names of {unnamed} are unknown"
         ));
     }
+
     let unavailable = |name: &String| {
         let why = if !limit.names_in_service().any(|it| it == name) {
             "is not in service".to_owned()
@@ -196,7 +207,8 @@ fn duplicate_in_leases(limit: &Limit) -> Option<String> {
     for lease in &limit.status.leases {
         for name in &lease.slot_names {
             if let Some(first) = holders.insert(name, lease) {
-                let (first, second) = (first.holder(), lease.holder());
+                let first = first.holder();
+                let second = lease.holder();
                 return Some(format!(
                     "the name {name} is in the leases of both {first} and {second}"
                 ));

@@ -21,6 +21,7 @@ impl Rule for Once {
         let (Some(old), Some(new)) = (&change.old, &change.new) else {
             return;
         };
+
         let opens = old.gated && !new.gated;
         if opens && !self.opened.insert(change.uid.clone()) {
             report.add(
@@ -29,10 +30,12 @@ impl Rule for Once {
                 "its gate was removed a second time",
             );
         }
+
         if !old.gated && old.attempt != new.attempt {
             let message = "its attempt was changed after its gate was removed";
             report.add(Invariant::OpenGateOnce, &change.object_ref, message);
         }
+
         if old.granted != new.granted && !opens {
             let message = match (&old.granted, &new.granted) {
                 (None, _) if new.gated => "its record was written while its gate stays",

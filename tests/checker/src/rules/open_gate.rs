@@ -42,6 +42,7 @@ impl OpenGate {
             }
             Some(Ok(record)) => record,
         };
+
         let mut faults = Vec::new();
         if grant.attempt != Some(record.attempt) || record.attempt == Attempt::TimedOut {
             faults.push(format!(
@@ -49,6 +50,7 @@ impl OpenGate {
                 record.attempt
             ));
         }
+
         for lease in &record.leases {
             faults.extend(self.undurable(cluster, grant.uid, record, lease));
         }
@@ -56,6 +58,7 @@ impl OpenGate {
             Ok(rates) => faults.extend(untaken(cluster, grant, record, rates)),
             Err(why) => faults.push(format!("it was opened although {why}")),
         }
+
         match &grant.wants {
             Ok(wants) => faults.extend(uncovered(cluster, grant, record, wants)),
             Err(why) => faults.push(format!("it was opened although {why}")),
@@ -78,12 +81,14 @@ impl OpenGate {
                 "it names {object_ref}, but this history does not cover namespace {namespace}: record it as well"
             ));
         }
+
         let Some(incarnation) = cluster.incarnation(object_ref, &lease.limit_uid) else {
             return Some(format!(
                 "it names {object_ref} with uid {:?}, which never existed",
                 lease.limit_uid
             ));
         };
+
         let status = &incarnation.last.status;
         if has_lease(status, uid, record, lease) {
             let overtaken =
@@ -92,6 +97,7 @@ impl OpenGate {
                 format!("its lease was on a previous incarnation of {object_ref}, and the current one had fenced it off")
             });
         }
+
         // The recount removed this lease when it started, and will count the holder again when it finishes.
         let held = incarnation
             .held
@@ -114,9 +120,11 @@ impl Rule for OpenGate {
     fn check(&mut self, cluster: &ClusterState, change: &Change, report: &mut Report<'_>) {
         let (object_ref, grant) = match change {
             Change::Pod(change) => {
-                let grant = change
-                    .became(Pod::is_granted)
-                    .filter(|_| !report.opens_gates());
+                let grant = if report.opens_gates() {
+                    None
+                } else {
+                    change.became(Pod::is_granted)
+                };
                 // A pod that was created without our gate was granted nothing, unless it has a record.
                 let grant = grant.filter(|pod| change.old.is_some() || pod.granted.is_some());
                 (
@@ -133,6 +141,7 @@ impl Rule for OpenGate {
             }
             Change::Limit(_) | Change::Node => return,
         };
+
         for fault in grant.iter().flat_map(|grant| self.faults(cluster, grant)) {
             report.add(Invariant::OpenGate, object_ref, fault);
         }
@@ -211,8 +220,8 @@ fn uncovered(
             None if may_be_absent(cluster, grant, object_ref) => {}
             // The family was deleted, and its worker's limit will be deleted soon.
             None if grant.ignores_missing && is_gone(cluster, want.family.as_ref()) => {}
-            None if record.leases.iter().any(|it| {
-                it.amount == want.amount && is_substitute(cluster, it, object_ref, want)
+            None if record.leases.iter().any(|lease| {
+                lease.amount == want.amount && is_substitute(cluster, lease, object_ref, want)
             }) => {}
             None => faults.push(format!(
                 "it requests {} of {object_ref}, and its record has no lease there",
@@ -220,6 +229,7 @@ fn uncovered(
             )),
         }
     }
+
     let mut named: Vec<_> = record.leases.iter().map(|lease| &lease.limit).collect();
     named.sort_unstable();
     for pair in named.windows(2).filter(|pair| pair.first() == pair.last()) {
@@ -228,6 +238,7 @@ fn uncovered(
                 .map(|object_ref| format!("its record names {object_ref} twice")),
         );
     }
+
     let unrequested = record
         .leases
         .iter()
@@ -253,8 +264,8 @@ fn untaken(
     let taken = |object_ref: &ObjectRef, want: &Want| {
         let has_take = |limit: &Arc<Limit>| {
             let entry = limit.status.entry(grant.uid);
-            entry.is_some_and(|it| {
-                it.rate && it.attempt == record.attempt && it.amount == want.amount
+            entry.is_some_and(|entry| {
+                entry.rate && entry.attempt == record.attempt && entry.amount == want.amount
             })
         };
         let present = cluster.limit(object_ref);
@@ -263,6 +274,7 @@ fn untaken(
         present.is_some_and(has_take)
             || !counts && cluster.predecessors(object_ref).into_iter().any(has_take)
     };
+
     let faults = rates
         .iter()
         .filter(|(object_ref, want)| !taken(object_ref, want))

@@ -32,6 +32,7 @@ impl Rule for Physical {
             _ => return,
         };
         let record = cluster.candidate(uid).and_then(Candidate::record);
+
         // Token 0 means that a Disabled limit admitted the pod without counting it. A take from a rate holds nothing.
         let counted = |lease: &&RecordedLease| lease.token != 0 && !lease.rate;
         let leases = record.into_iter().flat_map(|record| &record.leases);
@@ -101,6 +102,7 @@ fn excess(cluster: &ClusterState, uid: &str, lease: &RecordedLease) -> Option<St
             )
         });
     }
+
     let granted = incarnation
         .and_then(|it| it.held.get(uid))
         .map_or(0, |held| held.capacity);

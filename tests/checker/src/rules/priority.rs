@@ -73,6 +73,7 @@ impl Rule for Priority {
             revision: report.revision,
             at_ms: cluster.now,
         };
+
         match change {
             Change::Pod(change) => {
                 let is_waiting = |pod: &&Pod| pod.gated && change.object_ref.kind == Kind::Pod;
@@ -150,20 +151,27 @@ impl Priority {
         let (Some(old), Some(new)) = (change.old.as_deref(), change.new.as_deref()) else {
             return;
         };
-        let (before, after) = (&old.status, &new.status);
+
+        let before = &old.status;
+        let after = &new.status;
         if !after.fenced || spec(old) != spec(new) {
             return;
         }
+
         let since = if before.batch == after.batch {
             // A user's write: the leader may not know of an edited status.
-            known.filter(|_| before == after)
+            if before == after { known } else { None }
         } else {
             // An adoption can displace a grant that was already decided.
             let is_adopted =
                 |it: &Entry| !change.fresh.contains(it) && before.entry(&it.uid).is_none();
             let is_same_leader = (before.epoch, &before.leader) == (after.epoch, &after.leader);
             let is_steady = is_same_leader && !after.entries().any(is_adopted);
-            known.filter(|_| is_steady).or(Some(now))
+            if is_steady {
+                known.or(Some(now))
+            } else {
+                Some(now)
+            }
         };
         self.steady_since
             .extend(since.map(|it| (change.object_ref.clone(), it)));
@@ -177,10 +185,15 @@ impl Priority {
         entry: &Entry,
         report: &Report<'_>,
     ) -> Option<String> {
-        let (object_ref, limit) = (&change.object_ref, change.new.as_deref()?);
+        let object_ref = &change.object_ref;
+        let limit = change.new.as_deref()?;
         let is_plain =
             limit.decay.is_none() && limit.namespace_max.is_none() && limit.owners.is_empty();
-        let steady = self.steady_since.get(object_ref).filter(|_| is_plain)?;
+        if !is_plain {
+            return None;
+        }
+
+        let steady = self.steady_since.get(object_ref)?;
         let grantee = self.requests.get(&entry.uid).filter(|it| !it.may_replace)?;
         let assumptions = report.assumptions();
         let is_known = |waiting: &Request| {
@@ -228,10 +241,10 @@ fn fits_beside_long_running(cluster: &ClusterState, change: &LimitChange, amount
     let Amount::Slots(requested) = amount else {
         return true;
     };
-    let of_long_running = |it: &&Entry| {
+    let of_long_running = |entry: &&Entry| {
         cluster
             .pods
-            .get(&it.uid)
+            .get(&entry.uid)
             .is_some_and(|it| is_long_running(&it.last))
     };
     change.old.iter().chain(&change.new).all(|limit| {

@@ -109,12 +109,14 @@ impl Rule for Rate {
             self.buckets.remove(&change.object_ref);
             return;
         };
+
         let fresh = || Bucket::new(new, cluster.now);
         let bucket = self.buckets.entry(change.object_ref.clone());
         let bucket = bucket.or_insert_with(fresh);
         if bucket.of != new.uid {
             *bucket = fresh();
         }
+
         bucket.drain(cluster);
         let old = change.old.as_deref().filter(|old| old.uid == new.uid);
         if let Some(old) = old.filter(|old| old.status != new.status) {
@@ -139,7 +141,11 @@ impl Bucket {
             let holder = cluster.candidate(&entry.uid)?;
             let is_same_attempt = holder.record()?.attempt == entry.attempt;
             let is_checked = is_same_attempt && !cluster.exempt_holders.contains(&entry.uid);
-            holder.granted_at().filter(|_| is_checked)
+            if is_checked {
+                holder.granted_at()
+            } else {
+                None
+            }
         };
         let used =
             removed_slots(old, new).filter_map(|(entry, slots)| Some((granted_at(entry)?, slots)));
@@ -148,6 +154,7 @@ impl Bucket {
             let slots = used.iter().map(|(_, slots)| slots).sum();
             self.add_used(cluster, slots, last_granted.max(self.written));
         }
+
         self.written = cluster.now;
         self.fastest = undelegated_decay(new);
         let is_ungranted = |entry: &Entry| {
@@ -156,7 +163,8 @@ impl Bucket {
                 && holder.is_some_and(|holder| !holder.is_granted())
         };
         let grants = new.status.entries().any(is_ungranted);
-        let (held, used) = (i128::from(new.status.held()), self.slots());
+        let held = i128::from(new.status.held());
+        let used = self.slots();
         let over = held.saturating_add(used) > i128::from(new.slots);
         (new.decay.is_some() && grants && over).then(|| {
             format!(
@@ -202,14 +210,14 @@ fn risen(cluster: &ClusterState, old: &Limit, new: &Limit) -> Option<String> {
         let holder = holder.filter(|holder| !holder.is_gone());
         holder.is_some_and(|holder| !holder.is_granted() && holder.attempt() > Some(entry.attempt))
     };
+
     let used = removed_slots(old, new).filter(|(entry, _)| !never_granted(entry));
     let used: i64 = used.map(|(_, slots)| slots).sum();
     let of = |limit: &Limit| limit.status.level.unwrap_or(Level::EMPTY);
-    let (was, is) = (of(old), of(new));
-    let (was_slot, is_slot) = (
-        i128::from(was.units_per_slot.max(1)),
-        i128::from(is.units_per_slot.max(1)),
-    );
+    let was = of(old);
+    let is = of(new);
+    let was_slot = i128::from(was.units_per_slot.max(1));
+    let is_slot = i128::from(is.units_per_slot.max(1));
     let most = i128::from(was.units)
         .saturating_mul(is_slot)
         .saturating_add(

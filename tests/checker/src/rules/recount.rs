@@ -37,7 +37,10 @@ fn attempt_never_decreases(change: &HolderChange<Pod>, report: &mut Report<'_>) 
 
 fn no_grant_before_the_recount(change: &LimitChange, report: &mut Report<'_>) {
     let fenced = change.old.as_ref().is_some_and(|old| old.status.fenced);
-    let Some(granted) = change.fresh.first().filter(|_| !fenced) else {
+    if fenced {
+        return;
+    }
+    let Some(granted) = change.fresh.first() else {
         return;
     };
     let message = format!(

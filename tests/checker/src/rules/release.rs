@@ -45,6 +45,7 @@ impl Release {
         if !is_known || was_released(cluster, &change.object_ref, new, &entry.uid) {
             return None;
         }
+
         let namespace = entry
             .namespace
             .as_deref()
@@ -57,6 +58,7 @@ impl Release {
                 )
             });
         };
+
         let has_started =
             entry.kind == "Pod" && may_have_started(cluster, &change.object_ref, new, holder);
         // A pod's take from a rate is no longer held once its gate is open.
@@ -109,6 +111,7 @@ impl Rule for Release {
         let (Some(old), Some(new)) = (&change.old, &change.new) else {
             return;
         };
+
         let mut add = |message: String| report.add(Invariant::Release, &change.object_ref, message);
         let counts = new.mode != Mode::Disabled && old.status.fenced;
         let is_checked = |entry: &&Entry| counts && !cluster.exempt_holders.contains(&entry.uid);
@@ -120,6 +123,7 @@ impl Rule for Release {
             };
             message.map(&mut add);
         }
+
         if new.status.fenced && !old.status.fenced {
             uncounted_holders(cluster, change, new)
                 .into_iter()
@@ -175,7 +179,8 @@ fn uncounted_holders(cluster: &ClusterState, change: &LimitChange, limit: &Limit
         .candidates()
         .filter(|(uid, holder)| is_live(uid, *holder) && limit.status.entry(uid).is_none())
         .map(|(uid, holder)| {
-            let (kind, name) = (holder.kind_name(), holder.name());
+            let kind = holder.kind_name();
+let name = holder.name();
             format!("the recount finished without {kind} {name} ({uid}), which runs with a record of a lease here")
         })
         .collect()

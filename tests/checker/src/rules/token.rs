@@ -26,9 +26,11 @@ impl Rule for Token {
                 old.status.last_token, new.status.last_token
             ));
         }
+
         for lease in &new.status.leases {
             if lease.token > new.status.last_token {
-                let (token, last) = (lease.token, new.status.last_token);
+                let token = lease.token;
+                let last = new.status.last_token;
                 add(format!(
                     "token {token} of {} is above lastToken {last}",
                     lease.holder()
@@ -43,7 +45,8 @@ fn new_tokens_are_greater(change: &LimitChange, mut add: impl FnMut(String)) {
     // The first token of each entry, by its last token.
     let mut issued: BTreeMap<i64, i64> = BTreeMap::new();
     for entry in &change.fresh {
-        let (first, last) = (entry.first_token(), entry.token);
+        let first = entry.first_token();
+        let last = entry.token;
         let highest = change.highest_before;
         let next = issued.range(first..).next();
         if first <= highest {

@@ -192,8 +192,8 @@ fn limit_grows_and_shrinks_between_lease_and_start() {
 fn first_batch_has_no_predecessor() {
     let mut script = Script::from("create gpu 1");
     script.edit("gpu", |it| it["status"] = json!({"batch": ""}));
-    script.edit("gpu", |it| {
-        it["status"] = json!({"batch": "b1", "lastToken": 5})
+    script.edit("gpu", |limit| {
+        limit["status"] = json!({"batch": "b1", "lastToken": 5})
     });
     assert_valid(&script);
 }

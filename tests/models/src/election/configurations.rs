@@ -18,19 +18,23 @@ pub(crate) fn configurations() -> Vec<Configuration> {
         checks_deposed: deletions == 0,
         bug: None,
     };
+
     let with_clock = |candidates, terms_max, deletions| Election {
         clock_floor: true,
         checks_deposed: true,
         ..model(candidates, terms_max, deletions)
     };
+
     let variant = |bug, deletions| Election {
         bug,
         checks_deposed: true,
         ..model(2, 3, deletions)
     };
+
     let breaks = |bug, deletions, property, steps| {
         variant(Some(bug), deletions).breaks(&bug_name(bug), property, steps)
     };
+
     let clock = "Lease deleted, epochs above the clock";
     let hole = "an epoch that no status has is lost with the Lease";
     vec![

@@ -209,6 +209,7 @@ impl Election {
         if self.clock_floor {
             state.highest = state.highest.max(epoch);
         }
+
         let leadership = match leadership {
             Some(leadership) => Leadership {
                 epoch,
@@ -262,6 +263,7 @@ impl Election {
         else {
             return None;
         };
+
         let status = &mut state.limits[limit];
         let (epoch, leader) = if self.is(Bug::EpochNotWritten) {
             (status.epoch, status.leader)
@@ -274,6 +276,7 @@ impl Election {
             state.candidates[at] = Candidate::Rejected(leadership);
             return Some(());
         }
+
         state.deposed_wrote |= leadership.term < status.writer;
         state.two_wrote |= same;
         state.raised_wrote |= leadership.raised;
@@ -282,6 +285,7 @@ impl Election {
             leader,
             writer: leadership.term,
         };
+
         for candidate in &mut state.candidates {
             // The version has changed, so a write in flight is a conflict. Its sender may read the status again.
             if let Candidate::Leading { sending, .. } = candidate
@@ -353,6 +357,7 @@ impl Model for Election {
                 Candidate::Stuck => {}
             }
         }
+
         if state.lease.is_some() && state.deletions < self.deletions {
             actions.push(Action::DeleteLease);
         }
@@ -372,9 +377,9 @@ impl Model for Election {
                 !state.candidates.contains(&Candidate::Stuck)
             }),
             Property::sometimes(REJECTED, |_, state: &State| {
-                let deposed = |it: &Candidate| {
+                let deposed = |candidate: &Candidate| {
                     let lease = state.lease.map(|lease| lease.leader);
-                    matches!(it, Candidate::Rejected(leadership) if lease.is_some_and(|leader| leader > leadership.term))
+                    matches!(candidate, Candidate::Rejected(leadership) if lease.is_some_and(|leader| leader > leadership.term))
                 };
                 state.candidates.iter().any(deposed)
             }),
@@ -387,12 +392,14 @@ impl Model for Election {
                 !state.deposed_wrote
             }));
         }
+
         if self.deletions > 0 {
             properties.push(Property::sometimes(WITHOUT_LEASE, |_, state: &State| {
                 let written = |status: &Status| status.epoch > 0;
                 state.deletions > 0 && state.lease.is_some() && state.limits.iter().any(written)
             }));
         }
+
         if self.deletions > 0 && !self.clock_floor {
             properties.push(Property::sometimes(RAISED, |_, state: &State| {
                 state.raised_wrote

@@ -25,16 +25,19 @@ impl Renewal {
             if may_send && (keeps || found) {
                 actions.push(Action::Renew(at));
             }
+
             let is_own_renewal = |it: &Patch| it.guard == at && it.content == Content::Renew;
             if self.is(Bug::SameSeqAgain) && may_send && keeps && state.has_patch(is_own_renewal) {
                 actions.push(Action::RenewAgain(at));
             }
+
             if guard.considers_valid() && self.has(Event::Copy) {
                 actions.push(Action::Reread(at));
             }
             if guard.considers_valid() && self.has(Event::Linger) {
                 actions.push(Action::Effect(at));
             }
+
             // A holder that has lost the claim releases it too, once its work has stopped.
             let knew = match guard.phase {
                 GuardPhase::Holding | GuardPhase::Over { alone: true } => true,
@@ -49,6 +52,7 @@ impl Renewal {
                 actions.push(Action::Release(at));
             }
         }
+
         match state.guards[1].phase {
             GuardPhase::Idle if self.has(Event::Copy) && state.guards[0].considers_valid() => {
                 actions.push(Action::Copy);
@@ -56,6 +60,7 @@ impl Renewal {
             GuardPhase::Saved => actions.push(Action::Wake),
             _ => {}
         }
+
         if self.has(Event::Adopt) {
             let dies = self.has(Event::Dies);
             let dead = matches!(state.guards[0].phase, GuardPhase::Over { .. });

@@ -21,6 +21,7 @@ fn protocol() -> Vec<Configuration> {
         in_flight_max,
         bug: None,
     };
+
     let small = |name, events| model(2, 2, events).holds(name, Size::Small);
     let large = |name, events| model(2, 2, events).holds(name, Size::Large);
     let longer = |name, events| model(3, 3, events).holds(name, Size::Large);
@@ -55,6 +56,7 @@ fn faulty() -> Vec<Configuration> {
         };
         model.breaks(&bug_name(bug), property, steps)
     };
+
     let breaks_exclusion = |bug, events, steps| breaks(EXCLUSIVE, bug, events, steps);
     vec![
         // Renewals and revocations.

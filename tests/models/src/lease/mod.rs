@@ -345,6 +345,7 @@ impl Model for Renewal {
             left: self.hold,
             known: self.has(Event::Copy).then_some(0),
         };
+
         let idle = Guard {
             phase: GuardPhase::Idle,
             left: 0,

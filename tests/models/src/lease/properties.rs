@@ -33,9 +33,10 @@ impl State {
 
     /// Returns `true` if only an unobserved renewal prevents some controller from revoking a claim that is in use.
     fn outlives(&self, expiry: Ticks) -> bool {
-        let late = |it: &Controller| {
-            let old = matches!(it.observed, Some((Phase::Granted, seq)) if seq < self.claim.seq);
-            old && it.elapsed >= expiry
+        let late = |controller: &Controller| {
+            let old =
+                matches!(controller.observed, Some((Phase::Granted, seq)) if seq < self.claim.seq);
+            old && controller.elapsed >= expiry
         };
         let granted = self.claim.phase == Phase::Granted;
         granted && self.valid_guards() > 0 && self.controllers.iter().any(late)
@@ -77,7 +78,9 @@ impl Renewal {
             let is_old = |it: &Patch| it.response == Response::None && it.seq < state.claim.seq;
             state.has_patch(|it| it.content == Content::Renew && is_old(it))
         });
-        let (releases, forces) = (self.has(Event::Release), self.has(Event::Force));
+
+        let releases = self.has(Event::Release);
+        let forces = self.has(Event::Force);
         reaches(releases, RELEASED, |_, state| {
             state.passed_on && state.claim.released && state.claim.phase == Phase::Granted
         });
@@ -94,6 +97,7 @@ impl Renewal {
         reaches(self.has(Event::Linger), LINGERS, |_, state| {
             state.claim.phase == Phase::Revoked && state.effect > 0
         });
+
         let copies = self.has(Event::Copy);
         reaches(copies, TWO_COPIES, |_, state| {
             state.guards.iter().all(|guard| guard.considers_valid())
@@ -105,6 +109,7 @@ impl Renewal {
             };
             one(0) || one(1)
         });
+
         let adopts = self.has(Event::Adopt);
         let waits = adopts && !self.has(Event::Dies);
         reaches(adopts, ADOPTED, |_, state| {

@@ -12,8 +12,11 @@ impl Renewal {
             Action::Tick(gains) => self.tick(state, gains),
             Action::Renew(at) => {
                 let seq = self.next_seq(state, at);
-                let after = state.guards[at].known;
-                let after = after.filter(|_| !self.is(Bug::CopyRenewsWithoutSeqTest));
+                let after = if self.is(Bug::CopyRenewsWithoutSeqTest) {
+                    None
+                } else {
+                    state.guards[at].known
+                };
                 send(state, at, Content::Renew, seq, after)?;
             }
             Action::RenewAgain(at) => {
@@ -24,8 +27,11 @@ impl Renewal {
                 if !self.is(Bug::HoldsUntilReleaseAcknowledged) {
                     state.guards[at].end();
                 }
-                let after = state.guards[at].known;
-                let after = after.filter(|_| !self.is(Bug::CopyReleasesWithoutSeqTest));
+                let after = if self.is(Bug::CopyReleasesWithoutSeqTest) {
+                    None
+                } else {
+                    state.guards[at].known
+                };
                 send(state, at, Content::Release, 0, after)?;
             }
             Action::Effect(_) => state.effect = self.linger(),
@@ -64,6 +70,7 @@ impl Renewal {
                 state.controllers = [Controller::default(); super::CONTROLLERS];
             }
         }
+
         rank(state);
         state.controllers.sort();
         // A patch that tests the previous `seq` has no effect when it arrives again.
@@ -71,6 +78,7 @@ impl Renewal {
         state
             .in_flight
             .retain(|it| again(it) || it.response != Response::Read);
+
         // An identical patch does no more than the first one and its duplicates.
         state.in_flight.sort();
         state.in_flight.dedup();
@@ -87,7 +95,11 @@ impl Renewal {
             .iter()
             .filter(|patch| patch.guard == guard || copied && !same_seq);
         let highest = known.map(|patch| patch.seq).max().unwrap_or_default();
-        let claimed = state.guards[guard].known.filter(|_| same_seq);
+        let claimed = if same_seq {
+            state.guards[guard].known
+        } else {
+            None
+        };
         highest.max(claimed.unwrap_or(state.claim.seq)) + 1
     }
 
@@ -101,6 +113,7 @@ impl Renewal {
             controller.gained |= gained;
             controller.elapsed = longest.min(controller.elapsed + 1 + u8::from(gained));
         }
+
         for guard in &mut state.guards {
             if guard.phase == GuardPhase::Saved {
                 continue;
@@ -113,12 +126,14 @@ impl Renewal {
             };
             guard.left = guard.left.saturating_sub(1);
         }
+
         for patch in &mut state.in_flight {
             let matters = matches!(patch.response, Response::None | Response::Applied);
             if matters && patch.content != Content::Release {
                 patch.age = self.hold.min(patch.age + 1);
             }
         }
+
         state.effect = state.effect.saturating_sub(1);
         state.copy_grace = state.copy_grace.saturating_sub(1);
         if self.is(Bug::WallClock) {
@@ -173,6 +188,7 @@ impl Renewal {
                 }
             }
         };
+
         let first = patch.response == Response::None;
         let response = if first { response } else { patch.response };
         let age = match response {
@@ -197,6 +213,7 @@ impl Renewal {
             patch.age
         };
         let left = self.hold - age;
+
         match (patch.response, patch.content, guard.phase) {
             (_, Content::Release, _) => guard.end(),
             (Response::Applied, _, GuardPhase::Holding | GuardPhase::Waiting(_)) => {
@@ -217,6 +234,7 @@ impl Renewal {
             }
             _ => {}
         }
+
         if patch.content != Content::Release {
             state.in_flight.push(Patch {
                 age: 0,
@@ -229,7 +247,8 @@ impl Renewal {
 
     /// A guard reads the claim. A `seq` that it has not sent is that of a copy, which has won the claim.
     fn reread(&self, state: &mut State, at: usize) {
-        let (claim, guard) = (state.claim, &mut state.guards[at]);
+        let claim = state.claim;
+        let guard = &mut state.guards[at];
         let mut own = state.in_flight.iter().filter(|patch| patch.guard == at);
         let sent = own.find(|patch| patch.content == Content::Renew && patch.seq == claim.seq);
         if claim.phase != Phase::Granted || claim.released {
@@ -300,17 +319,20 @@ fn rank(state: &mut State) {
         }
         seqs.push(&mut patch.seq);
     }
+
     for controller in &mut state.controllers {
         if let Some((Phase::Granted, seq)) = &mut controller.observed {
             seqs.push(seq);
         }
     }
+
     for guard in &mut state.guards {
         seqs.extend(&mut guard.known);
         if let GuardPhase::Read(seq) = &mut guard.phase {
             seqs.push(seq);
         }
     }
+
     seqs.sort_unstable();
     let mut rank = 0;
     let mut before = None;

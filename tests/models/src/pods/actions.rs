@@ -26,6 +26,7 @@ impl Pods {
         else {
             return;
         };
+
         for limit in wants.iter().filter(|limit| !ready.has(*limit)) {
             let status = state.limits[limit];
             let mine = status.leases.has(Lease { request, attempt });
@@ -39,6 +40,7 @@ impl Pods {
                 actions.push(Action::PassByCache(at, limit));
             }
         }
+
         if ready == wants {
             actions.push(Action::OpenGate(at));
         }
@@ -120,6 +122,7 @@ impl Pods {
                 Phase::Ended => {}
             }
         }
+
         if state.left.flips > 0 {
             actions.push(Action::Flip);
         }

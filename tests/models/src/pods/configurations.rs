@@ -41,14 +41,17 @@ fn protocol() -> Vec<Configuration> {
         edits_raise: false,
         ..edits()
     };
+
     let second_limit = Pods {
         recreated: 1,
         ..pods([&[0, 1], &[1], &[]], EDITS + RECREATION)
     };
+
     let late = Pods {
         late: Set::of(&[1, 2]),
         ..pods([&[0], &[0], &[0]], FLIPS)
     };
+
     let three_leaders = Pods {
         leaders: 3,
         ..two(RECREATION)
@@ -78,21 +81,25 @@ fn faulty() -> Vec<Configuration> {
         model.bug = Some(bug);
         model.breaks(&bug_name(bug), RUN, steps)
     };
+
     let one_limit = |budget| pods([&[0], &[0], &[]], budget);
     let aborts = pods([&[0, 1], &[1], &[]], NO_ACTIONS);
     let without_policy = Pods {
         edits_raise: false,
         ..pods([&[0], &[1], &[]], EDITS)
     };
+
     let edited_back = Pods {
         edits_raise: false,
         recreated: 1,
         ..pods([&[0, 1], &[1], &[]], EDITS + RECREATION)
     };
+
     let more_attempts = Pods {
         last_attempt: 3,
         ..one_limit(FLIPS + RECREATION)
     };
+
     let late = Pods {
         late: Set::of(&[1]),
         ..one_limit(FLIPS)

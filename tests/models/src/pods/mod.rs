@@ -284,6 +284,7 @@ impl Model for Pods {
             leases: Leases::default(),
             was_open: false,
         };
+
         let pod = |request: Request| Pod {
             attempt: 0,
             wants: self.wants[request],
@@ -322,9 +323,9 @@ impl Model for Pods {
 
     fn properties(&self) -> Vec<Property<Self>> {
         let mut properties = vec![
-            Property::always(FITS, |it: &Self, state: &State| {
+            Property::always(FITS, |model: &Self, state: &State| {
                 let fits = |status: &Status| status.leases.len() <= SLOTS;
-                it.budget.flips > 0 || state.limits.iter().all(fits)
+                model.budget.flips > 0 || state.limits.iter().all(fits)
             }),
             Property::always(ONE_EACH, |_, state: &State| {
                 let one = |status: &Status| status.leases.one_for_each();

@@ -107,6 +107,7 @@ impl Pods {
             return;
         };
         state.leaders[at] = Leader::Idle;
+
         let pod = &mut state.pods[request];
         let same_attempt = pod.attempt == attempt || self.is(Bug::OpenGateWithoutAttemptTest);
         let same_request = pod.wants == wants || self.is(Bug::OpenGateWithoutAnnotationTest);
@@ -138,6 +139,7 @@ impl Pods {
         if state.limits[limit].fenced || state.limits[limit].disabled {
             return;
         }
+
         let holders: Vec<Lease> = state.running(limit).collect();
         let status = &mut state.limits[limit];
         for lease in holders {

@@ -23,6 +23,7 @@ impl Ttl {
         if from_response && guard.since_response.is_none() && state.claim != Claim::Absent {
             actions.push(Action::CreateResponse);
         }
+
         if guard.phase == GuardPhase::Waiting && state.claim == Claim::Pending && !guard.adopted {
             actions.push(Action::Adopt);
         }
@@ -30,10 +31,12 @@ impl Ttl {
         if again && guard.phase == GuardPhase::Waiting && state.claim != Claim::Absent {
             actions.push(Action::CreateAgain);
         }
+
         let may_count = !from_response || guard.since_response.is_some();
         if guard.phase == GuardPhase::Waiting && state.claim.is_granted() && may_count {
             actions.push(Action::ObserveGranted);
         }
+
         let renews = match guard.phase {
             GuardPhase::Confirming => true,
             GuardPhase::Holding { .. } => guard.left > 0,
@@ -62,6 +65,7 @@ impl Ttl {
                 actions.push(Action::ObserveWaiting);
             }
         }
+
         match open_gate {
             // The controller's watch may lag: a claim that is Pending in its cache may already be granted.
             OpenGate::None if waiting.is_some() && timer.is_none() => {
@@ -71,6 +75,7 @@ impl Ttl {
             OpenGate::Sent { .. } => actions.push(Action::OpenGateArrives),
             OpenGate::Applied { .. } => actions.push(Action::OpenGateResponse),
         }
+
         if state.claim.is_granted() {
             if timer.is_none_or(|timer| !timer.current) {
                 actions.push(Action::Watch);
@@ -83,6 +88,7 @@ impl Ttl {
                 actions.push(Action::Revoke);
             }
         }
+
         if matches!(state.claim, Claim::Revoked { .. }) {
             actions.push(Action::PassOn);
         }

@@ -315,8 +315,8 @@ impl Model for Ttl {
             Property::sometimes(ADOPTED, |_, state: &State| {
                 state.guard.adopted && state.handed_over(true)
             }),
-            Property::sometimes(STALE, |it: &Self, state: &State| {
-                let waits = state.controller.waiting.is_some() && it.long(state);
+            Property::sometimes(STALE, |model: &Self, state: &State| {
+                let waits = state.controller.waiting.is_some() && model.long(state);
                 waits && state.handed_over(false)
             }),
         ]

@@ -42,16 +42,19 @@ impl Ttl {
         } else {
             guard.waited
         };
+
         let limit = if self.is(Bug::NoGap) {
             OBSERVED_WAITING
         } else {
             RENEW_FIRST
         };
+
         let passed = match self.bug {
             Some(Bug::DeadlineFromObservation) => 0,
             Some(Bug::DeadlineFromResponse) => guard.since_response.unwrap_or_default(),
             _ => guard.waited,
         };
+
         let unknown = guard.adopted && !self.is(Bug::WaitedFromSwap);
         let first = (waited > limit || unknown) && !self.is(Bug::NoRenewFirst);
         guard.left = if first { 0 } else { HOLD - passed };
@@ -72,6 +75,7 @@ impl Ttl {
             guard.phase,
             GuardPhase::Confirming | GuardPhase::Holding { .. }
         );
+
         match response {
             Response::Applied if waits && left > 0 => {
                 guard.left = guard.left.max(left);

@@ -103,6 +103,7 @@ impl<W: Connection + Clone> Connection for FaultyTransport<W> {
             self.connection.send(Call::GetLease).await?;
             return Ok(reply);
         }
+
         let mut response = self.deliver(&call, mutation.write_mode).await;
         let mut memory = lock(&self.memory);
         memory.server_time = Micros(self.connection.server_micros());
@@ -110,6 +111,7 @@ impl<W: Connection + Clone> Connection for FaultyTransport<W> {
         if let Call::Status(write) = &call {
             memory.record_write(write);
         }
+
         for object in response.as_mut().map(objects_in).unwrap_or_default() {
             memory.observe(object);
             (mutation.on_object)(object, &memory);
@@ -122,7 +124,9 @@ impl<W: Connection + Clone> Connection for FaultyTransport<W> {
         let Some(Bug { mutation, .. }) = self.bug else {
             return events;
         };
-        let (memory, connection) = (Arc::clone(&self.memory), self.connection.clone());
+
+        let memory = Arc::clone(&self.memory);
+        let connection = self.connection.clone();
         let altered = events.map(move |mut event| {
             let mut memory = lock(&memory);
             memory.server_time = Micros(connection.server_micros());

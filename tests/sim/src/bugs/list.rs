@@ -53,7 +53,8 @@ pub fn entries() -> Result<Vec<Entry>, String> {
 
 fn entry(line: &str) -> Option<Entry> {
     let mut parts = line.split(" | ");
-    let (name, what) = (parts.next()?.to_owned(), parts.next()?.to_owned());
+    let name = parts.next()?.to_owned();
+    let what = parts.next()?.to_owned();
     let check = Check::read(parts.next()?)?;
     Some(Entry { name, what, check })
 }

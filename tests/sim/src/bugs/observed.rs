@@ -231,7 +231,8 @@ pub(super) const BUGS: &[Bug] = &[
         let vanished = memory.has_lost(object);
         claim(object, |claim| {
             if vanished || claim.phase == ClaimPhase::Revoked {
-                let (lease, lock_delay) = (Span(0), Span(0));
+                let lease = Span(0);
+                let lock_delay = Span(0);
                 claim.terms = Some(LeaseTerms { lease, lock_delay });
             }
         });
@@ -255,7 +256,8 @@ pub(super) const BUGS: &[Bug] = &[
             let (Some(reuse), Some(granted)) = (reuse, &mut view.granted) else {
                 return;
             };
-            let (before, left) = (reuse.copies, reuse.usable().max(1));
+            let before = reuse.copies;
+            let left = reuse.usable().max(1);
             reuse.copies = left;
             let mut leases = granted.leases.to_vec();
             for lease in &mut leases {

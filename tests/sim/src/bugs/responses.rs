@@ -49,7 +49,9 @@ pub(super) fn acknowledged(call: &Call, memory: &Memory) -> Option<Reply> {
                 }
                 Arc::make_mut(&mut view.text).attempt = Some(attempt.into());
             }
-            if let Some(claim) = view.claim.as_mut().filter(|_| revokes(call).is_some()) {
+            if let Some(claim) = view.claim.as_mut()
+                && revokes(call).is_some()
+            {
                 claim.phase = ClaimPhase::Revoked;
                 claim.expired = revokes(call) == Some("Expired");
             }
@@ -65,7 +67,10 @@ fn revokes(call: &Call) -> Option<&str> {
     let is_revoke = call
         .sets("/status/phase")
         .is_some_and(|phase| phase == "Revoked");
-    let reason = call.sets("/status/reason").filter(|_| is_revoke);
+    if !is_revoke {
+        return None;
+    }
+    let reason = call.sets("/status/reason");
     reason.and_then(serde_json::Value::as_str)
 }
 
@@ -116,7 +121,8 @@ pub(super) const BUGS: &[Bug] = &[
         mutation: Mutation {
             respond: |call, memory| {
                 let gives_up = call.sets(ATTEMPT)? == names::TIMED_OUT;
-                acknowledged(call, memory).filter(|_| gives_up)
+                let response = acknowledged(call, memory);
+                if gives_up { response } else { None }
             },
             on_call: |call, _| {
                 if call.sets("/status/phase").is_some() {

@@ -133,7 +133,8 @@ pub(super) const BUGS: &[Bug] = &[
                 .sum();
             // The status has a new level if the units were used.
             if gone > 0 && status.level.is_none() {
-                let (parts, parts_per_slot) = (gone, 1);
+                let parts = gone;
+                let parts_per_slot = 1;
                 status.level = Some(Level {
                     parts,
                     parts_per_slot,

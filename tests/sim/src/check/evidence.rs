@@ -30,6 +30,7 @@ impl Checker {
         {
             return None;
         }
+
         let timeout = limit.spec.read().and_then(|it| it.terminating_timeout);
         if let Some((timeout, deleted)) = timeout.zip(self.deleted.get(uid))
             && now.saturating_sub(*deleted)
@@ -37,6 +38,7 @@ impl Checker {
         {
             return None;
         }
+
         match self.pods.get(uid) {
             Some(seen) if !is_gate_open(seen) => return None,
             Some(seen) if !seen.pod.phase.is_terminal() => {
@@ -47,6 +49,7 @@ impl Checker {
             _ if !nodes.runs(uid) || !self.opened.contains(uid) => return None,
             _ => {}
         }
+
         match limit.spec.read()?.release {
             ReleasePolicy::Presumed { settle } => {
                 let since = self.ended.get(uid).copied().unwrap_or(now);

@@ -31,16 +31,23 @@ impl Checker {
             if let HistoryEntry::Lease(it) = &line.entry
                 && it.kind != TransitionKind::Held
             {
-                let (uid, token) = (it.lease.uid.to_string(), number(it.lease.token.0));
+                let uid = it.lease.uid.to_string();
+                let token = number(it.lease.token.0);
                 let key = (object_ref(&it.limit), uid, token);
                 logged.entry(key).or_default().push(it);
             }
         }
+
         let mut stored: BTreeMap<Key, Vec<LeaseInterval>> = BTreeMap::new();
-        for it in self.invariants.lease_intervals() {
-            let key = (it.limit.clone(), it.lease.uid.clone(), it.lease.token);
-            stored.entry(key).or_default().push(it);
+        for interval in self.invariants.lease_intervals() {
+            let key = (
+                interval.limit.clone(),
+                interval.lease.uid.clone(),
+                interval.lease.token,
+            );
+            stored.entry(key).or_default().push(interval);
         }
+
         let keys: BTreeSet<&Key> = logged.keys().chain(stored.keys()).collect();
         for key in keys {
             let lines = logged.get(key).map_or(&[][..], Vec::as_slice);

@@ -126,6 +126,7 @@ impl Invariants {
         if entry.by == Writer::User {
             return Ok(());
         }
+
         let last_token = match &entry.change {
             Change::Limit { now: Some(now), .. } => last_token(now),
             _ => 0,
@@ -134,6 +135,7 @@ impl Invariants {
         let mut found = found
             .into_iter()
             .filter(|it| it.invariant != Invariant::Token || tokens_count);
+
         match found.next() {
             None => Ok(()),
             Some(violation) => Err(Violation {
@@ -194,8 +196,8 @@ fn objects(server: &Server) -> Vec<(ObjectRef, Write)> {
     let pods = server
         .pods()
         .map(|it| json(pod_ref(&it.pod), &it.pod.manifest()));
-    let claims = server.claims().map(|it| {
-        let claim = &it.claim;
+    let claims = server.claims().map(|seen| {
+        let claim = &seen.claim;
         let reference = reference(Kind::Claim, &claim.namespace, &claim.name);
         json(reference, &claim.manifest())
     });

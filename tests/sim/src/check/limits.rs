@@ -22,6 +22,7 @@ impl Checker {
             self.limits.remove(key);
             return self.deletion(key, before, entry.by);
         };
+
         for uid in &now.released {
             self.released.insert((key.clone(), uid.clone()));
         }
@@ -83,6 +84,7 @@ impl Checker {
             {
                 continue;
             }
+
             let about = vec![lease.name.to_string(), key.to_string()];
             let running = self
                 .pods
@@ -95,10 +97,12 @@ impl Checker {
                 }
                 reach(counts, "limit: granted a lease to a claim");
             }
+
             if running || self.opened.contains(&lease.uid) {
                 reach(counts, "limit: adopted a holder");
                 continue;
             }
+
             reach(counts, "limit: granted a lease");
             self.lease_writers.insert(lease.uid.clone(), by);
             let others = self.pods.get(&lease.uid).is_some_and(|seen| {
@@ -107,6 +111,7 @@ impl Checker {
                     .iter()
                     .any(|gate| gate != sluice::api::names::GATE)
             });
+
             // A restore may reinstate a gate that had been removed.
             if others && self.is_clean(&lease.uid) {
                 let what = format!("{key} grants {} while another gate holds it", lease.name);
@@ -134,11 +139,13 @@ impl Checker {
         if old.entries().any(comes_back) {
             reach(counts, "rate: used units await refill");
         }
+
         let is_taken = |lease: &&Lease| is_take(lease.amount) && is_missing_in(old, lease);
         let taken = new.entries().filter(is_taken).count() as u64;
         if taken > 0 {
             *counts.entry("rate: taken").or_default() += taken;
         }
+
         if new.entries().any(|lease| lease.comes_back.is_some()) {
             reach(counts, "rate: clients hold parts");
         }
@@ -165,6 +172,7 @@ impl Checker {
                 self.claim_removal(now, lease, at, truth.processes, counts)?;
                 continue;
             }
+
             let about = vec![
                 lease.name.to_string(),
                 lease.uid.to_string(),
@@ -179,6 +187,7 @@ impl Checker {
                     .or(seen.view.attempt)
                     .is_some_and(|attempt| attempt > lease.attempt)
             });
+
             // A take from a rate limit has no holder whose termination must be proven.
             let holds = !is_take(lease.amount);
             if holds
@@ -188,10 +197,12 @@ impl Checker {
                 let what = format!("{key} drops {} ({}), but {why}", lease.name, lease.uid);
                 return violation_of("4: lease removed without evidence", what, about);
             }
+
             let Some(seen) = self.pods.get(&lease.uid) else {
                 reach(counts, "limit: dropped the lease of a deleted pod");
                 continue;
             };
+
             let is_startup = now
                 .spec
                 .read()
@@ -205,6 +216,7 @@ impl Checker {
                 reach(counts, what);
                 continue;
             }
+
             let live = seen.pod.is_gated() && !seen.pod.phase.is_terminal();
             let what = if live {
                 "limit: dropped a void lease"

@@ -185,6 +185,7 @@ impl Checker {
             .collect();
         self.exempted.extend(self.pods.keys().cloned());
         self.exempted.extend(self.claims.keys().cloned());
+
         // A controller that has started since does not know of a claim that had vanished, once no lease names the claim.
         self.exempted.extend(self.gone_claims.keys().cloned());
         self.claims = server
@@ -192,6 +193,7 @@ impl Checker {
             .map(|seen| (seen.claim.uid.clone(), Arc::clone(seen)))
             .collect();
         self.exempted.extend(self.claims.keys().cloned());
+
         let limits = self.limits.clone();
         let keys: BTreeSet<LimitKey> = self
             .capacities
@@ -199,6 +201,7 @@ impl Checker {
             .chain(limits.keys())
             .cloned()
             .collect();
+
         for key in keys {
             self.record_capacity(&key, limits.get(&key).map(AsRef::as_ref), server.now);
         }

@@ -35,6 +35,7 @@ impl Checker {
         if now.pod.phase.is_terminal() {
             self.ended.entry(uid.clone()).or_insert(entry.at);
         }
+
         if now.pod.deleting {
             self.deleted.entry(uid.clone()).or_insert(entry.at);
         }
@@ -42,23 +43,27 @@ impl Checker {
         if is_gate_open(now) {
             self.opened.insert(uid.clone());
         }
+
         let Some(before) = before else {
             return Ok(());
         };
         if before.pod.is_managed() && !now.pod.is_managed() {
             self.unlabelled.insert(uid.clone());
         }
+
         if by_user {
             if before.pod.is_gated() && !now.pod.is_gated() {
                 self.vouch(&uid);
             }
             return Ok(());
         }
+
         let raised =
             before.pod.annotations.get(names::ATTEMPT) != now.pod.annotations.get(names::ATTEMPT);
         if raised {
             reach(counts, "pod: attempt raised");
         }
+
         let fails = !before.pod.phase.is_terminal() && now.pod.phase.is_terminal();
         let controller = matches!(entry.by, Writer::Controller(_));
         if fails && controller && before.view.attempt != Some(sluice::ledger::Attempt::TimedOut) {
@@ -73,10 +78,12 @@ impl Checker {
                 vec![name],
             );
         }
+
         if fails && controller {
             reach(counts, "pod: failed for its timeout");
             self.is_failed_in_time(now, truth.server.clock().0)?;
         }
+
         if before.pod.is_gated() && !now.pod.is_gated() {
             reach(counts, "pod: opened");
             if self
@@ -118,14 +125,18 @@ impl Checker {
         let Ask::Wants(wants) = &now.view.ask else {
             return Ok(());
         };
-        let timeout = wants.timeout.filter(|_| wants.only_latest.is_none());
-        let Some(timeout) = timeout.filter(|_| self.is_clean(&now.pod.uid)) else {
+        if wants.only_latest.is_some() || !self.is_clean(&now.pod.uid) {
+            return Ok(());
+        }
+        let Some(timeout) = wants.timeout else {
             return Ok(());
         };
+
         let waited = server_clock.saturating_sub(now.pod.created.0);
         if waited >= timeout.0.saturating_mul(10 * CLOCK_PERCENT) {
             return Ok(());
         }
+
         let name = now.pod.name.to_string();
         violation_of(
             "timeout: pod failed too early",
@@ -174,6 +185,7 @@ impl Checker {
         let (Some(spec), Some(status)) = (limit.spec.read(), limit.status.read()) else {
             return Ok(());
         };
+
         let lease_of = |seen: &SeenPod| {
             let mut leases = seen.view.granted.as_ref()?.leases.iter();
             let lease = leases.find(|it| it.limit == *key)?;
@@ -184,6 +196,7 @@ impl Checker {
         if !governed {
             return Ok(());
         }
+
         let proof = spec.release == ReleasePolicy::Confirmed;
         let running: u64 = self
             .pods

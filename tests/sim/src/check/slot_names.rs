@@ -43,6 +43,7 @@ impl Checker {
         else {
             return;
         };
+
         for lease in new.entries() {
             let previous = old.entries().find(|it| it.uid == lease.uid);
             let is_running = self.opened.contains(&lease.uid);
@@ -54,6 +55,7 @@ impl Checker {
                 (Some(_), _) => {}
             }
         }
+
         let has_conflict = |status: &LimitState| {
             let slots = spec.named_slots(status);
             slots.iter().any(|slot| slot.holders.len() > 1)
@@ -109,6 +111,7 @@ fn check_annotations(seen: &SeenPod) -> Result<(), Violation> {
                 .push(Name::as_str(name));
         }
     }
+
     let annotations = seen.pod.annotations.iter();
     let annotated: BTreeMap<&str, Vec<&str>> = annotations
         .filter_map(|(key, names)| {
@@ -119,6 +122,7 @@ fn check_annotations(seen: &SeenPod) -> Result<(), Violation> {
     if annotated == recorded {
         return Ok(());
     }
+
     let name = seen.pod.name.to_string();
     let what = format!("{name} is annotated with {annotated:?}, but its record has {recorded:?}");
     violation_of(

@@ -45,6 +45,7 @@ pub(crate) fn released(sim: &mut Simulation) -> Result<(), Violation> {
     let Some(uid) = uid(sim, "one") else {
         return fail("the claim does not exist".to_owned());
     };
+
     let end = sim.now().saturating_add(15 * SECOND);
     while sim.now() < end {
         sim.step()?;
@@ -112,6 +113,7 @@ pub(crate) fn grant_observed_late(sim: &mut Simulation) -> Result<(), Violation>
     wait(sim, 2)?;
     sim.freeze(late, 41 * SECOND);
     wait(sim, 80)?;
+
     match phase(sim, "two") {
         Some(ClaimPhase::Granted) => Ok(()),
         other => fail(format!(

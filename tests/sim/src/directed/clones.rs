@@ -34,6 +34,7 @@ pub(crate) fn same_session(sim: &mut Simulation) -> Result<(), Violation> {
         ..wants("two", "gpu")
     };
     let second = start(sim, "two", other);
+
     // It must still be running at the holder's next renewal.
     sim.hang(second, 10 * SECOND);
     wait(sim, 2)?;

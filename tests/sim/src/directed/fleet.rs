@@ -35,7 +35,9 @@ pub fn pass_through(workers: usize) -> Result<usize, Violation> {
             idle: Span::seconds(DEFAULT_IDLE_SECONDS.unsigned_abs().into()),
         });
     });
-    let (mut arrivals, mut unfinished) = (0..2 * workers, BTreeSet::<Uid>::new());
+
+    let mut arrivals = 0..2 * workers;
+    let mut unfinished = BTreeSet::<Uid>::new();
     // The idle timeout alone would admit only one worker in six seconds.
     for second in 1..=workers {
         for number in arrivals.by_ref().take(BACKLOG - unfinished.len()) {
@@ -44,18 +46,21 @@ pub fn pass_through(workers: usize) -> Result<usize, Violation> {
             pod.labels.insert(names::WORKER.to_owned(), worker);
             unfinished.extend(sim.server.create_pod(pod, false));
         }
+
         if unfinished.is_empty() {
             return Ok(second);
         }
         if second % CRASH_INTERVAL_SECONDS == 0 {
             sim.crash(second / CRASH_INTERVAL_SECONDS % 2, 5 * SECOND);
         }
+
         wait(&mut sim, 1)?;
         sim.nodes.run_until_ended(&unfinished);
         for uid in sim.server.pods_that(|pod| pod.phase.is_terminal()) {
             sim.server.remove_pod(Writer::Node, &uid);
             unfinished.remove(&uid);
         }
+
         let existing = sim.server.limits_that(|it| it.owner.is_some()).len();
         if existing > WORKERS_MAX {
             fail(format!("{existing} workers have a limit"))?;

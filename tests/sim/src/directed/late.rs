@@ -125,7 +125,8 @@ fn claim_address() -> Address {
 /// Creates a claim that is never renewed, and runs the simulation until a matching request is in flight.
 fn claim_until(sim: &mut Simulation, which: fn(&Call) -> bool) -> Result<(), Violation> {
     wait(sim, 5)?;
-    let (holder, spec) = (Writer::Holder(0), wants("one", "db"));
+    let holder = Writer::Holder(0);
+    let spec = wants("one", "db");
     let created = sim
         .server
         .create_claim(holder, &"ns".into(), &"one".into(), &spec);

@@ -73,6 +73,7 @@ pub(super) fn lease_erased(sim: &mut Simulation) -> Result<(), Violation> {
         status.leases.clear();
         status.next_name = None;
     });
+
     let second = create(sim, "second", "env");
     keep_running(sim, 8)?;
     let versions = sim
@@ -117,6 +118,7 @@ pub(super) fn paused_while_reused(sim: &mut Simulation) -> Result<(), Violation>
     if !is_reusable(sim) {
         return fail("the claim is not reusable before the pause".to_owned());
     }
+
     pause_amber(sim);
     wait(sim, 5)?;
     if is_reusable(sim) {
@@ -150,6 +152,7 @@ pub(super) fn family_pruned(sim: &mut Simulation) -> Result<(), Violation> {
     sim.crash(0, SECOND);
     sim.server.prune_limit(&family);
     sim.server.prune_limit(&family.child(&"w2".into()));
+
     let same_worker = create(sim, "same-worker", "fam:w2");
     let new_worker = create(sim, "new-worker", "fam:w1");
     keep_running(sim, 8)?;

@@ -166,7 +166,8 @@ pub(super) fn patched(
 /// Returns the first rule that a claim update violates. Rules about renewals and releases always apply, because the protocol
 /// relies on them. The other rules only stop buggy controllers, and so hide what these attempted.
 pub(super) fn violated_rule(rules: Rules, old: &Claim, new: &Claim) -> Option<ClaimRule> {
-    let (was, is) = (&old.spec, &new.spec);
+    let was = &old.spec;
+    let is = &new.spec;
     let needs_fewer = was.copies.is_some() && is.copies.is_some() && is.copies < was.copies;
     let may_change = SlotClaimSpec {
         copies: if needs_fewer && old.is_granted() {
@@ -182,6 +183,7 @@ pub(super) fn violated_rule(rules: Rules, old: &Claim, new: &Claim) -> Option<Cl
     if may_change != *was {
         return Some(ClaimRule::Stays);
     }
+
     let steps = is.renew.seq.saturating_sub(was.renew.seq);
     let same = is.renew == was.renew && is.session == was.session;
     let forward =
@@ -195,12 +197,14 @@ pub(super) fn violated_rule(rules: Rules, old: &Claim, new: &Claim) -> Option<Cl
     if rules == Rules::None || new.status == old.status {
         return None;
     }
+
     if new.status.attempt < old.status.attempt {
         return Some(ClaimRule::AttemptNeverBack);
     }
     if !is_final_broken(&old.status, &new.status) {
         return None;
     }
+
     let as_it_was = SlotClaimStatus {
         allowed_copies: old.status.allowed_copies,
         ..new.status.clone()

@@ -89,14 +89,17 @@ impl Server {
         let Some(seen) = self.claim_at(&namespace, &at.name).cloned() else {
             return Err(Failure::NotFound(at.name.to_string()));
         };
+
         let of_status = part == Subresource::Status;
         let next = patched(&seen.claim, of_status, operations).map_err(Failure::Invalid)?;
         if next == seen.claim {
             return Ok(seen);
         }
+
         if let Some(rule) = violated_rule(self.setup.rules, &seen.claim, &next) {
             let is_controller = matches!(by, Writer::Controller(_));
-            let (old, name) = (&seen.claim, at.name.clone());
+            let old = &seen.claim;
+            let name = at.name.clone();
             self.rejections.push(Rejection {
                 is_bug: is_controller && rule.is_about_bugs(),
                 what: format!(

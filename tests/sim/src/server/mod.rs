@@ -338,7 +338,8 @@ fn line(entry: &Entry) -> String {
                 .grants
                 .iter()
                 .map(|grant| {
-                    let (token, names) = (grant.token % 1_000_000_000_000, &grant.slot_names);
+                    let token = grant.token % 1_000_000_000_000;
+                    let names = &grant.slot_names;
                     format!("{} t{token} [{}]", grant.key, names.join(","))
                 })
                 .collect();

@@ -265,6 +265,7 @@ impl Pod {
         } else {
             json!([])
         };
+
         // The server stores creation times in whole seconds.
         let created = time_text(self.created);
         let deleted = self.deleting.then(|| created.clone());
@@ -317,6 +318,7 @@ impl Pod {
             }
             return Ok(next);
         }
+
         next.labels = serde_json::from_value(at("/metadata/labels")).unwrap_or_default();
         next.annotations = serde_json::from_value(at("/metadata/annotations")).unwrap_or_default();
         next.finalizers = serde_json::from_value(at("/metadata/finalizers")).unwrap_or_default();
@@ -336,6 +338,7 @@ impl Pod {
             let status = if is_so { "True" } else { "False" };
             json!({"type": kind, "status": status, "reason": reason})
         };
+
         let runs = self.container == Container::Running;
         let containers_ready = runs && self.readiness != Readiness::ProbeFails;
         let unready = match self.readiness {
@@ -343,10 +346,12 @@ impl Pod {
             Readiness::GateUnmet => "ReadinessGatesNotReady",
             Readiness::Ready | Readiness::ProbeFails => "",
         };
+
         let over = match self.phase {
             Phase::Succeeded => "PodCompleted",
             _ => "PodFailed",
         };
+
         let mut conditions = match self.kubelet {
             Kubelet::Silent => Vec::new(),
             Kubelet::Started => vec![
@@ -400,7 +405,8 @@ fn container_status(name: &str, container: Container) -> Value {
 /// RFC 3339 in whole seconds; the simulation begins in the year 2026 and does not last days.
 pub(crate) fn time_text(at: Micros) -> String {
     let seconds = at.0 / 1_000_000 - EPOCH_SECONDS;
-    let (hours, minutes) = (seconds / 3600, seconds / 60 % 60);
+    let hours = seconds / 3600;
+    let minutes = seconds / 60 % 60;
     let day = 1 + hours / 24;
     format!(
         "2026-01-{day:02}T{:02}:{minutes:02}:{:02}Z",

@@ -184,7 +184,8 @@ impl Server {
     fn get(&self, at: &Address) -> Option<Object> {
         match at.kind {
             Kind::Limit | Kind::Lock => {
-                let (kind, namespace) = (limit_kind(at.kind)?, at.namespace.clone()?);
+                let kind = limit_kind(at.kind)?;
+                let namespace = at.namespace.clone()?;
                 let limit = self.limit(&LimitKey::new(kind, namespace, at.name.clone()))?;
                 Some(Object::Limit(Box::new(limit.clone())))
             }
@@ -269,6 +270,7 @@ impl Server {
             }
             _ => {}
         }
+
         let lease = LeaseObject {
             version: self.next_version(),
             record: record.clone(),
@@ -317,15 +319,18 @@ impl Server {
             let seen = self.patch_claim(by, at, part, operations)?;
             return Ok(seen.object());
         }
+
         let found = self.uid_of(at).and_then(|uid| self.pod(uid)).cloned();
-        let Some(seen) = found.filter(|_| at.kind == Kind::Pod) else {
+        let (Some(seen), Kind::Pod) = (found, at.kind) else {
             return Err(Failure::NotFound(at.name.to_string()));
         };
+
         let next = seen.pod.patched(part, operations);
         let next = next.map_err(Failure::Invalid)?;
         if next == seen.pod {
             return Ok(seen.object());
         }
+
         let adds_finalizer = next.finalizers.len() > seen.pod.finalizers.len();
         if seen.pod.deleting && adds_finalizer {
             return Err(Failure::Invalid(

@@ -38,10 +38,12 @@ pub(super) fn violated_rule(old: Option<&LimitSpec>, new: &LimitSpec) -> Option<
         (Some(_), None) => return Some(SpecRule::StartupRemoved),
         _ => {}
     }
+
     let Some(names) = &new.names else {
         let had_names = old.is_some_and(|spec| spec.names.is_some());
         return had_names.then_some(SpecRule::NamesRemoved);
     };
+
     let overrides = new.family.iter().flat_map(|it| it.overrides.values());
     let overrides = overrides.map(|slots| Units::from(*slots));
     if overrides.fold(new.capacity, Units::max) > names.list().len() as Units {

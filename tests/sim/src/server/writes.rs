@@ -79,6 +79,7 @@ impl Server {
             // A no-op write creates no new version.
             return Arc::clone(seen);
         }
+
         pod.version = self.next_version();
         let ended = pod.node.is_none() || pod.phase.is_terminal();
         let goes = pod.deleting && pod.finalizers.is_empty() && ended;
@@ -86,6 +87,7 @@ impl Server {
         self.state
             .by_name
             .insert((pod.namespace.clone(), pod.name.clone()), uid.clone());
+
         let now = Arc::new(pod.seen());
         let before = self.state.pods.insert(uid.clone(), Arc::clone(&now));
         self.record(
@@ -158,6 +160,7 @@ impl Server {
         if self.setup.guards && (theirs || after) {
             return false;
         }
+
         if edited && old.is_gated() && self.setup.raises {
             raise_attempt(&mut pod);
         }

@@ -17,6 +17,7 @@ impl Simulation {
         let Some(uid) = self.create_plain_pod(&main_namespace(), POD, POD) else {
             return Ok(());
         };
+
         self.pass(4 * OBSERVED_FOR)?;
         let is_finished = self
             .server
@@ -35,6 +36,7 @@ impl Simulation {
         for replica_id in 0..self.replicas.len() {
             self.disconnect_watches(replica_id);
         }
+
         self.pass(OBSERVED_FOR)?;
         self.server.create_limit(&limit("late"), plain(1));
         self.pass(OBSERVED_FOR)?;
@@ -45,6 +47,7 @@ impl Simulation {
         if self.server.pod(&uid).is_some() {
             self.reach("recounted beside a finished pod");
         }
+
         if accessed.contains(&POD.into()) && self.plan.checks_rule(RULE) {
             return Err(Violation {
                 rule: RULE,

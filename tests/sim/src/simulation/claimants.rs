@@ -108,6 +108,7 @@ impl Simulation {
         let works_for = self.rng.between(SECOND, 60 * SECOND);
         let ignores_revocation = self.rng.one_in(2);
         self.holders = self.holders.saturating_add(1);
+
         let number = self.holders;
         let holder = Holder {
             number,
@@ -173,21 +174,25 @@ impl Simulation {
         } else {
             self.rng.one_of(&REQUESTS)
         };
+
         let seconds = |rng: &mut crate::rng::Rng, least: u64, most: u64| {
             i32::try_from(rng.between(least, most)).unwrap_or(i32::MAX)
         };
+
         let lease = (!self.rng.one_in(4) && !takes).then(|| seconds(&mut self.rng, 15, 30));
         let timeout = match self.rng.roll(6) {
             0 => Some(0),
             1 | 2 => Some(seconds(&mut self.rng, 2, 40)),
             _ => None,
         };
+
         let max_hold = (self.rng.one_in(6) && !takes).then(|| seconds(&mut self.rng, 3, 40));
         let if_missing = match self.rng.roll(4) {
             0 => ClaimIfMissing::Wait,
             1 => ClaimIfMissing::Ignore,
             _ => ClaimIfMissing::Deny,
         };
+
         let priority = i32::try_from(self.rng.roll(2)).ok().map(|it| -it);
         let reusable = self.rng.one_in(3);
         let copies = (reusable && !takes && locks.is_empty() && self.rng.one_in(2))
@@ -256,6 +261,7 @@ impl Simulation {
         let Some(seen) = seen.filter(|it| !it.claim.spec.is_hold()) else {
             return;
         };
+
         if self.rng.one_in(2) {
             let previous = self
                 .processes
@@ -268,6 +274,7 @@ impl Simulation {
                 self.reach("claim: a process died, and another one adopts");
             }
         }
+
         let session = format!("s-{}", self.holders.saturating_add(1));
         let previous = PreviousHolder {
             session: seen.claim.spec.session.clone(),
@@ -277,7 +284,8 @@ impl Simulation {
             session,
             ..seen.claim.spec.clone()
         };
-        let (namespace, name) = (seen.claim.namespace.clone(), seen.claim.name.clone());
+        let namespace = seen.claim.namespace.clone();
+        let name = seen.claim.name.clone();
         self.start_holder(namespace, name, spec, Some(previous));
     }
 
@@ -303,6 +311,7 @@ impl Simulation {
             holder.cut_until = 0;
             holder.retry_after = 0;
         }
+
         let waits = |uid: &Uid| {
             let seen = self.server.claim(uid)?;
             seen.view.gates.ours.map(|_| seen)
@@ -319,6 +328,7 @@ impl Simulation {
             .map(|seen| seen.claim.uid.clone())
             .filter(|uid| !self.claim_can_be_granted(uid))
             .collect();
+
         for uid in forgotten {
             self.server.remove_claim(Writer::User, &uid);
         }

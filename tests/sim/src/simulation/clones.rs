@@ -120,7 +120,8 @@ impl Simulation {
             cut_until: 0,
             ..saved
         };
-        let (number, original) = (copy.number, copy.original);
+        let number = copy.number;
+        let original = copy.original;
         self.processes.dead.remove(&copy.session);
         self.processes.all.insert(number, copy);
         self.processes.record_clone(original, self.now);
@@ -133,7 +134,9 @@ impl Simulation {
         let claim = &about.claim;
         let is_stray = |it: &&Holder| it.session == claim.spec.session && it.name != claim.name;
         let other = self.processes.all.values().find(is_stray).cloned();
-        if let Some(other) = other.filter(|_| !claim.spec.release) {
+        if let Some(other) = other
+            && !claim.spec.release
+        {
             self.release_for(other.number, about);
         }
     }
@@ -145,7 +148,8 @@ impl Simulation {
             namespace: Some(seen.claim.namespace.clone()),
             name: seen.claim.name.clone(),
         };
-        let (by, release) = (Writer::Holder(by), self.release_of(seen));
+        let by = Writer::Holder(by);
+        let release = self.release_of(seen);
         let released = self
             .server
             .patch_claim(by, &at, Subresource::Main, &release);

@@ -30,6 +30,7 @@ impl Simulation {
         while !self.persistent_faults_started() {
             self.pass(SECOND)?;
         }
+
         self.until("every grantable request is granted and finishes", |sim| {
             sim.waiting()
         })?;
@@ -37,6 +38,7 @@ impl Simulation {
         if self.plan.nemesis_interval_ms > 0 {
             self.probe()?;
         }
+
         self.end_persistent_faults();
         self.until(
             "tenants are served after their persistent faults stop",
@@ -70,6 +72,7 @@ impl Simulation {
                     .insert(what, self.now.saturating_sub(begun));
                 return Ok(());
             }
+
             if self.now > end {
                 let about = left_now
                     .iter()
@@ -86,6 +89,7 @@ impl Simulation {
                 }
                 return Err(Violation { rule, what, about });
             }
+
             self.pass(POLL_INTERVAL)?;
             self.clean_up();
             self.heal_holders();
@@ -133,6 +137,7 @@ impl Simulation {
         for number in 0..3 {
             self.server.set_node(&nodes::node_name(number), false);
         }
+
         self.end_interruptions();
         for replica in &mut self.replicas {
             replica.frozen_until = 0;
@@ -142,6 +147,7 @@ impl Simulation {
                 watch.skips_next = false;
             }
         }
+
         let labels = [("team".into(), "a".into())].into();
         self.server.set_namespace(&super::main_namespace(), labels);
         // Neither is deleted automatically, so it would block another worker.
@@ -152,6 +158,7 @@ impl Simulation {
                 family.units.is_some() && family.units != slots
             }
         };
+
         for key in self.server.limits_that(is_manual) {
             self.server.delete_limit(&key);
         }
@@ -164,6 +171,7 @@ impl Simulation {
             self.server.set_quarantine(&key, false);
             self.server.report(&key, None);
         }
+
         self.leave_name_paused();
         for uid in self.server.pods_that(|_| true) {
             self.server
@@ -238,6 +246,7 @@ impl Simulation {
             {
                 return false;
             }
+
             let admitted = match &spec.admits {
                 Admits::Same => mention.limit.namespace == *namespace,
                 Admits::All => true,
@@ -251,12 +260,13 @@ impl Simulation {
                             .is_some_and(|labels| !labels.is_empty())
                 }
             };
-            let other = |it: &&Mention| {
-                it.limit == mention.limit && matches!(it.amount, Amount::Rate(_)) != takes
+            let other = |other: &&Mention| {
+                other.limit == mention.limit && matches!(other.amount, Amount::Rate(_)) != takes
             };
             if wants.mentions.iter().any(|it| other(&it)) {
                 return false;
             }
+
             let sum = demand.entry(mention.limit.clone()).or_insert(0);
             *sum = sum.saturating_add(mention.amount.units());
             let paused = spec.paused_names().count() as u64;
@@ -293,6 +303,7 @@ impl Simulation {
             let is_new = gone.iter().any(|uid| !limit.released.contains(uid));
             is_new.then(|| (limit.key.clone(), gone))
         });
+
         for (key, gone) in releases.collect::<Vec<_>>() {
             self.server.touch_limit(&key, gone);
         }

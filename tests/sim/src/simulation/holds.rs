@@ -63,6 +63,7 @@ impl Simulation {
             renew: renewal(0, self.server.clock()),
             ..spec
         };
+
         match self
             .server
             .create_claim(USER, &main_namespace(), &name.into(), &spec)
@@ -126,10 +127,12 @@ impl Simulation {
             }
             return None;
         }
+
         self.reach("hold: extended");
         if claim.spec.renew.seq > 0 && until(claim) <= self.server.clock() {
             self.reach("hold: an extension came between the end and the expiry");
         }
+
         let end = until(&self.server.claim(&claim.uid)?.claim);
         let left = end.0.saturating_sub(self.server.clock().0);
         let before_end = self.rng.between(0, left);

@@ -62,11 +62,10 @@ impl Simulation {
 
     /// If an exited process had only idle slots, another process on its host releases them.
     fn release_idle(&mut self, holder: &Holder) {
-        let kept = holder
-            .seen
-            .as_ref()
-            .filter(|_| holder.state == HolderState::Idle);
-        if kept.is_some_and(|seen| self.release_for(holder.number, seen)) {
+        if holder.state == HolderState::Idle
+            && let Some(seen) = &holder.seen
+            && self.release_for(holder.number, seen)
+        {
             self.reach("claim: an exited process's idle slots were released");
         }
     }

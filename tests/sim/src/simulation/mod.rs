@@ -39,6 +39,7 @@ mod slot_names;
 mod startup;
 mod tenant;
 mod tokens;
+mod trace_kind;
 mod users;
 mod watches;
 
@@ -209,6 +210,7 @@ impl Simulation {
         if sim.plan.has_names {
             sim.name_owners = NameOwners::new(sim.plan.seed);
         }
+
         if sim.plan.has_startup {
             sim.startup_owners = startup::StartupOwners::new(sim.plan.seed);
         }
@@ -218,6 +220,7 @@ impl Simulation {
             let at = sim.rng.roll(SECOND);
             sim.schedule(at, Event::Start(replica_id));
         }
+
         for event in [Event::Users, Event::Nodes, Event::Collect] {
             sim.schedule(0, event);
         }
@@ -245,6 +248,7 @@ impl Simulation {
         self.server.now = self.now;
         let is_tick = matches!(next, Event::Clock(..));
         self.execute(next);
+
         let panicked = self.panicked.take().map(|what| Violation {
             rule: "no controller panics",
             what,
@@ -253,6 +257,7 @@ impl Simulation {
         self.is_ignored(panicked.map_or(Ok(()), Err))?;
         self.wake_watches();
         self.notify_holders();
+
         let begun = self.processes.take_begun();
         let truth = GroundTruth {
             server: &self.server,
@@ -265,6 +270,7 @@ impl Simulation {
                 break;
             }
         }
+
         for number in begun {
             self.is_ignored(self.checker.works(truth, number))?;
         }

@@ -2,7 +2,7 @@
 
 use sluice::ledger::Uid;
 
-use super::{Event, SECOND, Simulation, nodes};
+use super::{Event, SECOND, Simulation, nodes, trace_kind};
 use crate::server::{Pod, Snapshot};
 
 /// Enough time for a controller to accept a new server time: all responses must agree on it for ten seconds.
@@ -13,7 +13,7 @@ impl Simulation {
         if self.calm {
             return;
         }
-        self.trace_event(8, 0);
+        self.trace_event(trace_kind::FAULT, 0);
         let replica_id = self.rng.index(self.replicas.len());
         match self.rng.roll(22) {
             0..=2 => self.inject_crash(replica_id),
@@ -35,6 +35,7 @@ impl Simulation {
             17 => self.inject_restore(),
             _ => self.inject_holder_fault(),
         }
+
         let delay = self.about_ms(self.plan.nemesis_interval_ms);
         self.schedule(delay, Event::Nemesis);
     }
@@ -234,6 +235,7 @@ impl Simulation {
                     .is_none_or(|seen| seen.pod.node.is_none())
             })
             .collect();
+
         for uid in unknown {
             self.nodes.end(&uid);
         }

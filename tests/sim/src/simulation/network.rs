@@ -9,7 +9,7 @@ use tokio::sync::oneshot;
 
 use super::holders::Purpose;
 use super::tenant::Admission;
-use super::{CrashPoint, Event, SECOND, Simulation};
+use super::{CrashPoint, Event, SECOND, Simulation, trace_kind};
 use crate::server::{Call, Pod};
 use crate::transport::{Outgoing, Response};
 
@@ -52,7 +52,7 @@ impl Sender {
     fn event(self, of_controllers: u64) -> u64 {
         match self {
             Self::Controller(..) => of_controllers,
-            Self::Holder(_) => of_controllers + 6,
+            Self::Holder(_) => of_controllers + trace_kind::HOLDER_OFFSET,
         }
     }
 }
@@ -135,6 +135,7 @@ impl Simulation {
                 format!("{latency} us: {}", call.describe())
             });
         }
+
         self.calls = self.calls.saturating_add(1);
         let id = self.calls;
         let in_flight = InFlight {
@@ -174,6 +175,7 @@ impl Simulation {
         if !self.is_faulty(1) {
             return Delivery::Plain;
         }
+
         let (delivery, what) = match (self.rng.roll(6), call.is_write()) {
             (0, _) => (Delivery::LostBefore, "request: lost before the server"),
             (1, true) => (Delivery::LostAfter, "request: applied, response lost"),
@@ -219,19 +221,22 @@ impl Simulation {
         let Some(in_flight) = self.in_flight.get(&id) else {
             return;
         };
-        let (from, sent) = (in_flight.from, in_flight.sent);
+        let from = in_flight.from;
+        let sent = in_flight.sent;
         let (cut_until, _) = self.interruptions(from);
         if cut_until > self.now {
             self.schedule_at(cut_until, Event::Arrive(id));
             return;
         }
+
         let is_controller = matches!(from, Sender::Controller(..));
         let timeout = if is_controller {
             TIMEOUT_US
         } else {
             HOLDER_TIMEOUT_US
         };
-        let (call, delivery) = (in_flight.call.clone(), in_flight.delivery.clone());
+        let call = in_flight.call.clone();
+        let delivery = in_flight.delivery.clone();
         let response = match delivery {
             _ if self.unavailable_until > self.now && is_controller => {
                 Err(Failure::Unknown("refused to connect".to_owned()))
@@ -270,7 +275,8 @@ impl Simulation {
                 timed_out()
             }
         };
-        self.trace_event(from.event(3), id);
+        self.trace_event(from.event(trace_kind::REQUEST), id);
+
         let (response, at) = self.return_trip(response, sent.saturating_add(timeout));
         if let Some(in_flight) = self.in_flight.get_mut(&id) {
             in_flight.response = Some(response);
@@ -301,7 +307,7 @@ impl Simulation {
             Sender::Controller(replica_id, _) => (replica_id, "request: a late one was applied"),
             Sender::Holder(number) => (number, "claim: a late message of a process was applied"),
         };
-        self.trace_event(request.from.event(4), who as u64);
+        self.trace_event(request.from.event(trace_kind::LATE_REQUEST), who as u64);
         if self.serve(request.from, &request.call).is_ok() {
             self.reach(what);
         }
@@ -320,12 +326,14 @@ impl Simulation {
                 event.reason, event.note
             ));
         }
+
         if let Call::Get(at) | Call::Patch(at, ..) = call
             && at.kind == Kind::Pod
             && let Some(accessed) = &mut self.accessed_pods
         {
             accessed.push(at.name.clone());
         }
+
         if let Some(by) = self.denied(call) {
             self.exempt_released(call);
             return Err(Failure::Refused(format!("denied by {by}")));
@@ -340,7 +348,10 @@ impl Simulation {
             return;
         };
         let claim = || {
-            let namespace = at.namespace.as_ref().filter(|_| at.kind == Kind::Claim)?;
+            if at.kind != Kind::Claim {
+                return None;
+            }
+            let namespace = at.namespace.as_ref()?;
             let seen = self.server.claim_at(namespace, &at.name)?;
             Some(seen.claim.uid.clone())
         };
@@ -357,6 +368,7 @@ impl Simulation {
         if self.admission(call) != Admission::Plain {
             return Some("the policy of a tenant");
         }
+
         match call {
             Call::Status(write) => {
                 let key: &LimitKey = &write.limit;
@@ -388,12 +400,14 @@ impl Simulation {
             self.schedule_at(frozen_until, Event::Response(id));
             return;
         }
+
         let Some(InFlight {
             reply_to, response, ..
         }) = self.in_flight.remove(&id)
         else {
             return;
         };
+
         match (from, reply_to, response) {
             (
                 Sender::Controller(replica_id, incarnation),
@@ -403,12 +417,12 @@ impl Simulation {
                 if self.is_alive(replica_id, incarnation) {
                     // The process may have stopped waiting.
                     let _ = reply_to.send(response);
-                    self.trace_event(from.event(5), id);
+                    self.trace_event(from.event(trace_kind::RESPONSE), id);
                     self.run_process(replica_id);
                 }
             }
             (Sender::Holder(number), ReplyTo::Holder(purpose, sent), Some(response)) => {
-                self.trace_event(from.event(5), id);
+                self.trace_event(from.event(trace_kind::RESPONSE), id);
                 self.holder_receives(number, (purpose, sent), response);
             }
             _ => crate::bug("response does not match its sender"),

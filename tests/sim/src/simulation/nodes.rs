@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use sluice::ledger::{Name, Uid};
 
-use super::{Event, SECOND, Simulation};
+use super::{Event, SECOND, Simulation, trace_kind};
 use crate::server::{Container, Kubelet, Phase, PodBehaviour};
 
 /// The number of nodes.
@@ -85,7 +85,7 @@ enum Step {
 
 impl Simulation {
     pub(super) fn nodes_act(&mut self) {
-        self.trace_event(6, 0);
+        self.trace_event(trace_kind::NODE, 0);
         for uid in self.server.pods_that(|_| true) {
             if self.calm || self.rng.one_in(2) {
                 self.step_pod(&uid);
@@ -152,11 +152,13 @@ impl Simulation {
         } else {
             self.rng.between(SECOND, 40 * SECOND)
         };
+
         let init = if pod.has_init() {
             self.fault_rng.between(SECOND, 10 * SECOND)
         } else {
             0
         };
+
         let init_until = pod.has_init().then(|| self.now.saturating_add(init));
         let running = Running {
             node,
@@ -189,6 +191,7 @@ impl Simulation {
         if !is_reachable {
             return Step::Nothing;
         }
+
         if pod.phase.is_terminal() {
             // Another account wrote this phase. The kubelet reports the termination once it happens.
             let runs = self.nodes.running.get(uid);
@@ -199,6 +202,7 @@ impl Simulation {
                 Step::Nothing
             };
         }
+
         let Some(running) = self.nodes.running.get(uid) else {
             return match (&pod.node, pod.phase) {
                 // The pod garbage collector fails pods that are being deleted and were never scheduled.
@@ -228,6 +232,7 @@ impl Simulation {
         if pod.deleting {
             return Step::End(Phase::Failed);
         }
+
         if let Some(until) = running.init_until {
             return match pod.behaviour {
                 _ if until > self.now => Step::Nothing,
@@ -259,6 +264,7 @@ impl Simulation {
             })
             .cloned()
             .collect();
+
         for uid in orphans {
             let lasts = self
                 .rng

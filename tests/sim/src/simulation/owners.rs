@@ -38,15 +38,16 @@ pub(super) fn default_manifests() -> Vec<(LimitKey, LimitSpec)> {
         edit(&mut spec);
         spec
     };
+
     let other_namespace =
         |name: &str| LimitKey::new(LimitKind::Limit, other_namespace(), name.into());
     vec![
         (limit("gpu"), plain(2)),
         (
             limit("db"),
-            with(1, |it| {
-                it.lease = Some(Span::seconds(20));
-                it.lock_delay = Span::seconds(4);
+            with(1, |spec| {
+                spec.lease = Some(Span::seconds(20));
+                spec.lock_delay = Span::seconds(4);
             }),
         ),
         (limit("net"), plain(3)),
@@ -55,8 +56,8 @@ pub(super) fn default_manifests() -> Vec<(LimitKey, LimitSpec)> {
         (limit("strict"), with(2, |it| it.order = Order::Strict)),
         (
             limit("fam"),
-            with(1, |it| {
-                it.family = Some(FamilySpec {
+            with(1, |spec| {
+                spec.family = Some(FamilySpec {
                     label: names::WORKER.into(),
                     overrides: [("w2".into(), 2)].into(),
                     workers_max: 2,
@@ -70,16 +71,16 @@ pub(super) fn default_manifests() -> Vec<(LimitKey, LimitSpec)> {
         ),
         (
             other_namespace("wide"),
-            with(3, |it| {
-                it.admits = Admits::All;
-                it.namespace_max = Some(2);
-                it.sharing = Sharing::Fair;
+            with(3, |spec| {
+                spec.admits = Admits::All;
+                spec.namespace_max = Some(2);
+                spec.sharing = Sharing::Fair;
             }),
         ),
         (
             other_namespace("teams"),
-            with(2, |it| {
-                it.admits = Admits::Selector(vec![Requirement {
+            with(2, |spec| {
+                spec.admits = Admits::Selector(vec![Requirement {
                     label: "team".into(),
                     operator: Operator::Exists,
                 }]);
@@ -126,7 +127,7 @@ impl Simulation {
         let seconds = self.rng.between(1, 12);
         let none = self.rng.one_in(4);
         self.server.edit_spec(&key, |spec| {
-            spec.decay = decay(slots, seconds).filter(|_| !none);
+            spec.decay = if none { None } else { decay(slots, seconds) };
         });
         self.reach("users: changed a decay");
     }

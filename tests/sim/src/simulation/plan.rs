@@ -59,6 +59,7 @@ impl Plan {
             1 => Rules::WithoutEpoch,
             _ => Rules::None,
         };
+
         let setup = Setup {
             rules,
             guards: !rng.one_in(4),

@@ -31,6 +31,7 @@ impl Simulation {
         if self.plan.has_holds {
             self.start_hold();
         }
+
         for number in 0..PROBES {
             let name = format!("probe-{number}");
             let uid = self.create_plain_pod(&main_namespace(), &name, &name);
@@ -39,6 +40,7 @@ impl Simulation {
             self.expect_prompt_grant(uid, "a new limit grants its waiters")?;
             self.pass(7 * SECOND)?;
         }
+
         if self.plan.has(PersistentFault::Edits) {
             self.edit_continuously()?;
         }
@@ -95,6 +97,7 @@ impl Simulation {
         self.pass(3 * SECOND)?;
         let key = limit("crowd");
         self.server.create_limit(&key, plain(WAITERS));
+
         // Controllers that do not elect a leader recount one after the other, and each undoes grants of the others.
         let rivals = if self.plan.elects {
             1
@@ -102,12 +105,14 @@ impl Simulation {
             self.plan.controllers as u64
         };
         let end = self.now.saturating_add(EDITED_FOR.saturating_mul(rivals));
+
         while self.now < end {
             self.pass(EDITED_EVERY)?;
             self.server.edit_spec(&key, |spec| {
                 spec.capacity = WAITERS.saturating_add(spec.capacity.saturating_add(1) % 2);
             });
         }
+
         self.reach("users: edited a limit continuously");
         let waits = uids.iter().find(|uid| self.server.is_gated(uid));
         match waits {

@@ -162,7 +162,8 @@ impl Holder {
 
     /// Returns `true` if this version results from its own create or takeover, whose response was lost.
     pub(super) fn is_own_write(&self, observed: &SeenClaim) -> bool {
-        let (is, own) = (&observed.claim.spec, &self.spec);
+        let is = &observed.claim.spec;
+        let own = &self.spec;
         let is_same_request = is.slots == own.slots && is.locks == own.locks && is.kind == own.kind;
         let is_new = is.renew.seq == 0 || self.sent.contains(&is.renew);
         self.is_outcome_unknown && is.session == self.session && is_same_request && is_new
@@ -187,10 +188,12 @@ impl Holder {
             self.lose();
             return;
         }
+
         let older = self.seen.as_ref();
         if older.is_some_and(|seen| seen.claim.version > observed.claim.version) {
             return;
         }
+
         let renewal = &observed.claim.spec.renew;
         let is_new = older.is_some_and(|seen| seen.claim.spec.renew != *renewal);
         let of_copy = is_new && !self.sent.contains(renewal);
@@ -230,12 +233,14 @@ impl Holder {
         let Some(previous) = &self.adopts else {
             return;
         };
+
         let is_dead = previous.is_dead && previous.session != self.session;
         self.first_sent = None;
         self.renews_first = true;
         if !seen.claim.is_granted() {
             return;
         }
+
         if is_dead {
             sent.into_iter().for_each(|sent| self.prove(sent));
         } else {
@@ -265,7 +270,10 @@ impl Holder {
     /// Returns how many concurrent acquisitions the controller allows on the claim. A process that ignores revocations also
     /// ignores this.
     pub(super) fn allowed(&self) -> u32 {
-        let seen = self.seen.as_ref().filter(|_| !self.ignores_revocation);
+        if self.ignores_revocation {
+            return u32::MAX;
+        }
+        let seen = self.seen.as_ref();
         let allowed = seen.and_then(|seen| seen.claim.status.allowed_copies);
         let allowed = allowed.and_then(|copies| u32::try_from(copies).ok());
         allowed.unwrap_or(u32::MAX)

@@ -9,7 +9,7 @@ use super::nemesis::TIME_AGREED;
 use super::network::Sender;
 use super::persistent_faults::PersistentFault;
 use super::watches::Watch;
-use super::{Event, SECOND, Simulation};
+use super::{Event, SECOND, Simulation, trace_kind};
 use crate::process::Process;
 
 /// The minimum and maximum interval between clock ticks of an idle process, in microseconds.
@@ -90,7 +90,9 @@ impl Simulation {
         } else {
             Vec::new()
         };
-        let (elects, bug) = (self.plan.elects, self.plan.bug);
+        let elects = self.plan.elects;
+        let bug = self.plan.bug;
+
         // Clocks of machines differ by less than one in twenty.
         let rate = if self.calm {
             1_000_000
@@ -105,7 +107,7 @@ impl Simulation {
             rate,
             ..Replica::default()
         };
-        self.trace_event(1, replica_id as u64);
+        self.trace_event(trace_kind::REPLICA, replica_id as u64);
         self.run_process(replica_id);
         self.schedule(1_000, Event::Clock(replica_id, incarnation));
     }
@@ -195,18 +197,22 @@ impl Simulation {
         if is_off_by > MISLED_BY && self.plan.has(PersistentFault::Dates) {
             self.checker.suspend_token_check(u64::MAX);
         }
+
         if is_off_by > OUTDATED_BY {
             // The server's clock has jumped while this process was stopped, maybe long ago.
             self.checker
                 .suspend_token_check(now.saturating_add(TIME_AGREED));
         }
+
         if server_micros > self.server.clock().0.saturating_add(1_000) {
             self.checker.clock_misread(now);
         }
-        let (clock_ms, incarnation) = (replica.clock_ms(now), replica.incarnation);
+        let clock_ms = replica.clock_ms(now);
+        let incarnation = replica.incarnation;
         let Some(process) = &mut replica.process else {
             return;
         };
+
         if server_micros > 0 && is_off_by > SECOND || clock_ms < process.clock_ms() {
             self.disturbed_at = Some(now);
         }
@@ -221,12 +227,14 @@ impl Simulation {
             )
         };
         let end = process.take_exit();
+
         for opened in watches {
             self.open_watch(replica_id, incarnation, opened);
         }
         for outgoing in calls {
             self.send(replica_id, incarnation, outgoing);
         }
+
         if let Some(Err(panic)) = &end {
             self.panicked = Some(panic.clone());
         }

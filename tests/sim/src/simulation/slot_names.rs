@@ -61,6 +61,7 @@ impl Simulation {
         let Some(key) = keys.find(|key| key.name.as_str() == name) else {
             crate::bug("a nameable limit has no manifest");
         };
+
         match self.name_owners.rng.roll(40) {
             0..=7 => self.pause_name(&key),
             8..=14 => self.resume_names(&key),
@@ -193,7 +194,11 @@ impl Simulation {
         let named = leases.filter(|lease| !lease.names().is_empty() && is_running(&lease.uid));
         let holders: Vec<Uid> = named.map(|lease| lease.uid.clone()).collect();
         let picked = self.name_owners.rng.pick(&holders);
-        let Some(uid) = picked.filter(|_| !server.setup.guards) else {
+        if server.setup.guards {
+            return;
+        }
+
+        let Some(uid) = picked else {
             return;
         };
         self.checker.exempt(uid);
@@ -212,12 +217,14 @@ impl Simulation {
                 self.server.prune_limit(&key);
             }
         }
+
         let claims = self.server.claims().map(|seen| seen.claim.uid.clone());
         for uid in claims.collect::<Vec<_>>() {
             if !self.name_owners.rng.one_in(4) {
                 self.server.prune_claim(&uid);
             }
         }
+
         for replica_id in 0..self.replicas.len() {
             if self.replicas[replica_id].process.is_some() {
                 let delay = self.name_owners.rng.roll(2 * SECOND);

@@ -35,8 +35,10 @@ impl StartupOwners {
     /// Adds `startup` to a manifest, if its owner has done so.
     pub(super) fn apply(&self, key: &LimitKey, spec: &mut LimitSpec) {
         let timeout = TIMEOUTS.iter().find(|it| it.0 == key.name.as_str());
-        let timeout = timeout.filter(|_| self.limits.contains(&key.name));
-        spec.startup_timeout = timeout.map(|it| Span::seconds(it.1));
+        spec.startup_timeout = match timeout {
+            Some((_, seconds)) if self.limits.contains(&key.name) => Some(Span::seconds(*seconds)),
+            _ => None,
+        };
     }
 }
 
@@ -53,6 +55,7 @@ impl Simulation {
             self.server
                 .edit_pod_as_node(uid, |pod| pod.readiness = readiness);
         }
+
         let (name, seconds) = owners.rng.one_of(&TIMEOUTS);
         match owners.rng.roll(40) {
             0 | 1 => {

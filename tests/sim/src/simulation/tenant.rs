@@ -13,7 +13,7 @@ use sluice::ledger::{LimitKey, LimitKind, LimitSpec, Mode, Name};
 
 use super::owners::plain;
 use super::persistent_faults::PersistentFault;
-use super::{Event, SECOND, Simulation};
+use super::{Event, SECOND, Simulation, trace_kind};
 use crate::server::{Call, Pod};
 
 /// The number of pods whose patches are rejected: more than the attempts that recounts may raise concurrently.
@@ -117,10 +117,14 @@ impl Simulation {
 
     /// Creates a tenant's pods. The next call starts its fault and makes the pods grantable.
     pub(super) fn tenant_acts(&mut self, fault: PersistentFault) {
-        let Some(namespace) = namespace(fault).filter(|_| self.plan.has(fault)) else {
+        if !self.plan.has(fault) {
+            return;
+        }
+        let Some(namespace) = namespace(fault) else {
             return;
         };
-        self.trace_event(12, 0);
+
+        self.trace_event(trace_kind::TENANT, 0);
         let own = LimitKey::new(LimitKind::Limit, namespace.clone(), "own".into());
         if self.tenant.created.insert(fault) {
             self.server.set_namespace(&namespace, BTreeMap::new());
@@ -142,6 +146,7 @@ impl Simulation {
             self.schedule(delay, Event::Tenant(fault));
             return;
         }
+
         self.tenant.active.insert(fault);
         match fault {
             PersistentFault::Hanging => {

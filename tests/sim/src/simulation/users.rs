@@ -9,7 +9,7 @@ use sluice::api::names;
 use sluice::ledger::Uid;
 
 use super::persistent_faults::PersistentFault;
-use super::{Event, Simulation, main_namespace, nodes, other_namespace};
+use super::{Event, Simulation, main_namespace, nodes, other_namespace, trace_kind};
 use crate::server::{Phase, Pod, PodBehaviour};
 
 /// The maximum number of pods. At this number, users clean up instead of creating another one.
@@ -80,7 +80,8 @@ impl Simulation {
         if self.calm || self.plan.user_interval_ms == 0 {
             return;
         }
-        self.trace_event(7, 0);
+        self.trace_event(trace_kind::USER, 0);
+        // The width of each range is the weight of its action. Changing one changes every seed.
         match self.rng.roll(54) {
             0..=17 => self.create_pod(false),
             18 => self.delete_pod(),
@@ -97,15 +98,16 @@ impl Simulation {
             30 => self.open_gate_manually(),
             31 => self.remove_foreign_gate(),
             32 => self.release_manually(),
-            36 | 37 => self.quarantine(),
-            38 => self.change_decay(),
             33 => self.change_namespace(),
             34 => self.edit_family(),
             35 => self.force_delete(),
+            36 | 37 => self.quarantine(),
+            38 => self.change_decay(),
             40..=51 => self.claimants_act(),
             52 => self.report_outside(),
             _ => self.clean_up(),
         }
+
         self.name_owners_act();
         self.startup_owners_act();
         if self.plan.has_holds && self.rng.one_in(8) {
@@ -145,6 +147,7 @@ impl Simulation {
             self.clean_up();
             return;
         }
+
         self.pods = self.pods.saturating_add(1);
         let poison = poison || self.rng.one_in(30);
         let (slots, locks) = if poison {
@@ -153,6 +156,7 @@ impl Simulation {
             self.rng.one_of(&REQUESTS)
         };
         let rates = self.random_rates(slots);
+
         // Half of the pods with a rate hold no slots. A pod that requests a rate of `net` never runs, so it must not occupy
         // a worker's limit.
         let holds = rates.is_empty() || rates != "net" && self.rng.one_in(2);
@@ -161,6 +165,7 @@ impl Simulation {
         } else {
             main_namespace()
         };
+
         // Some names are used again.
         let number = if self.rng.one_in(6) {
             self.rng.roll(8)
@@ -177,27 +182,32 @@ impl Simulation {
             (names::LOCKS, if holds { locks } else { "" }),
             (names::RATE_LIMITS, rates),
         ];
+
         for (annotation, text) in annotations {
             if !text.is_empty() {
                 pod.annotate(annotation, text);
             }
         }
+
         if !self.rng.one_in(10) {
             let worker = format!("w{}", 1 + self.rng.roll(3));
             pod.labels.insert(names::WORKER.to_owned(), worker);
         }
+
         if self.rng.one_in(10) {
             let timeout = format!("{}s", self.rng.between(2, 60));
             pod.annotate(names::TIMEOUT, &timeout);
             let on_timeout = if self.rng.one_in(3) { "Wait" } else { "Fail" };
             pod.annotate(names::ON_TIMEOUT, on_timeout);
         }
+
         if self.rng.one_in(6) {
             pod.annotate(names::IF_MISSING, "Ignore");
         }
         if self.rng.one_in(15) {
             pod.gates.push("example.com/other".to_owned());
         }
+
         if self.rng.one_in(12) {
             pod.finalizers.push("example.com/theirs".to_owned());
         }
@@ -247,6 +257,7 @@ impl Simulation {
         if rates == "net" {
             (slots, locks) = ("", "");
         }
+
         let raises = self.server.setup.raises;
         let edited = self.server.edit_pod_as_user(&uid, |pod| {
             let annotations = [
@@ -303,6 +314,7 @@ impl Simulation {
         } else {
             "guard: denied a forgery"
         });
+
         // A pod that has only lost our label must still be counted, so it is still checked.
         if done && what > 0 {
             self.checker.exempt(&uid);

@@ -5,7 +5,7 @@ use sluice::controller::transport::{Kind, Object, Watched};
 use sluice::election::LeaseNews;
 use sluice::ledger::{LimitObject, Name};
 
-use super::{Event, Simulation};
+use super::{Event, Simulation, trace_kind};
 use crate::server::{Change, Server, limit_kind};
 use crate::transport::{Feed, OpenedWatch};
 
@@ -162,13 +162,14 @@ impl Simulation {
             self.schedule_at(hold, Event::Watch(replica_id, incarnation, index));
             return;
         }
+
         watch.scheduled = false;
         let sent = match watch.position {
             None => self.deliver_list(replica_id, index),
             Some(position) => self.deliver_changes(replica_id, index, position),
         };
         if sent > 0 {
-            self.trace_event(2, index as u64);
+            self.trace_event(trace_kind::WATCH, index as u64);
             self.run_process(replica_id);
         }
     }
@@ -198,6 +199,7 @@ impl Simulation {
             .into_iter()
             .chain(objects.into_iter().map(Watched::Listed))
             .chain([Watched::ListEnd]);
+
         for event in list {
             // The process may have closed it.
             let _ = events.send(event);

@@ -35,10 +35,8 @@ async fn create_named(backend: &impl Backend, name: &str) -> LimitObject {
 pub(crate) async fn named_status_needs_format_3_and_distinct_names(backend: &impl Backend) {
     let fresh = create_named(backend, "env").await;
     is_invalid(put(backend, &write(&fresh, next(&fresh, "a-1", vec![]))).await);
-    let (x, y) = (
-        named_lease("x", &["a", "b"], 5),
-        named_lease("y", &["b"], 6),
-    );
+    let x = named_lease("x", &["a", "b"], 5);
+    let y = named_lease("y", &["b"], 6);
     for leases in [
         vec![x.clone(), y.clone()],
         vec![named_lease("x", &["a", "a"], 5)],
@@ -66,12 +64,12 @@ pub(crate) async fn named_spec_is_validated(backend: &impl Backend) {
         |it| set_names(it, "a,b"),
         |it| it.names = None,
         |it| it.mode = Mode::Disabled,
-        |it| {
+        |spec| {
             let period = Span::seconds(1);
-            it.decay = Some(Decay { slots: 1, period });
+            spec.decay = Some(Decay { slots: 1, period });
         },
-        |it| {
-            it.family = Some(FamilySpec {
+        |spec| {
+            spec.family = Some(FamilySpec {
                 label: "worker".into(),
                 overrides: [("big".into(), 4)].into(),
                 workers_max: 2,

@@ -19,12 +19,12 @@ pub(crate) async fn startup_spec_is_validated(backend: &impl Backend) {
         |it| it.startup_timeout = None,
         |it| it.release = ReleasePolicy::Confirmed,
         |it| set_names(it, "a"),
-        |it| {
+        |spec| {
             let period = Span::seconds(1);
-            it.decay = Some(Decay { slots: 1, period });
+            spec.decay = Some(Decay { slots: 1, period });
         },
-        |it| {
-            it.family = Some(FamilySpec {
+        |spec| {
+            spec.family = Some(FamilySpec {
                 label: "worker".into(),
                 overrides: [].into(),
                 workers_max: 2,

@@ -23,12 +23,17 @@ impl Checker {
         processes: &Processes,
         counts: &mut Counts,
     ) -> Result<(), Violation> {
-        let (key, uid) = (&limit.key, &lease.uid);
+        let key = &limit.key;
+        let uid = &lease.uid;
         let live = self.claims.get(uid);
         let known = live.or_else(|| self.gone_claims.get(uid));
-        let Some(seen) = known.filter(|_| !self.exempted.contains(uid)) else {
+        if self.exempted.contains(uid) {
+            return Ok(());
+        }
+        let Some(seen) = known else {
             return Ok(());
         };
+
         let claim = &seen.claim;
         let record = seen.view.granted.as_ref().map(|record| record.attempt);
         let attempt = record.or(seen.view.attempt).unwrap_or(Attempt::TimedOut);
@@ -36,11 +41,13 @@ impl Checker {
             reach(counts, "claim: a void lease was dropped");
             return Ok(());
         }
+
         let is_void = match claim.status.phase {
             ClaimPhase::Pending | ClaimPhase::Denied | ClaimPhase::TimedOut => true,
             ClaimPhase::Granted => is_take(lease.amount),
             ClaimPhase::Revoked | ClaimPhase::Released => false,
         };
+
         let by_operator = self.released.contains(&(key.clone(), uid.clone()));
         if is_void || by_operator && !claim.spec.release {
             return Ok(());
@@ -50,6 +57,7 @@ impl Checker {
         } else if claim.is_granted() {
             reach(counts, "claim: vanished, and was freed");
         }
+
         match processes.active_holder(uid, at) {
             Some(process) => {
                 let what =
@@ -70,14 +78,15 @@ impl Checker {
         counts: &mut Counts,
     ) -> Result<(), Violation> {
         reach(counts, "claim: a lease became smaller");
-        let (key, uid) = (&limit.key, &lease.uid);
-        let Some(seen) = self
-            .claims
-            .get(uid)
-            .filter(|_| !self.exempted.contains(uid))
-        else {
+        let key = &limit.key;
+        let uid = &lease.uid;
+        if self.exempted.contains(uid) {
+            return Ok(());
+        }
+        let Some(seen) = self.claims.get(uid) else {
             return Ok(());
         };
+
         let leases = seen.view.granted.iter().flat_map(|it| it.leases.iter());
         let mut recorded = leases.into_iter().filter(|it| it.limit == *key);
         let used = recorded
@@ -99,14 +108,17 @@ impl Checker {
 
     /// Checks that a process works only under leases that exist, and that no other process works with the same claim.
     pub fn works(&self, truth: GroundTruth<'_>, number: usize) -> Result<(), Violation> {
-        let (now, processes) = (truth.server.now, truth.processes);
+        let now = truth.server.now;
+        let processes = truth.processes;
         let Some((_, seen)) = processes.active_holders(now).find(|(it, _)| *it == number) else {
             return Ok(());
         };
+
         let uid = &seen.claim.uid;
         if self.exempted.contains(uid) {
             return Ok(());
         }
+
         let others = processes
             .active_holders(now)
             .filter(|(it, _)| *it != number);
@@ -123,6 +135,7 @@ impl Checker {
             );
             return claim_violation("5: a takeover with an old token", seen, &what);
         }
+
         let live = self.claims.get(uid);
         if let Some(live) = live
             && live.claim.status.phase == ClaimPhase::Revoked
@@ -131,6 +144,7 @@ impl Checker {
             let what = format!("process {number} starts working after the expiry");
             return claim_violation("8: a process relies on an expired claim", seen, &what);
         }
+
         let leases = seen.view.granted.iter().flat_map(|it| it.leases.iter());
         for lease in leases {
             if self.lacks(uid, lease) {

@@ -27,7 +27,10 @@ impl Checker {
         for (uid, seen) in &self.claims {
             let claim = &seen.claim;
             let is_held = claim.is_granted() && !claim.spec.release && self.is_clean(uid);
-            let Some(until) = claim.until().filter(|_| is_held) else {
+            if !is_held {
+                continue;
+            }
+            let Some(until) = claim.until() else {
                 continue;
             };
             let times = self.claim_times.get(uid).copied().unwrap_or_default();

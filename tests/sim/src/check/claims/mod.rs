@@ -85,15 +85,19 @@ impl Checker {
         };
         let uid = now.claim.uid.clone();
         self.claims.insert(uid.clone(), Arc::clone(now));
+
         let times = self.claim_times.entry(uid.clone()).or_default();
         let Some(before) = before else {
             times.created = entry.at;
             return Ok(());
         };
-        let (was, is) = (&before.claim, &now.claim);
+
+        let was = &before.claim;
+        let is = &now.claim;
         if was.spec.renew.seq != is.spec.renew.seq {
             times.renewed = entry.at;
         }
+
         if was.status == is.status {
             return Ok(());
         }
@@ -106,10 +110,12 @@ impl Checker {
                 _ => times.ended = entry.at,
             }
         }
+
         let times = *times;
         if is.is_granted() {
             self.opened.insert(uid.clone());
         }
+
         let step = (was.status.phase, is.status.phase);
         match step {
             (ClaimPhase::Pending, ClaimPhase::Pending) => {
@@ -211,6 +217,7 @@ impl Checker {
         if without_decay {
             return Ok(());
         }
+
         let evidence = Self::demand(wants).into_iter().any(|(key, units)| {
             let family = key.parent().map(|(family, _)| family);
             let keys = [Some(key), family];
@@ -229,6 +236,7 @@ impl Checker {
         {
             return Ok(());
         }
+
         claim_violation(
             "claim: denied without cause",
             now,
@@ -269,6 +277,7 @@ impl Checker {
         if self.exempted.contains(&claim.uid) {
             return Ok(());
         }
+
         match claim.status.reason.as_str() {
             "Expired" if claim.spec.is_hold() => reach(counts, "hold: expired"),
             "Expired" => {
@@ -308,6 +317,7 @@ impl Checker {
             }
             other => return claim_violation("claim: revoked for no reason", now, other),
         }
+
         match processes.active_holder(&claim.uid, at) {
             Some(process) => {
                 let what = format!("revoked by expiry while process {process} still relies on it");

@@ -67,6 +67,7 @@ impl Simulation {
             Purpose::Renew => holder.is_renewing = false,
             _ => holder.is_busy = false,
         }
+
         let mine = |seen: &Arc<SeenClaim>| seen.claim.spec.session == holder.session;
         let is_lost = matches!(response, Err(Failure::Unknown(_)));
         holder.is_outcome_unknown |= is_lost && matches!(purpose, Purpose::Create | Purpose::Swap);

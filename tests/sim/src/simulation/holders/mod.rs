@@ -68,7 +68,8 @@ impl Simulation {
 
     /// Advances a process's state machine.
     fn drive(&mut self, holder: &mut Holder) {
-        let (now, calm) = (self.now, self.calm);
+        let now = self.now;
+        let calm = self.calm;
         let clock = holder.clock(now);
         if holder.has_taken() {
             // Units of a rate limit are not held, so they can neither be lost nor released.
@@ -76,6 +77,7 @@ impl Simulation {
             self.reach("claim: a process took for a rate");
             return;
         }
+
         holder.notice_grant(now);
         if holder.begin(now) {
             let is_last = self.has_bug(&TAKEOVER_KEEPS_TOKEN);
@@ -83,6 +85,7 @@ impl Simulation {
             self.processes.begun.push(holder.number);
             self.reach("claim: a process started working");
         }
+
         match holder.state {
             HolderState::Creating => self.request_claim(holder),
             HolderState::Waiting => {
@@ -98,6 +101,7 @@ impl Simulation {
             HolderState::Releasing => self.release_claim(holder),
             HolderState::Done => {}
         }
+
         if self.rng.one_in(LIVE_READ_ONE_IN) {
             self.read_claim(holder);
         }
@@ -112,10 +116,12 @@ impl Simulation {
         if allowed < u32::MAX {
             self.reach("claim: a process received a recall");
         }
+
         let keeps = holder.state == HolderState::Idle;
         if !keeps {
             self.end_uses(holder, allowed);
         }
+
         if lost {
             holder.leave();
             self.reach("claim: a process lost its lease");
@@ -191,6 +197,7 @@ impl Simulation {
         let (Some(lease), Some(seen)) = (holder.lease(), holder.seen.clone()) else {
             return;
         };
+
         let clock = holder.clock(self.now);
         let due = match holder.renewed_at.max(holder.proven) {
             _ if holder.is_renewing => false,
@@ -205,12 +212,14 @@ impl Simulation {
         if !due {
             return;
         }
+
         holder.seq = holder
             .seq
             .max(seen.claim.spec.renew.seq)
             .saturating_add(step);
         holder.renewed_at = Some(clock);
         holder.is_renewing = true;
+
         // A process's wall clock may be arbitrarily wrong, so the time only distinguishes this renewal from others.
         let mut time = format!("2026-{:02}-{day:02}T00:00:00.{micros:06}Z", 1 + day % 12);
         if self.plan.has(PersistentFault::Renewals) && holder.number.is_multiple_of(3) {
@@ -218,6 +227,7 @@ impl Simulation {
             time = time.replace('Z', "0001Z");
             self.reach("claim: an unparsable renew.time");
         }
+
         let renewal = Renewal {
             seq: holder.seq,
             time: Some(time),
@@ -232,6 +242,7 @@ impl Simulation {
         if !self.has_bug(&RENEWS_UNTESTED) {
             operations.insert(2, test("/spec/renew/seq", json!(seen.claim.spec.renew.seq)));
         }
+
         if holder.needs_fewer() {
             operations.push(add("/spec/copies", json!(holder.uses)));
         }
@@ -262,7 +273,8 @@ impl Simulation {
 
     /// Returns the patch that releases a claim, conditional on its last observed version.
     pub(super) fn release_of(&self, seen: &SeenClaim) -> Vec<PatchOperation> {
-        let (uid, spec) = (&seen.claim.uid, &seen.claim.spec);
+        let uid = &seen.claim.uid;
+        let spec = &seen.claim.spec;
         let mut operations = vec![
             test("/metadata/uid", json!(uid.as_str())),
             test("/spec/session", json!(spec.session)),
@@ -276,12 +288,14 @@ impl Simulation {
 
     /// Takes a claim over from another process. The patch tests what the process has read, and contains a renewal.
     fn swap(&mut self, holder: &mut Holder, read: &Arc<SeenClaim>) {
-        let (uid, spec) = (&read.claim.uid, &read.claim.spec);
+        let uid = &read.claim.uid;
+        let spec = &read.claim.spec;
         holder.adopts = Some(PreviousHolder {
             session: spec.session.clone(),
             is_dead: self.processes.are_all_dead(uid),
         });
         holder.seq = spec.renew.seq.saturating_add(1);
+
         let renewal = Renewal {
             seq: holder.seq,
             time: None,
@@ -310,6 +324,7 @@ impl Simulation {
             let Some(about) = now.clone().or(before) else {
                 continue;
             };
+
             if self.has_bug(&STRAYS_ARE_RELEASED) {
                 self.release_stray(&about);
             }
@@ -324,6 +339,7 @@ impl Simulation {
                 .filter(|(_, it)| it.state != HolderState::Creating)
                 .map(|(number, _)| *number)
                 .collect();
+
             for number in concerned {
                 let most = if self.calm {
                     20_000
@@ -352,10 +368,12 @@ impl Simulation {
             self.schedule_at(hold, Event::ClaimUpdate(number, update));
             return;
         }
+
         let (observed, is_gone) = *update;
         if holder.uid() != Some(&observed.claim.uid) {
             return;
         }
+
         if is_gone {
             holder.miss();
         } else {
