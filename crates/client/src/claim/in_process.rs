@@ -10,7 +10,7 @@ use super::{Slots, WaitMode, run_in_process};
 use crate::data::{AcquireError, Stamp};
 use crate::engine::{Engine, TaskCountGuard};
 use crate::hold::{BackingClaim, EventKind, HolderState, InlineGuard, Intent};
-use crate::store::{AtOnce, Direct, DirectId, Holder, NewClaim};
+use crate::store::{ClaimOutcome, Holder, InProcessId, InProcessStore, NewClaim};
 use sluice_api::claim::ClaimIfMissing;
 
 /// The user recorded on all claims in an in-process store.
@@ -20,24 +20,24 @@ const IN_PROCESS_USER: &str = "embedded";
 /// wait.
 pub(crate) fn begin_in_process(
     engine: &Arc<Engine>,
-    direct: &dyn Direct,
+    store: &dyn InProcessStore,
     mut attempt: Attempt,
 ) -> Result<PendingAcquire, AcquireError> {
     let name = engine.in_process_name();
-    let since = engine.now();
+    let started = engine.now();
     let hold = Arc::new(HolderState::new(engine.clock(), Arc::clone(&name)));
     let task = engine.track_task(&hold)?;
 
     let is_take = attempt.plan.is_take();
-    let is_tolerant = attempt.plan.spec.if_missing == ClaimIfMissing::Ignore;
-    let ignores_missing = is_tolerant.then(|| attempt.plan.clone());
+    let ignores_missing = attempt.plan.spec.if_missing == ClaimIfMissing::Ignore;
+    let plan_for_missing = ignores_missing.then(|| attempt.plan.clone());
     let mut spec = attempt.plan.spec;
     engine.session().clone_into(&mut spec.session);
     spec.user = IN_PROCESS_USER.to_owned();
     let holder: Arc<dyn Holder> = Arc::clone(&hold) as _;
     let extension = &attempt.plan.extension;
-    let claimed = match direct.claim_extended(NewClaim { name, spec }, extension, holder) {
-        Ok(claimed) => claimed,
+    let outcome = match store.claim_extended(NewClaim { name, spec }, extension, holder) {
+        Ok(outcome) => outcome,
         Err(error) => {
             engine.untrack_task(task);
             let description = &attempt.plan.summary;
@@ -45,31 +45,32 @@ pub(crate) fn begin_in_process(
         }
     };
 
-    match claimed {
-        AtOnce::Granted(id) => {
-            if let Some(wanted) = ignores_missing {
-                let granted = direct.tokens(&id);
+    match outcome {
+        ClaimOutcome::Granted(id) => {
+            if let Some(wanted) = plan_for_missing {
+                let granted = store.tokens(&id);
                 let missing = wanted.missing(&granted, engine.store().namespace());
                 hold.grant(|it| it.missing = missing);
             }
             if !extension.slots.is_empty() {
                 // The claim is deleted below, and the caller needs the amounts.
-                let granted = direct.tokens(&id);
+                let granted = store.tokens(&id);
                 hold.grant(|it| it.tokens = granted);
             }
 
             let description = attempt.plan.summary;
-            hold_inline(engine, &hold, task, id, description, since, is_take);
+            hold_inline(engine, &hold, task, id, description, started, is_take);
             let slots = Slots::new(hold, Arc::clone(engine));
             Ok(PendingAcquire::ready(slots))
         }
-        AtOnce::Waits(id, mut spec) => {
+        ClaimOutcome::Waits(id, mut spec) => {
+            // The spec was moved to avoid a copy. A plan has neither a user nor a session.
             spec.user.clear();
             spec.session.clear();
             attempt.plan.spec = spec;
             if attempt.mode == WaitMode::TryOnce && !is_take {
                 // A guard with a task releases in the background, and only a task can wait for that.
-                direct.give_back(&id);
+                store.release_claim(&id);
                 engine.untrack_task(task);
                 return begin_dedicated(engine, attempt);
             }
@@ -80,7 +81,7 @@ pub(crate) fn begin_in_process(
                 task_guard,
                 hold,
                 |task_guard, hold, reply| {
-                    run_in_process(task_guard, hold, attempt, reply, id, since)
+                    run_in_process(task_guard, hold, attempt, reply, id, started)
                 },
             ))
         }
@@ -92,14 +93,14 @@ fn hold_inline(
     engine: &Arc<Engine>,
     hold: &Arc<HolderState>,
     task: u64,
-    id: DirectId,
+    id: InProcessId,
     description: String,
-    since: Stamp,
+    started: Stamp,
     is_take: bool,
 ) {
     let uid = Some(id.as_str());
     let event = engine.events().emit(hold.name(), uid, &description, || {
-        let waited = engine.now().at_most_since(since);
+        let waited = engine.now().at_most_since(started);
         EventKind::Acquired { waited }
     });
     // Slots taken from a rate limit have no `Released` event.
@@ -108,7 +109,7 @@ fn hold_inline(
     let inline = InlineGuard {
         backing: BackingClaim::Store(id.clone(), Arc::clone(engine.store())),
         description,
-        since,
+        since: started,
         events: Arc::clone(engine.events()),
     };
     let tracker = Arc::clone(engine);
@@ -116,8 +117,8 @@ fn hold_inline(
         if let Some(store) = tracker.store().direct() {
             match intent {
                 Intent::Keep => {}
-                Intent::Release => store.give_back(&id),
-                Intent::Detach | Intent::Yield => drop(store.let_go(&id)),
+                Intent::Release => store.release_claim(&id),
+                Intent::Detach | Intent::Yield => drop(store.detach_claim(&id)),
             }
         }
         tracker.untrack_task(task);

@@ -59,7 +59,7 @@ use futures::future::join_all;
 use crate::data::{AcquireError, ClaimRef, Plan, Pod, SeededBug, Stamp};
 use crate::engine::{Admitted, Engine, NUMBERS_MAX, NameLock, Permit, TaskCountGuard};
 use crate::hold::{HolderState, Origin};
-use crate::store::DirectId;
+use crate::store::InProcessId;
 
 pub(crate) use begin::{
     Attempt, AttemptError, Hooks, PendingAcquire, RecallCallback, Reply, begin_dedicated, launch,
@@ -215,7 +215,7 @@ async fn run_in_process(
     hold: Arc<HolderState>,
     attempt: Attempt,
     reply: Reply,
-    id: DirectId,
+    id: InProcessId,
     first_sent: Stamp,
 ) {
     let engine = Arc::clone(task_guard.engine());
@@ -230,7 +230,7 @@ async fn run_in_process(
     };
 
     let store = engine.store().direct();
-    let Some(claim) = store.and_then(|store| store.let_go(&id)) else {
+    let Some(claim) = store.and_then(|store| store.detach_claim(&id)) else {
         let gone = format!("{}: the claim was deleted while waiting", plan.summary);
         caller.fail(AcquireError::Unavailable(gone));
         return hold.finish(Ok(()));

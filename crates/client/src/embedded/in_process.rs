@@ -11,13 +11,14 @@ use super::stored_claim::StoredClaim;
 use crate::convert::claim_grant;
 use crate::data::{GrantedNames, Token};
 use crate::store::{
-    AtOnce, ClaimVersion, Direct, DirectId, Holder, NewClaim, Pace, StoreError, Take,
+    ClaimOutcome, ClaimVersion, Holder, InProcessId, InProcessStore, NewClaim, Pace, StoreError,
+    Take,
 };
 use sluice_api::claim::ClaimSpecExtension;
 use sluice_core::{ClaimPhase, LimitKey, LimitKind};
 
-impl Direct for Embedded {
-    fn claim(&self, claim: NewClaim, holder: Arc<dyn Holder>) -> Result<AtOnce, StoreError> {
+impl InProcessStore for Embedded {
+    fn claim(&self, claim: NewClaim, holder: Arc<dyn Holder>) -> Result<ClaimOutcome, StoreError> {
         self.claim_extended(claim, &ClaimSpecExtension::default(), holder)
     }
 
@@ -26,7 +27,7 @@ impl Direct for Embedded {
         claim: NewClaim,
         extension: &ClaimSpecExtension,
         holder: Arc<dyn Holder>,
-    ) -> Result<AtOnce, StoreError> {
+    ) -> Result<ClaimOutcome, StoreError> {
         self.shared.with_after(
             |server| {
                 let mut stored = new_stored_claim(server, claim, extension)?;
@@ -39,16 +40,16 @@ impl Direct for Embedded {
                 let uid = uid?;
                 let stored = server.stored(&uid);
                 if stored.map(StoredClaim::phase) == Some(ClaimPhase::Granted) {
-                    return Ok(AtOnce::Granted(DirectId(uid)));
+                    return Ok(ClaimOutcome::Granted(InProcessId(uid)));
                 }
 
                 let spec = stored.map(|stored| stored.spec.clone()).unwrap_or_default();
-                Ok(AtOnce::Waits(DirectId(uid), spec))
+                Ok(ClaimOutcome::Waits(InProcessId(uid), spec))
             },
         )
     }
 
-    fn tokens(&self, id: &DirectId) -> Vec<Token> {
+    fn tokens(&self, id: &InProcessId) -> Vec<Token> {
         self.shared.with(|server| {
             let stored = server.stored(&id.0);
             let leases = stored.map_or(&[][..], StoredClaim::leases);
@@ -59,7 +60,7 @@ impl Direct for Embedded {
         })
     }
 
-    fn slot_names(&self, id: &DirectId) -> GrantedNames {
+    fn slot_names(&self, id: &InProcessId) -> GrantedNames {
         self.shared.with(|server| {
             let stored = server.stored(&id.0);
             let leases = stored.map_or(&[][..], StoredClaim::leases);
@@ -67,14 +68,14 @@ impl Direct for Embedded {
         })
     }
 
-    fn give_back(&self, id: &DirectId) {
+    fn give_back(&self, id: &InProcessId) {
         let mut inner = self.shared.enter();
         inner.server.release(&id.0);
         inner.server.flush_soon();
         notify_losses(self.shared.leave(inner));
     }
 
-    fn let_go(&self, id: &DirectId) -> Option<ClaimVersion> {
+    fn let_go(&self, id: &InProcessId) -> Option<ClaimVersion> {
         self.shared.with(|server| {
             server.detach(&id.0);
             server.stored(&id.0).map(StoredClaim::read)

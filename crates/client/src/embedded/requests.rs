@@ -17,7 +17,7 @@ use super::watch;
 use crate::convert::{claim_mentions, extend_view, lock_spec, wants_of};
 use crate::data::{LimitStatus, Wanted};
 use crate::store::{
-    ClaimAt, ClaimVersion, Direct, NameStatus, NewClaim, Store, StoreError, Swap, Watched,
+    ClaimAt, ClaimVersion, InProcessStore, NameStatus, NewClaim, Store, StoreError, Swap, Watched,
 };
 use sluice_api::claim::{
     ClaimKind, ClaimSpecExtension, MAX_SEQ_STEP, MIN_LEASE_DURATION_SECONDS, SlotClaimSpec,
@@ -323,7 +323,7 @@ impl Store for Embedded {
         Duration::from_millis(5)
     }
 
-    fn direct(&self) -> Option<&dyn Direct> {
+    fn direct(&self) -> Option<&dyn InProcessStore> {
         Some(self)
     }
 }

@@ -10,7 +10,7 @@ use std::sync::{Arc, Weak};
 
 use super::{EventKind, EventSink, HolderState, Intent};
 use crate::data::{GrantedNames, Loss, ReleaseError, Stamp, Token};
-use crate::store::{DirectId, Holder, Store};
+use crate::store::{Holder, InProcessId, Store};
 
 /// A callback that applies the final [`Intent`] to the slots. It is called once, without holding
 /// the guard's state lock.
@@ -29,7 +29,7 @@ pub(crate) struct InlineGuard {
 #[derive(Clone, Debug)]
 pub(crate) enum BackingClaim {
     /// A claim in an in-process store.
-    Store(DirectId, Arc<dyn Store>),
+    Store(InProcessId, Arc<dyn Store>),
     /// A pooled claim.
     Claim {
         hold: Arc<HolderState>,

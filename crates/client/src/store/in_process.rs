@@ -21,9 +21,9 @@ pub trait Holder: Debug + Send + Sync {
 
 /// The id of a claim that is held in-process.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct DirectId(pub(crate) Uid);
+pub struct InProcessId(pub(crate) Uid);
 
-impl DirectId {
+impl InProcessId {
     /// Returns the UID of the claim.
     pub fn as_str(&self) -> &str {
         self.0.as_str()
@@ -32,12 +32,12 @@ impl DirectId {
 
 /// The store's immediate response to a new claim.
 #[derive(Debug)]
-pub enum AtOnce {
+pub enum ClaimOutcome {
     /// The claim is granted, and lasts until the process releases it.
-    Granted(DirectId),
+    Granted(InProcessId),
     /// The claim is pending or was rejected; its spec is returned. The caller must call
-    /// [`Direct::let_go`], and then track the claim like any other.
-    Waits(DirectId, Box<SlotClaimSpec>),
+    /// [`InProcessStore::detach_claim`], and then track the claim like any other.
+    Waits(InProcessId, Box<SlotClaimSpec>),
 }
 
 /// The slots that a request takes from a rate limit.
@@ -63,7 +63,7 @@ pub struct Pace {
 /// A store that decides immediately, on the calling thread.
 ///
 /// ```
-/// use sluice::client::{Embedded, Loss, in_process::{AtOnce, Direct as _, Holder}, store::NewClaim};
+/// use sluice::client::{Embedded, Loss, in_process::{ClaimOutcome, InProcessStore as _, Holder}, store::NewClaim};
 ///
 /// #[derive(Debug)]
 /// struct LogLoss;
@@ -78,29 +78,29 @@ pub struct Pace {
 ///     let spec = serde_json::from_str(r#"{"session": "a1b2", "slots": [{"limit": "matlab"}]}"#)?;
 ///     let claim = NewClaim { name: "build-7".into(), spec };
 ///     match embedded.claim(claim, std::sync::Arc::new(LogLoss))? {
-///         AtOnce::Granted(id) => Ok(id),
-///         AtOnce::Waits(..) => Err("not granted".into()),
+///         ClaimOutcome::Granted(id) => Ok(id),
+///         ClaimOutcome::Waits(..) => Err("not granted".into()),
 ///     }
 /// };
 /// let id = claim()?;
 /// assert_eq!(embedded.tokens(&id)[0].key, "matlab");
-/// embedded.give_back(&id);
+/// embedded.release_claim(&id);
 /// assert!(embedded.tokens(&id).is_empty());
-/// let left = embedded.let_go(&claim()?);     // another holder can resume it by name
+/// let left = embedded.detach_claim(&claim()?);     // another holder can resume it by name
 /// assert_eq!(left.map(|claim| claim.name).as_deref(), Some("build-7"));
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
-pub trait Direct: Debug + Send + Sync {
+pub trait InProcessStore: Debug + Send + Sync {
     /// Creates a claim.
-    fn claim(&self, claim: NewClaim, holder: Arc<dyn Holder>) -> Result<AtOnce, StoreError>;
+    fn claim(&self, claim: NewClaim, holder: Arc<dyn Holder>) -> Result<ClaimOutcome, StoreError>;
 
-    /// Like [`Direct::claim`], for a claim whose spec has an extension.
+    /// Like [`InProcessStore::claim`], for a claim whose spec has an extension.
     fn claim_extended(
         &self,
         claim: NewClaim,
         extension: &ClaimSpecExtension,
         holder: Arc<dyn Holder>,
-    ) -> Result<AtOnce, StoreError> {
+    ) -> Result<ClaimOutcome, StoreError> {
         if extension.is_back_off {
             Err(super::unsupported_back_off())
         } else {
@@ -109,20 +109,34 @@ pub trait Direct: Debug + Send + Sync {
     }
 
     /// Returns the fencing tokens of the claim.
-    fn tokens(&self, id: &DirectId) -> Vec<Token>;
+    fn tokens(&self, id: &InProcessId) -> Vec<Token>;
 
     /// Returns the slot names of the claim.
-    fn slot_names(&self, id: &DirectId) -> GrantedNames {
+    fn slot_names(&self, id: &InProcessId) -> GrantedNames {
         let _ = id;
         GrantedNames::default()
     }
 
     /// Releases the claim.
-    fn give_back(&self, id: &DirectId);
+    fn release_claim(&self, id: &InProcessId) {
+        #[expect(deprecated)]
+        self.give_back(id);
+    }
+
+    /// The implementation of [`InProcessStore::release_claim`].
+    #[deprecated(note = "call `release_claim`")]
+    fn give_back(&self, id: &InProcessId);
 
     /// Converts the claim to an ordinary one that depends on its lease. A rejected claim is deleted
     /// by this call.
-    fn let_go(&self, id: &DirectId) -> Option<ClaimVersion>;
+    fn detach_claim(&self, id: &InProcessId) -> Option<ClaimVersion> {
+        #[expect(deprecated)]
+        self.let_go(id)
+    }
+
+    /// The implementation of [`InProcessStore::detach_claim`].
+    #[deprecated(note = "call `detach_claim`")]
+    fn let_go(&self, id: &InProcessId) -> Option<ClaimVersion>;
 
     /// Returns the bounds of a limit that accepts requests larger than its burst, or `None` if it
     /// denies them.
@@ -144,3 +158,15 @@ pub trait Direct: Debug + Send + Sync {
         Duration::ZERO
     }
 }
+
+/// The previous name of [`ClaimOutcome`].
+#[deprecated(note = "renamed to `ClaimOutcome`")]
+pub type AtOnce = ClaimOutcome;
+
+/// The previous name of [`InProcessId`].
+#[deprecated(note = "renamed to `InProcessId`")]
+pub type DirectId = InProcessId;
+
+// Rust cannot deprecate the alias of a trait.
+#[doc(hidden)]
+pub use InProcessStore as Direct;

@@ -44,7 +44,7 @@ pub(crate) use create_lock::{create_lock, create_on_demand};
 pub(crate) use find_lock::find_lock;
 #[doc(hidden)]
 pub use in_process as at_once;
-pub(crate) use in_process::{AtOnce, Direct, DirectId, Holder, Pace, Take};
+pub(crate) use in_process::{ClaimOutcome, Holder, InProcessId, InProcessStore, Pace, Take};
 pub use name_status::NameStatus;
 pub(crate) use probe_controller::ControllerProbe;
 pub use retry::{RESPONSE_TIMEOUT_MIN, Retry, Retryable};
@@ -331,7 +331,7 @@ pub trait Store: Debug + Send + Sync + 'static {
     }
 
     /// Returns the synchronous interface of this store, if it can decide on the calling thread.
-    fn direct(&self) -> Option<&dyn Direct> {
+    fn direct(&self) -> Option<&dyn InProcessStore> {
         None
     }
 
