@@ -17,12 +17,13 @@ pub(super) async fn run_documented_commands(ns: &TestNamespace) {
 }
 
 async fn follow_readme(ns: &TestNamespace, shell: &Shell) {
-    let [apply_limits, apply_job, get_pods, why] = commands("README.md").try_into().unwrap();
+    let [apply_limits, apply_job, get_pods, why, lock] = commands("README.md").try_into().unwrap();
     shell.run(&apply_limits).await;
     shell.run(&apply_job).await;
     wait_for_running_and_gated(ns, 3, 21).await;
     shell.run(&get_pods).await;
     assert_prints(shell, &why, "is full").await;
+    assert_prints(shell, &lock, "deploying").await;
 }
 
 async fn follow_quick_start(ns: &TestNamespace, shell: &Shell) {

@@ -298,6 +298,7 @@ fn readme_figures_match_benchmarks() {
         read_repository_file("docs/internals/benchmarks.md"),
     );
     let (_, section) = readme.split_once("## Figures").unwrap();
+    let (section, _) = section.split_once("\n## ").unwrap();
     let rows = section.lines().filter_map(|line| line.strip_prefix("| "));
     let figures: Vec<&str> = rows.map(|row| row.split_once('|').unwrap().1).collect();
     assert!(figures.len() > 2, "{figures:?}");

@@ -3,12 +3,14 @@
 use serde_json::{Value, json};
 
 use super::named_slots::apply_gated;
-use crate::support::{Fixture, Shell, read_page};
+use crate::support::{Fixture, Shell, read_page, read_repository_file};
 
-/// Returns the page's code blocks in a language, split at `separator`. There must be exactly `N`
+const GUIDE: &str = "docs/workers.md";
+
+/// Returns a page's code blocks in a language, split at `separator`. There must be exactly `N`
 /// parts, so that none is untested.
-fn code<const N: usize>(language: &str, separator: &str) -> [String; N] {
-    let page = read_page("docs/workers.md");
+fn code<const N: usize>(page: &str, language: &str, separator: &str) -> [String; N] {
+    let page = read_page(page);
     let parts = page
         .blocks(language)
         .flat_map(|it| it.trim_end().split(separator));
@@ -17,30 +19,27 @@ fn code<const N: usize>(language: &str, separator: &str) -> [String; N] {
 
 #[tokio::test]
 async fn page_behaves_as_documented() {
-    let [gpu, finetune, process, exports, preview, extended, step] = code("yaml", "\n---\n");
+    let [gpu, render, exports, process, preview, extended, step] = code(GUIDE, "yaml", "\n---\n");
     let [
-        run,
-        get,
-        select,
-        scale,
+        resize,
         drain,
         applied,
         ready,
         drained,
         restore,
+        run,
         advertise,
-    ] = code("sh", "\n");
+    ] = code(GUIDE, "sh", "\n");
+    let [get, select, scale] = code("docs/families.md", "sh", "\n");
     let fixture = Fixture::new("workers-page").await;
     let shell = Shell::open(fixture.plane(), fixture.namespace()).await;
     shell.install("run-model", "sluice holders gpu");
     for family in [gpu, exports, preview] {
         fixture.apply(&family).await;
     }
-    apply_gated(&fixture, &finetune).await;
-    fixture.wait_for_granted("finetune").await;
-    fixture
-        .wait_for_holders("gpu--worker-1", ["finetune"])
-        .await;
+    apply_gated(&fixture, &render).await;
+    fixture.wait_for_granted("render").await;
+    fixture.wait_for_holders("gpu--worker-1", ["render"]).await;
     fixture.wait_for_held_and_waiting("gpu", 1, 0).await;
 
     // The test's nodes run no containers, so the shell runs their commands.
@@ -79,7 +78,7 @@ async fn page_behaves_as_documented() {
         assert!(shell.run(&command).await.contains("big_co"), "{command}");
     }
 
-    for command in [scale, drain, applied, ready] {
+    for command in [scale, resize, drain, applied, ready] {
         shell.run(&command).await;
     }
     fixture
@@ -88,7 +87,7 @@ async fn page_behaves_as_documented() {
         .worker("worker-1")
         .create()
         .await;
-    fixture.delete_pod("finetune").await;
+    fixture.delete_pod("render").await;
     fixture
         .wait_for_held_and_waiting("gpu--worker-1", 0, 1)
         .await;
@@ -138,29 +137,46 @@ fn cells_without_ages(table: &str) -> Vec<&str> {
 
 #[tokio::test]
 async fn readme_manifests_produce_its_lease() {
-    let readme = read_page("README.md");
-    let block = |language| readme.blocks(language).next().unwrap();
-    let manifests = Vec::from_iter(block("yaml").split("\n---\n"));
-    let [limit, lock, pod] = manifests.try_into().unwrap();
+    let example = read_repository_file("examples/gpu.yaml");
+    let [excerpt] = code("README.md", "yaml", "\n\n");
+    assert!(example.contains(&excerpt), "{excerpt}");
+    let [tables, status] = code("README.md", "text", "\n\n");
+    assert_eq!(code(GUIDE, "text", "\n\n"), [tables.as_str()]);
+
+    let manifests = Vec::from_iter(example.split("\n---\n"));
+    let [limit, lock, train, render, evaluate] = manifests.try_into().unwrap();
     let fixture = Fixture::new("readme").await;
     fixture.apply(limit).await;
     fixture.apply(lock).await;
-    apply_gated(&fixture, pod).await;
-    fixture.wait_for_granted("train").await;
-    fixture.wait_for_held_and_waiting("gpu", 1, 0).await;
+    for (name, manifest) in [("train", train), ("render", render)] {
+        apply_gated(&fixture, manifest).await;
+        fixture.wait_for_granted(name).await;
+    }
+    apply_gated(&fixture, evaluate).await;
 
     let shell = Shell::open(fixture.plane(), fixture.namespace()).await;
-    let (table, status) = block("text")[2..].split_once("\n$ ").unwrap();
-    let (command, documented) = table.split_once('\n').unwrap();
-    let matches =
-        async || cells_without_ages(&shell.run(command).await) == cells_without_ages(documented);
-    fixture.wait_for("the README's table", matches).await;
+    for table in tables.split("$ ").skip(1) {
+        let (command, documented) = table.split_once('\n').unwrap();
+        let matches = async || {
+            cells_without_ages(&shell.run(command).await) == cells_without_ages(documented)
+        };
+        fixture.wait_for("the README's table", matches).await;
+    }
 
-    let (command, documented) = status.split_once("\n...\n").unwrap();
+    let (command, documented) = status
+        .strip_prefix("$ ")
+        .unwrap()
+        .split_once("\n...\n")
+        .unwrap();
     let printed = shell.run(command).await;
     let stable_fields = |text: &str| {
         let mut limit: Value = serde_yaml::from_str(text).expect(&printed);
-        let mut lease = limit["status"]["leases"][0].take();
+        let leases = limit["status"]["leases"].as_array_mut().unwrap();
+        let mut lease = leases
+            .iter_mut()
+            .find(|it| it["name"] == "train")
+            .unwrap()
+            .take();
         for varying in ["uid", "token", "grantedAt"] {
             assert!(!lease[varying].take().is_null(), "{text}");
         }
