@@ -1,6 +1,6 @@
 //! Decides when to probe the controller, and which observations prove an outage. No I/O.
 //!
-//! docs/failures.md has the rules. Times are readings of the monotonic clock.
+//! docs/outages.md has the rules. Times are readings of the monotonic clock.
 
 use std::time::Duration;
 
