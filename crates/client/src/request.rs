@@ -209,7 +209,7 @@ impl Request {
     /// Sets what happens if the API server or the controller does not respond.
     ///
     /// With [`IfUnavailable::Proceed`], the request then succeeds without slots: the first after two
-    /// to ten seconds, depending on the symptom, and later ones immediately. A request that was
+    /// to twelve seconds, depending on the symptom, and later ones immediately. A request that was
     /// already queued waits for 30 seconds, and one with [`only_latest`](Request::only_latest) never
     /// proceeds. [`Slots::is_bypassed`](crate::Slots::is_bypassed) reports the result. A full limit,
     /// throttling and invalid credentials are not outages.

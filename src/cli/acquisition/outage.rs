@@ -47,7 +47,7 @@ pub(in crate::cli) enum IfUnavailable {
     /// Wait, then fail.
     #[default]
     Fail,
-    /// Proceed without slots after 2 to 10 s, or 30 s if already queued.
+    /// Proceed without slots after 2 to 12 s, or 30 s if already queued.
     Proceed,
 }
 
