@@ -32,7 +32,6 @@ mod install;
 mod keys;
 mod platforms;
 mod pod_clients;
-mod policy_barrier;
 mod policy_page;
 pub(crate) mod process;
 mod quick_start;

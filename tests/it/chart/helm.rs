@@ -12,12 +12,11 @@ use std::time::Duration;
 
 use kube::Client;
 use serde_json::Value;
-use sluice_testenv::{ControlPlane, assets};
+use sluice_testenv::{ControlPlane, assets, wait_for_validating_policies};
 use tempfile::TempDir;
 use tokio::process::{Child, Command};
 use tokio::sync::Mutex;
 
-use super::policy_barrier::wait_for_validating_policies;
 use crate::support::{repository, run_async};
 
 /// Name of the test release, and the prefix of its object names.
@@ -118,7 +117,7 @@ impl Helm {
     async fn deploy(&self, verb: &str, flags: &[&str], values: &[&str]) -> Result<String, String> {
         let notes = self.release(verb, flags, values).await?;
         let client = self.client.as_ref().expect("Helm::on provides a cluster");
-        wait_for_validating_policies(client).await;
+        wait_for_validating_policies(client).await.unwrap();
         Ok(notes)
     }
 

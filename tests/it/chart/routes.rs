@@ -1,9 +1,8 @@
 //! Tests that every documented way to install Sluice enforces a limit, also when it is repeated.
 
-use sluice_testenv::assets;
+use sluice_testenv::{assets, wait_for_validating_policies};
 
 use super::helm::{Helm, NAMESPACE};
-use super::policy_barrier::wait_for_validating_policies;
 use super::running_release::{
     RunningRelease, fixture, run_hook, start_cluster, wait_for_running_pod,
 };
@@ -78,7 +77,7 @@ async fn assert_enforces_limits(route: Route) {
     }
     assert_nothing_configured(&shell.run(&reapply).await);
 
-    wait_for_validating_policies(&plane.client()).await;
+    wait_for_validating_policies(&plane.client()).await.unwrap();
     let release =
         RunningRelease::with_controller(fixture(1, plane, nodes).await, helm, audit).await;
     let team = &release.fixture;

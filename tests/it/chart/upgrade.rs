@@ -21,10 +21,10 @@ use std::process::Command;
 use kube::api::PostParams;
 use serde_json::{Value, json};
 use sluice::api::{ClaimPhase, names};
+use sluice_testenv::wait_for_validating_policies;
 
 use super::claims::claim;
 use super::helm::{Helm, NAMESPACE, RELEASE, chart};
-use super::policy_barrier::wait_for_validating_policies;
 use super::process::{Process, Program};
 use super::running_release::{RunningRelease, fixture, start_cluster};
 use crate::support::{Fixture, SLUICE, run_to_exit, wait_for_crds};
@@ -158,7 +158,9 @@ impl Fleet {
         let flags = ["--namespace", NAMESPACE, "--set", image];
         helm.run(&[&install[..], &flags].concat()).await.unwrap();
         wait_for_crds(&fixture.client()).await;
-        wait_for_validating_policies(&fixture.client()).await;
+        wait_for_validating_policies(&fixture.client())
+            .await
+            .unwrap();
         Self {
             release: RunningRelease::without_controller(fixture, helm, audit).await,
             earlier: folder.join("sluice"),
@@ -170,7 +172,9 @@ impl Fleet {
     async fn helm(&self, arguments: &[&str]) {
         let all = [arguments, &["--namespace", NAMESPACE]].concat();
         self.release.helm.run(&all).await.unwrap();
-        wait_for_validating_policies(&self.release.fixture.client()).await;
+        wait_for_validating_policies(&self.release.fixture.client())
+            .await
+            .unwrap();
         wait_for_crds(&self.release.fixture.client()).await;
     }
 

@@ -74,6 +74,7 @@ mod listener;
 mod metrics;
 mod page;
 mod pki;
+mod policy_barrier;
 mod ports;
 mod process;
 mod proxy;
@@ -91,6 +92,7 @@ pub use crate::kubelet::{
 pub use crate::listener::Listener;
 pub use crate::metrics::RequestKind;
 pub use crate::page::Page;
+pub use crate::policy_barrier::wait_for_validating_policies;
 pub use crate::ports::Ports;
 pub use crate::process::tail;
 pub use crate::proxy::{Link, Proxy};

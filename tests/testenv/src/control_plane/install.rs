@@ -7,6 +7,7 @@ use super::ControlPlane;
 use super::access::READY_SECONDS;
 use super::start::has_beta_policies;
 use crate::error::{Error, Result};
+use crate::policy_barrier::wait_for_validating_policies;
 use crate::wait;
 
 const INSTALL_YAML: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../install.yaml");
@@ -24,7 +25,7 @@ const PROBE: &str = "\
 ";
 
 impl ControlPlane {
-    /// Applies `install.yaml`, and waits until its policies gate pods. Returns a kubeconfig for the controller's ServiceAccount,
+    /// Applies `install.yaml`, and waits until its policies are enforced. Returns a kubeconfig for the controller's ServiceAccount,
     /// because fake nodes do not run the controller's Deployment.
     ///
     /// # Errors
@@ -39,6 +40,7 @@ impl ControlPlane {
             );
         }
         self.apply(&manifest, &["--server-side"]).await?;
+        wait_for_validating_policies(&self.client()).await?;
 
         // The server denies the probe while only some of the CRDs and policies are in effect.
         let is_enforced = || async {
