@@ -4,13 +4,16 @@
 //! After [`PLUGIN_TIMEOUT`] it is killed, as soon as the callers that were waiting then have left.
 //! Tested by `tests/workloads/tests/login`.
 
-use std::sync::Arc;
+use std::convert::Infallible;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use tokio::sync::{Mutex, RwLock};
+use futures::FutureExt as _;
+use futures::future::{BoxFuture, Shared};
+use tokio::sync::mpsc;
 
 use super::Engine;
-use crate::data::{AcquireError, PLUGIN_TIMEOUT, login_timed_out, login_timeout};
+use crate::data::{AcquireError, PLUGIN_TIMEOUT, locked, login_timed_out, login_timeout};
 use crate::store::Retry;
 
 /// The delay after the first failure of a plugin. It doubles with each further one.
@@ -19,11 +22,23 @@ const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// The state that the callers of a login share.
 #[derive(Default)]
 pub(super) struct Login {
-    /// Held by the task that runs the plugin, so that there is at most one.
-    running: Arc<Mutex<()>>,
-    /// Shared by the waiting callers. The task acquires it exclusively to abandon a run. The lock
-    /// is fair, so later callers cannot keep a hung plugin alive.
-    waiters: RwLock<()>,
+    current: Mutex<Option<PluginRun>>,
+}
+
+/// A handle to the task that runs the plugin. Each waiting caller has a clone and holds no lock, so
+/// a caller that is not being polled delays no other.
+#[derive(Clone)]
+struct PluginRun {
+    outcome: Shared<BoxFuture<'static, Outcome>>,
+    /// The plugin is killed when the last clone is dropped. Callers that arrive after
+    /// [`PLUGIN_TIMEOUT`] get none, so they cannot keep a hung plugin alive.
+    keep_alive: Option<mpsc::Sender<Infallible>>,
+}
+
+#[derive(Clone)]
+enum Outcome {
+    Finished(Result<(), AcquireError>),
+    Abandoned,
 }
 
 impl Engine {
@@ -67,6 +82,7 @@ impl Engine {
         }
     }
 
+    /// Like [`Retry::run`], but needs no runtime, and backs off for longer between runs of a process.
     async fn retry_login(
         self: &Arc<Self>,
         retry: Retry,
@@ -95,34 +111,54 @@ impl Engine {
         }
     }
 
-    /// Waits for the run in progress, and starts another unless that has succeeded.
+    /// Waits for the result of the run in progress. Starts a run if there is none, or if it is abandoned.
     async fn join_login(self: &Arc<Self>) -> Result<(), AcquireError> {
-        let _waiting = self.login.waiters.read().await;
-        let running = Arc::clone(&self.login.running).lock_owned().await;
-        if !self.needs_login() {
-            return Ok(());
+        while self.needs_login() {
+            let PluginRun {
+                outcome,
+                keep_alive: _keep_alive,
+            } = locked(&self.login.current)
+                .get_or_insert_with(|| self.spawn_plugin())
+                .clone();
+            if let Outcome::Finished(result) = outcome.await {
+                return result;
+            }
         }
-
-        let engine = Arc::clone(self);
-        let login = self.call_store(|_| async move {
-            let _running = running;
-            engine.run_plugin().await
-        });
-        login.await.flatten().unwrap_or(Err(AcquireError::Closed))
+        Ok(())
     }
 
-    /// Runs the plugin. Returns `None` if the client closes, or if the run is abandoned.
-    async fn run_plugin(&self) -> Option<Result<(), AcquireError>> {
+    fn spawn_plugin(self: &Arc<Self>) -> PluginRun {
+        let (keep_alive, callers) = mpsc::channel(1);
+        let engine = Arc::clone(self);
+        let task = self.handle.spawn(async move {
+            let outcome = engine.run_plugin(callers).await;
+            *locked(&engine.login.current) = None;
+            outcome
+        });
+
+        let outcome = task.map(|it| it.unwrap_or(Outcome::Finished(Err(AcquireError::Closed))));
+        PluginRun {
+            outcome: outcome.boxed().shared(),
+            keep_alive: Some(keep_alive),
+        }
+    }
+
+    async fn run_plugin(&self, mut callers: mpsc::Receiver<Infallible>) -> Outcome {
         let mut closing = self.closing();
         let abandoned = async {
             tokio::time::sleep(PLUGIN_TIMEOUT).await;
-            drop(self.login.waiters.write().await);
+            if let Some(run) = locked(&self.login.current).as_mut() {
+                run.keep_alive = None;
+            }
+            callers.recv().await;
         };
-        tokio::select! {
+
+        let result = tokio::select! {
             biased;
-            _ = closing.wait_for(|closed| *closed) => None,
-            result = self.store.log_in() => Some(result.map_err(|error| error.for_request("login"))),
-            () = abandoned => None,
-        }
+            _ = closing.wait_for(|closed| *closed) => Err(AcquireError::Closed),
+            result = self.store.log_in() => result.map_err(|error| error.for_request("login")),
+            () = abandoned => return Outcome::Abandoned,
+        };
+        Outcome::Finished(result)
     }
 }

@@ -145,3 +145,32 @@ async fn proceed_waits_for_a_slow_login_but_not_for_a_hung_one() {
         .await;
     }
 }
+
+/// A synchronous call on an event loop suspends the asynchronous calls that started before it.
+#[tokio::test(start_paused = true)]
+async fn caller_that_is_not_polled_delays_no_other() {
+    with_plugin(&[(2 * SECOND, Ok(()))], async |client, started| {
+        let mut suspended = [request(&client).acquire(), request(&client).acquire()];
+        for call in &mut suspended {
+            assert!(call.now_or_never().is_none());
+        }
+
+        let call = request(&client).timeout(30 * SECOND);
+        drop(call.acquire().await.unwrap());
+        assert_eq!(started.elapsed().as_secs(), 2);
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn waiting_callers_share_the_failure_of_one_run() {
+    let offline = StoreError::NoCredentials("offline".to_owned());
+    with_plugin(&[(3 * SECOND, Err(offline))], async |client, _| {
+        let calls = (0..100).map(|_| request(&client).try_acquire());
+        for result in futures::future::join_all(calls).await {
+            let error = result.unwrap_err().to_string();
+            assert!(error.contains("offline"), "{error}");
+        }
+    })
+    .await;
+}
