@@ -241,16 +241,19 @@ where
     result.map_err(|error| error.after_waiting(spent))
 }
 
-async fn acquire_with_retries(request: Request, retries: u32) -> Result<Slots, AcquireError> {
+async fn acquire_with_retries(mut request: Request, retries: u32) -> Result<Slots, AcquireError> {
     let started = request.client.engine().now();
     let timeout = request.draft.timeout.unwrap_or(Duration::MAX);
+    request.draft.timeout = Some(Duration::ZERO);
+
     let mut retries_left = retries;
     loop {
         let clock = Arc::clone(request.client.engine());
-        match request.clone().try_acquire().await {
+        match acquire_in_queue(request.clone()).await {
             Ok(slots) => return Ok(slots),
-            Err(TryAcquireError::Acquire(error)) => return Err(error),
-            Err(TryAcquireError::Full { request, detail }) => {
+            Err(AcquireError::Timeout {
+                request, detail, ..
+            }) => {
                 let waited = clock.now().at_most_since(started);
                 if retries_left == 0 || waited >= timeout {
                     let tries = retries.saturating_sub(retries_left).saturating_add(1);
@@ -264,6 +267,7 @@ async fn acquire_with_retries(request: Request, retries: u32) -> Result<Slots, A
                 }
                 retries_left -= 1;
             }
+            Err(error) => return Err(error),
         }
 
         let waited = clock.now().at_most_since(started);

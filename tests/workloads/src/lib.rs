@@ -26,7 +26,7 @@ pub use check::{Violation, check, check_run, violations};
 pub use disturbance::Disturbance;
 pub use generate::{Focus, generate, generate_focused};
 pub use impairment::Impairment;
-pub use login::{PluginRun, client_before_login};
+pub use login::{PluginRun, client_with_plugin};
 pub use outage::{Outage, OutageKind};
 pub use outcome::{BackOff, Call, Failure, Outcome, Use};
 pub use pauses::{PauseRun, Replicas};

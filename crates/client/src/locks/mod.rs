@@ -176,6 +176,7 @@ impl Locks {
     /// Returns the name under which the lock's current holder acquired it, or `None` if the lock is
     /// free. If the holder's claim cannot be read, returns `claim NAME`.
     pub async fn holder(&self, key: &str) -> Result<Option<String>, LockError> {
+        self.log_in(key, self.default_timeout()).await?;
         let held_by = self.held_by(key, Retry::DEFAULT).await?;
         Ok(held_by.map(|held_by| {
             if held_by.holder.is_empty() {
@@ -215,7 +216,12 @@ impl Locks {
         }
     }
 
-    /// Waits for the login, on behalf of a call with this timeout.
+    fn default_timeout(&self) -> Option<Duration> {
+        self.client.defaults().draft.timeout
+    }
+
+    /// Waits for valid credentials at the start of a call. If they expire later, the timeout of each
+    /// request covers the refresh.
     async fn log_in(&self, key: &str, timeout: Option<Duration>) -> Result<(), LockError> {
         let login = self.client.engine().log_in(timeout).await;
         login.map_err(|error| LockError::Acquire {
@@ -230,8 +236,6 @@ impl Locks {
         key_holder: &KeyHolder<'_>,
         retry: Retry,
     ) -> Result<Option<ClaimVersion>, LockError> {
-        self.log_in(key_holder.key, self.client.defaults().draft.timeout)
-            .await?;
         let id = key_holder.id.clone();
         let found = self
             .call_store(retry, |store| async move { store.get(&id).await })
@@ -328,6 +332,7 @@ impl LockManager for Locks {
     }
 
     async fn is_locked(&self, key: &str) -> Result<bool, LockError> {
+        self.log_in(key, self.default_timeout()).await?;
         Ok(self.read_lock(key, Retry::DEFAULT).await?.held > 0)
     }
 
@@ -341,6 +346,7 @@ impl LockManager for Locks {
         let retry = if own.is_some() {
             Retry::SHORT
         } else {
+            self.log_in(key, self.default_timeout()).await?;
             Retry::DEFAULT
         };
         match (own, self.granted(&key_holder, retry).await) {

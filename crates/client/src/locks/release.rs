@@ -61,6 +61,7 @@ impl Locks {
 
     /// Releases a lock that the same holder acquired in another process, and returns its tokens.
     async fn release_elsewhere(&self, key_holder: &KeyHolder<'_>) -> Result<Vec<i64>, LockError> {
+        self.log_in(key_holder.key, self.default_timeout()).await?;
         let Some(claim) = self.granted(key_holder, Retry::DEFAULT).await? else {
             return Err(self.not_holder(key_holder, "it has no granted claim").await);
         };
@@ -141,8 +142,6 @@ impl Locks {
 
     /// Reads the state of a lock. A lock that does not exist is free.
     pub(super) async fn read_lock(&self, key: &str, retry: Retry) -> Result<Found, LockError> {
-        self.log_in(key, self.client.defaults().draft.timeout)
-            .await?;
         let wanted = Wanted {
             lock: true,
             key: self.lock_of(key),

@@ -3,9 +3,10 @@
 use std::time::Duration;
 
 use futures::FutureExt as _;
+use sluice::api::lock::LockSpec;
 use sluice_client::store::StoreError;
-use sluice_client::{AcquireError, Client, IfUnavailable, Request};
-use sluice_workloads::{PluginRun, client_before_login};
+use sluice_client::{AcquireError, Client, IfUnavailable, LockManager as _, Request};
+use sluice_workloads::{PluginRun, client_with_plugin};
 use tokio::runtime::Handle;
 use tokio::time::{Instant, sleep};
 
@@ -20,7 +21,13 @@ fn request(client: &Client) -> Request {
 async fn with_plugin(runs: &[PluginRun], test: impl AsyncFn(Client, Instant)) {
     for is_refresh in [false, true] {
         fastrand::seed(1);
-        let client = client_before_login(runs, is_refresh).await.unwrap();
+        let (client, expire) = client_with_plugin().unwrap();
+        if is_refresh {
+            drop(client.concurrency("l0").acquire().await.unwrap());
+        }
+        sleep(60 * SECOND).await;
+
+        expire(runs);
         test(client, Instant::now()).await;
     }
 }
@@ -173,4 +180,39 @@ async fn waiting_callers_share_the_failure_of_one_run() {
         }
     })
     .await;
+}
+
+/// A hung refresh costs a call no more than an unresponsive server does.
+#[tokio::test(start_paused = true)]
+async fn timeout_applies_when_credentials_expire_during_a_call() {
+    for operation in ["acquire", "retries", "lock", "wait_for"] {
+        fastrand::seed(1);
+        let (client, expire) = client_with_plugin().unwrap();
+        let locks = client.lock_manager().create_missing(LockSpec::default());
+        assert!(locks.acquire("key", "first", None, None).await.unwrap());
+        let mut held = Vec::new();
+        while let Ok(slots) = request(&client).try_acquire().await {
+            held.push(slots);
+        }
+
+        let timeout = 10 * SECOND;
+        let request = request(&client).timeout(timeout);
+        let mut succeeds = Box::pin(async {
+            match operation {
+                "acquire" => request.acquire().await.is_ok(),
+                "retries" => request.max_retries(1_000).acquire().await.is_ok(),
+                "lock" => matches!(
+                    locks.acquire("key", "second", Some(timeout), None).await,
+                    Ok(true)
+                ),
+                _ => matches!(locks.wait_for("key", Some(timeout)).await, Ok(true)),
+            }
+        });
+        let early = tokio::time::timeout(3 * SECOND, &mut succeeds).await;
+        assert!(early.is_err(), "{operation} did not wait");
+
+        expire(&[HUNG]);
+        let result = tokio::time::timeout(timeout + 15 * SECOND, succeeds).await;
+        assert_eq!(result, Ok(false), "{operation}");
+    }
 }
