@@ -333,10 +333,13 @@ impl Slots {
     #[doc(hidden)]
     pub fn start_release(self) -> Option<BoxFuture<'static, ()>> {
         let held = self.held.as_ref().filter(|it| it.hold.holds_alone())?;
+        if held.engine.store().direct().is_some() {
+            return None;
+        }
         let is_outage = held.engine.health.current() != Health::Healthy
             || !held.engine.responsiveness().is_responding()
             || self.state() != LeaseState::Held;
-        if is_outage || held.engine.store().direct().is_some() {
+        if is_outage {
             return None;
         }
 

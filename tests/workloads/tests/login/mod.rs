@@ -216,3 +216,20 @@ async fn timeout_applies_when_credentials_expire_during_a_call() {
         assert_eq!(result, Ok(false), "{operation}");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn release_of_a_block_waits_three_seconds_unless_the_outage_is_known() {
+    for (outage_seconds, expected_seconds) in [(0, 3), (50, 0)] {
+        fastrand::seed(1);
+        let (client, expire) = client_with_plugin().unwrap();
+        let slots = request(&client).acquire().await.unwrap();
+        expire(&[HUNG]);
+        sleep(outage_seconds * SECOND).await;
+
+        let started = Instant::now();
+        if let Some(release) = slots.start_release() {
+            release.await;
+        }
+        assert_eq!(started.elapsed().as_secs(), expected_seconds);
+    }
+}
