@@ -159,9 +159,9 @@ pub trait InProcessStore: Debug + Send + Sync {
     }
 }
 
-/// The previous name of [`ClaimOutcome`].
-#[deprecated(note = "renamed to `ClaimOutcome`")]
-pub type AtOnce = ClaimOutcome;
+// The previous name. A deprecated type alias would break `use AtOnce::*`.
+#[doc(hidden)]
+pub use ClaimOutcome as AtOnce;
 
 /// The previous name of [`InProcessId`].
 #[deprecated(note = "renamed to `InProcessId`")]
