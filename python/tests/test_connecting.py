@@ -111,6 +111,26 @@ def test_login_continues_after_a_timeout(backend: Backend, kubeconfig: dict[str,
         assert (tmp_path / "runs").read_text() == "run\n"
 
 
+def test_hung_refresh_names_the_plugin_and_continues(
+    backend: Backend, kubeconfig: dict[str, Any], tmp_path: Path
+) -> None:
+    backend.create({"gpu": 1})
+    script = "if mkdir first; then sed -f expiry credential; exit; fi; until [ -e go ]; do sleep 0.05; done"
+    path = write_plugin(kubeconfig, tmp_path, script)
+    client = backend.client(kubeconfig=path, context="other")
+    expires_at = int(time.time()) + 10
+    expiry = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(expires_at))
+    (tmp_path / "expiry").write_text(f's/"status": {{/&"expirationTimestamp": "{expiry}", /')
+    client.look("gpu")
+    time.sleep(max(expires_at - time.time(), 0))
+
+    with pytest.raises(sluice.Unavailable, match="credential plugin sh did not finish"):
+        client.concurrency("gpu", timeout=1).acquire()
+    (tmp_path / "go").touch()
+    with client.concurrency("gpu", timeout=TIMEOUT) as slots:
+        slots.check()
+
+
 def test_call_proceeds_during_a_hung_login(backend: Backend, kubeconfig: dict[str, Any], tmp_path: Path) -> None:
     backend.create({"gpu": 1})
     path = write_plugin(kubeconfig, tmp_path, "until [ -e go ]; do sleep 0.05; done")
