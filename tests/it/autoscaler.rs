@@ -10,11 +10,12 @@ use crate::support::{Fixture, Markdown, read_repository_file};
 /// The metric in that page. With a CRD of this name, the API server responds like a metrics adapter.
 const METRIC: &str = "warehouse-slots";
 
-/// Returns the manifests in that page, each with its kind.
+/// Returns the manifests in that page and its example file, each with its kind.
 fn manifests() -> Vec<(String, Value)> {
     let page = read_repository_file("docs/autoscaling.md");
     let page = Markdown::parse(&page.replace("warehouse_slots", METRIC));
-    let blocks = page.blocks("yaml");
+    let example = read_repository_file("examples/scaling-cronjobs.yaml");
+    let blocks = page.blocks("yaml").chain([example.as_str()]);
     let documents = blocks.flat_map(|it| it.split("\n---\n"));
     let read = |text: &str| {
         let manifest: Value = serde_yaml::from_str(text).unwrap();
