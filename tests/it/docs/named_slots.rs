@@ -79,14 +79,13 @@ impl Reader {
 async fn examples_work_as_documented() {
     let fixture = Fixture::new("cli-named-page").await;
     let shell = Shell::open(fixture.plane(), fixture.namespace()).await;
-    shell.install("run-tests", "echo $1");
     shell.install("train", "echo $CUDA_VISIBLE_DEVICES");
     let lines = commands(PAGE).into_iter();
     let mut reader = Reader { shell, lines };
     let [job, pod, deployment] = manifests();
 
     let environment = reader.run_through("sluice run --slots staging").await;
-    assert!(ENVIRONMENTS.contains(&environment.trim()), "{environment}");
+    assert_eq!(environment, "amber\n");
     apply_gated(&fixture, &job).await;
     fixture.wait_for_held_and_waiting("staging", 3, 9).await;
     let environments = wait_for_values(&fixture, "ENVIRONMENT", 3).await;
