@@ -54,7 +54,7 @@ def test_the_slots_of_killed_programs_pass_on(namespace):
         namespace.delete_pod(name)
     for name in holders:
         namespace.assert_handover(name, f"next-{name}")
-    # docs/claims.md states these bounds. The controller reads the pod in podRef every 15 s.
+    # docs/client-reference.md states these bounds. The controller reads the pod in podRef every 15 s.
     expiry = LEASE_SECONDS * 1.05 + 3
     assert namespace.granted_at("next-lease") < namespace.interval("lease").end + expiry
     assert namespace.granted_at("next-pod-ref") < namespace.interval("pod-ref").end + 15 + expiry

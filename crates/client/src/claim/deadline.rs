@@ -307,7 +307,7 @@ mod tests {
         (due.as_secs(), deadline.expiry(due, || local_wait))
     }
 
-    /// The rules of docs/outages.md.
+    /// The rules of docs/client-reference.md.
     #[test]
     fn only_evidence_makes_an_expiry_a_plain_timeout() {
         use Expiry::{InProcess, TimedOut, Undecided, Unreported};

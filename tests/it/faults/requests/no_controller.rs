@@ -16,7 +16,7 @@ use super::scenario::{LOCK, create_limit};
 use super::{sdk, simulate};
 use crate::support::ProxyResponse;
 
-/// Long enough to expire as a timeout error (docs/outages.md).
+/// Long enough to expire as a timeout error (docs/client-reference.md).
 const LONG_TIMEOUT: Duration = Duration::from_secs(7);
 /// Delays between the calls, from less than a round trip to many.
 const INTERVALS_MILLIS: [u64; 7] = [0, 1, 3, 10, 30, 100, 300];
@@ -86,7 +86,7 @@ impl Case {
         checked.map(drop)
     }
 
-    /// The table "If no controller responds" in docs/outages.md.
+    /// The table "If no controller responds" in docs/client-reference.md.
     fn expects(self, call: Call, error: &AcquireError) -> bool {
         let times_out = self.timeout == LONG_TIMEOUT && call != Call::ManagedLock;
         match error {

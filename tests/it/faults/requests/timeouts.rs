@@ -1,6 +1,6 @@
 //! The error of a blocked request whose timeout expires while the API server is slow or failing.
 //!
-//! docs/outages.md promises a timeout error after one slow read, and `Unavailable` in an outage.
+//! docs/client-reference.md promises a timeout error after one slow read, and `Unavailable` in an outage.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
