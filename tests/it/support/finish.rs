@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::time::{Duration, Instant};
 
+use futures::future::join_all;
 use futures::{StreamExt as _, stream};
 use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::api::batch::v1::Job;
@@ -44,12 +45,13 @@ impl Fixture {
         }
 
         self.wait_for("all pods, claims and leases to finish", async || {
-            let mut left = false;
-            for namespace in self.namespaces() {
-                left |= namespace.release_claims().await;
-                left |= namespace.stop_pods().await || namespace.is_held().await;
-            }
-            !left
+            // On a saturated server, visiting dozens of namespaces in turn outlasts the deadline.
+            let namespaces = self.namespaces();
+            let is_busy = namespaces.iter().map(async |namespace| {
+                let has_claims = namespace.release_claims().await;
+                namespace.stop_pods().await || has_claims || namespace.is_held().await
+            });
+            !join_all(is_busy).await.contains(&true)
         })
         .await;
 
