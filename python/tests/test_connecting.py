@@ -126,6 +126,10 @@ def test_hung_refresh_names_the_plugin_and_continues(
 
     with pytest.raises(sluice.Unavailable, match="credential plugin sh did not finish"):
         client.concurrency("gpu", timeout=1).acquire()
+    started = time.monotonic()
+    with client.concurrency("gpu", timeout=60, if_unavailable="proceed") as slots:
+        assert slots.bypassed
+    assert time.monotonic() - started < 60, "only a first login uses up the timeout"
     (tmp_path / "go").touch()
     with client.concurrency("gpu", timeout=TIMEOUT) as slots:
         slots.check()
@@ -135,9 +139,20 @@ def test_call_proceeds_during_a_hung_login(backend: Backend, kubeconfig: dict[st
     backend.create({"gpu": 1})
     path = write_plugin(kubeconfig, tmp_path, "until [ -e go ]; do sleep 0.05; done")
     client = backend.client(kubeconfig=path, context="other", if_unavailable="proceed")
-    with client.concurrency("gpu", wait=False) as slots:
+    with client.concurrency("gpu", timeout=1) as slots:
         assert slots.bypassed
     (tmp_path / "go").touch()
+
+
+def test_call_does_not_proceed_during_a_slow_first_login(
+    backend: Backend, kubeconfig: dict[str, Any], tmp_path: Path
+) -> None:
+    backend.create({"gpu": 1})
+    # A refresh would count as an outage after at most 12 s.
+    path = write_plugin(kubeconfig, tmp_path, "sleep 13; touch finished")
+    client = backend.client(kubeconfig=path, context="other", if_unavailable="proceed")
+    with client.concurrency("gpu", timeout=120):
+        assert (tmp_path / "finished").exists()
 
 
 def test_credential_plugin_is_used(backend: Backend, kubeconfig: dict[str, Any], tmp_path: Path) -> None:

@@ -14,15 +14,14 @@ use tokio_util::sync::CancellationToken;
 
 use crate::claim::Slots;
 use crate::client::Client;
-use crate::data::{AcquireError, Health, IfUnavailable};
+use crate::data::{AcquireError, Health, IfUnavailable, login_timeout};
 use crate::engine::HealthWatch;
 use crate::request::Request;
 use crate::store::Retry;
 use decision::{FailedCall, NextStep};
 
-/// How long a login runs before the health monitor starts. Each command logs in, so a login that is
-/// merely slow must not count as an outage.
-const LOGIN_GRACE: Duration = Duration::from_secs(5);
+/// How long a call waits for a credential refresh before the health monitor starts.
+const REFRESH_GRACE: Duration = Duration::from_secs(5);
 
 /// Waits until the client has logged in, or until a hung login has become an outage.
 pub(crate) async fn log_in_or_proceed(request: &Request) -> Result<(), AcquireError> {
@@ -37,8 +36,18 @@ pub(crate) async fn log_in_or_proceed(request: &Request) -> Result<(), AcquireEr
         return Ok(());
     }
 
+    // A refresh starts before the credentials expire, so it is already late. A first login may be
+    // merely slow, and each command has one, so proceeding early would disable its limit.
+    let grace = if engine.store().has_logged_in() {
+        REFRESH_GRACE
+    } else if let Some(timeout) = request.draft.timeout {
+        login_timeout(timeout)
+    } else {
+        return engine.log_in(None).await;
+    };
+
     let outage = async {
-        engine.sleep(LOGIN_GRACE).await;
+        engine.sleep(grace).await;
         HealthWatch::start(engine).outage().await?;
         tracing::warn!(target: "sluice::client", outage = "login", "credential plugin {plugin} has not finished");
         Ok(())

@@ -313,6 +313,10 @@ impl Store for Connection {
         Ok(())
     }
 
+    fn has_logged_in(&self) -> bool {
+        self.requests.load(Ordering::Relaxed) > 0
+    }
+
     fn address(&self) -> Option<String> {
         Some(self.address.clone())
     }

@@ -275,6 +275,11 @@ impl Store for Cluster {
         }
     }
 
+    fn has_logged_in(&self) -> bool {
+        let credentials = self.identity.credentials();
+        credentials.is_none_or(|it| it.last().is_some())
+    }
+
     async fn user(&self) -> Result<String, StoreError> {
         self.identity.name().await
     }

@@ -199,6 +199,11 @@ pub trait Store: Debug + Send + Sync + 'static {
         Ok(())
     }
 
+    /// Returns whether this process has ever obtained credentials, even if they have expired.
+    fn has_logged_in(&self) -> bool {
+        self.pending_login().is_none()
+    }
+
     /// Returns the caller's authenticated user name. This is called before each new claim, so
     /// implementations should cache it.
     async fn user(&self) -> Result<String, StoreError>;

@@ -20,16 +20,33 @@ fn request(client: &Client) -> Request {
 /// Calls `test` with a new client, and with one whose credentials have expired.
 async fn with_plugin(runs: &[PluginRun], test: impl AsyncFn(Client, Instant)) {
     for is_refresh in [false, true] {
-        fastrand::seed(1);
-        let (client, expire) = client_with_plugin().unwrap();
-        if is_refresh {
-            drop(client.concurrency("l0").acquire().await.unwrap());
-        }
-        sleep(60 * SECOND).await;
-
-        expire(runs);
+        let client = logged_out_client(is_refresh, runs).await;
         test(client, Instant::now()).await;
     }
+}
+
+async fn logged_out_client(is_refresh: bool, runs: &[PluginRun]) -> Client {
+    fastrand::seed(1);
+    let (client, expire) = client_with_plugin().unwrap();
+    if is_refresh {
+        drop(client.concurrency("l0").acquire().await.unwrap());
+    }
+    sleep(60 * SECOND).await;
+
+    expire(runs);
+    client
+}
+
+/// Calls with `proceed`, and returns whether the limit was bypassed, and after how many seconds.
+async fn call_with_proceed(client: &Client, timeout_seconds: Option<u32>) -> (bool, u64) {
+    let request = request(client).if_unavailable(IfUnavailable::Proceed);
+    let started = Instant::now();
+    let slots = match timeout_seconds {
+        None => request.acquire().await.unwrap(),
+        Some(0) => request.try_acquire().await.unwrap(),
+        Some(seconds) => request.timeout(seconds * SECOND).acquire().await.unwrap(),
+    };
+    (slots.is_bypassed(), started.elapsed().as_secs())
 }
 
 #[tokio::test(start_paused = true)]
@@ -150,6 +167,36 @@ async fn proceed_waits_for_a_slow_login_but_not_for_a_hung_one() {
             );
         })
         .await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn proceed_is_limited_after_a_first_login_within_the_timeout() {
+    for (timeout, login_seconds) in [(Some(0), 59), (Some(30), 29), (Some(600), 599), (None, 900)] {
+        let login = (Duration::from_secs(login_seconds), Ok(()));
+        let client = logged_out_client(false, &[login]).await;
+        let outcome = call_with_proceed(&client, timeout).await;
+        assert_eq!(outcome, (false, login_seconds), "timeout {timeout:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn hung_first_login_proceeds_after_the_timeout() {
+    for (timeout, expected_seconds) in [(0, 65..67), (30, 35..37), (600, 605..607)] {
+        let client = logged_out_client(false, &[HUNG]).await;
+        let (is_bypassed, seconds) = call_with_proceed(&client, Some(timeout)).await;
+        assert!(is_bypassed, "timeout {timeout}");
+        assert!(expected_seconds.contains(&seconds), "{timeout}: {seconds}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn hung_refresh_proceeds_regardless_of_the_timeout() {
+    for timeout in [Some(0), Some(600), None] {
+        let client = logged_out_client(true, &[HUNG]).await;
+        let (is_bypassed, seconds) = call_with_proceed(&client, timeout).await;
+        assert!(is_bypassed, "timeout {timeout:?}");
+        assert!((10..12).contains(&seconds), "{timeout:?}: {seconds}");
     }
 }
 

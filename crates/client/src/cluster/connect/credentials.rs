@@ -318,7 +318,7 @@ impl Credentials {
     }
 
     /// Returns the latest credentials, even if they have expired.
-    pub(super) fn last(&self) -> Option<Arc<CachedCredentials>> {
+    pub(crate) fn last(&self) -> Option<Arc<CachedCredentials>> {
         self.inner().cached.clone()
     }
 
