@@ -8,7 +8,7 @@
 //! [`simulation`] models everything else: users, kubelets, the network and their faults.
 //!
 //! This crate never waits on real time, never opens a socket and is not published. `tests/` covers
-//! determinism, detection of seeded bugs and the server's contract.
+//! determinism and the detection of seeded bugs, and `../contract` the server's contract.
 
 pub mod batch;
 pub mod bugs;

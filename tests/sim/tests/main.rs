@@ -1,9 +1,7 @@
-//! The simulation's integration tests. They share one binary because the comparisons with a real
-//! server spend most of their time waiting.
+//! The simulation's integration tests.
 #![cfg(test)]
 
 mod bugs;
-mod contract;
 mod fleet;
 mod history;
 mod seeds;

@@ -3,6 +3,7 @@
 //! The same tests run against the model and a real control plane, so that simulation results carry
 //! over to the real server. Each test uses a [`Backend`], which provides a controller's transport
 //! and user operations.
+#![cfg(test)]
 
 use futures::StreamExt as _;
 use sluice::controller::transport::{Address, Failure, Kind, Object, Watched};
