@@ -30,6 +30,9 @@ const WITHOUT_PREFECT: [&str; 3] = [
     "--ignore=tests/test_causes.py",
 ];
 
+/// This test needs a back-off to reach the controller within 1.5 s, which a saturated machine can miss.
+const TIMED: &str = "test_back_offs_stop_queued_calls_and_overlap";
+
 fn pytest(requirements: &str) -> Command {
     let mut pytest = Command::new(environment(requirements).join("python"));
     pytest
@@ -72,7 +75,7 @@ fn embedded() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn control_plane() {
-    run_on_control_plane("cluster and not test_sdk_shared").await;
+    run_on_control_plane(&format!("cluster and not test_sdk_shared and not {TIMED}")).await;
 }
 
 /// Runs the tests that a `-k` expression selects.
@@ -161,6 +164,11 @@ fn programs_of(page: &str) -> Vec<PathBuf> {
 
 mod timed {
     use super::*;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn back_off_on_control_plane() {
+        run_on_control_plane(&format!("cluster and {TIMED}")).await;
+    }
 
     /// A slow API server would be another cause.
     #[tokio::test(flavor = "multi_thread")]
