@@ -19,7 +19,7 @@ use pyo3::types::PyTuple;
 
 use crate::cancel_on_loss;
 use crate::ready::{done, resolved};
-use crate::site::{Site, code_of, frame, in_destructor, line_of};
+use crate::site::{Site, code_of, frame, in_destructor, is_in_contextlib, line_of, warn};
 use crate::slots::Slots;
 use crate::thread_holds;
 use crate::with_blocks::{self, Entry};
@@ -36,10 +36,10 @@ struct Lookup {
 /// `stack.push(request)`, is not paired.
 #[derive(Clone, Copy, PartialEq)]
 enum LookupBy {
-    /// A `with` statement looks up `__exit__` on the instance, on the line that enters.
-    Statement { owner: usize, line: Option<i32> },
-    /// An exit stack looks up `__exit__` on the class, in the function that enters.
-    Stack { code: Option<usize> },
+    /// A lookup on an instance, at this line.
+    Instance { owner: usize, line: Option<i32> },
+    /// A lookup on the class, in this function.
+    Class { code: Option<usize> },
 }
 
 thread_local! {
@@ -52,9 +52,39 @@ fn next_id() -> u64 {
 }
 
 impl LookupBy {
-    fn stack(frame: &Bound<'_, PyAny>) -> Self {
+    fn class(frame: &Bound<'_, PyAny>) -> Self {
         let code = code_of(frame).map(|code| code.as_ptr().addr());
-        Self::Stack { code }
+        Self::Class { code }
+    }
+}
+
+impl Lookup {
+    /// Returns whether a `with` statement made this lookup: on the instance, at the line that enters.
+    fn is_by_statement(
+        &self,
+        owner: &Bound<'_, PyAny>,
+        frame: &Bound<'_, PyAny>,
+        site: &Site,
+    ) -> bool {
+        let statement = LookupBy::Instance {
+            owner: owner.as_ptr().addr(),
+            line: Some(site.line()),
+        };
+        self.frame == frame.as_ptr().addr() && self.by == statement
+    }
+
+    /// Returns whether the exit stack that enters from `frame` made this lookup.
+    fn is_by_stack(&self, entered: &Bound<'_, PyAny>, frame: &Bound<'_, PyAny>) -> bool {
+        match self.by {
+            // Since Python 3.15, `contextlib` makes the lookup in a nested call.
+            LookupBy::Instance { owner, .. } => {
+                owner == entered.as_ptr().addr() && is_in_contextlib(frame)
+            }
+            // Earlier versions and `unittest` make it in the function that enters.
+            LookupBy::Class { .. } => {
+                self.frame == frame.as_ptr().addr() && self.by == LookupBy::class(frame)
+            }
+        }
     }
 }
 
@@ -81,11 +111,11 @@ impl ExitDescriptor {
             id,
             frame: frame.as_ptr().addr(),
             by: match owner {
-                Some(owner) => LookupBy::Statement {
+                Some(owner) => LookupBy::Instance {
                     owner: owner.as_ptr().addr(),
                     line: line_of(&frame),
                 },
-                None => LookupBy::stack(&frame),
+                None => LookupBy::class(&frame),
             },
         }));
 
@@ -177,6 +207,21 @@ pub(crate) fn not_acquired(owner: &Bound<'_, PyAny>) -> PyErr {
     ))
 }
 
+fn warn_of_unpaired_stack(owner: &Bound<'_, PyAny>, is_async: bool) -> PyResult<()> {
+    let exit = owner.getattr(if is_async { "__aexit__" } else { "__exit__" })?;
+    // A subclass that overrides the method releases by caller on every interpreter.
+    if !exit.is_instance_of::<Exit>() {
+        return Ok(());
+    }
+
+    let message = format!(
+        "cannot pair {owner} with its exit stack on this version of Python, so closing the stack \
+         may release the slots of another block that entered the same object; create a separate \
+         request or lock for each stack, or upgrade Sluice"
+    );
+    warn(owner.py(), &message)
+}
+
 /// An acquisition that becomes an [`Entry`] when its slots are granted.
 pub(crate) struct Entering {
     id: u64,
@@ -205,24 +250,45 @@ impl Entering {
     }
 
     /// Starts a block. Must be the first step of `__enter__`, before other code can look up an `__exit__`.
-    pub(crate) fn block(owner: &Bound<'_, PyAny>, kind: OwnerKind, is_async: bool) -> Self {
-        Self::paired(owner, kind, is_async).unwrap_or_else(|| Self::unpaired(owner, is_async))
-    }
-
-    fn paired(owner: &Bound<'_, PyAny>, kind: OwnerKind, is_async: bool) -> Option<Self> {
+    ///
+    /// Warns if `contextlib` enters a block that cannot be paired. Fails if a filter turns that into an error.
+    pub(crate) fn block(
+        owner: &Bound<'_, PyAny>,
+        kind: OwnerKind,
+        is_async: bool,
+    ) -> PyResult<Self> {
         let py = owner.py();
-        let lookup = LOOKUP.take()?;
-        let frame = frame(py).filter(|frame| frame.as_ptr().addr() == lookup.frame)?;
+        let lookup = LOOKUP.take();
+        let Some(frame) = frame(py) else {
+            return Ok(Self::unpaired(owner, is_async));
+        };
 
         // A lock can be released inside its block, by any thread.
         let is_reserved = kind == OwnerKind::Request;
-        if let LookupBy::Stack { .. } = lookup.by {
-            let unpaired = Self::unpaired(owner, is_async);
+        if let Some(lookup) = lookup
+            && let Some(site) = Site::of(&frame)
+            && lookup.is_by_statement(owner, &frame, &site)
+        {
+            return Ok(Self {
+                id: lookup.id,
+                owner: owner.clone().unbind(),
+                frame: Some(lookup.frame),
+                site: Some(site),
+                is_reserved,
+                is_scoped: true,
+                is_async,
+            });
+        }
+
+        let unpaired = Self::unpaired(owner, is_async);
+        if let Some(lookup) = lookup
+            && lookup.is_by_stack(owner, &frame)
+        {
             // A stack that is discarded after `pop_all()` must release nothing. Only an asynchronous generator can be
             // destroyed without closing its stacks.
             let site = unpaired.site.as_ref();
             let is_scoped = site.is_some_and(|site| site.is_in_async_generator(py));
-            return (lookup.by == LookupBy::stack(&frame)).then_some(Self {
+            return Ok(Self {
                 id: lookup.id,
                 is_reserved,
                 is_scoped,
@@ -230,20 +296,10 @@ impl Entering {
             });
         }
 
-        let site = Site::of(&frame)?;
-        let statement = LookupBy::Statement {
-            owner: owner.as_ptr().addr(),
-            line: Some(site.line()),
-        };
-        (lookup.by == statement).then(|| Self {
-            id: lookup.id,
-            owner: owner.clone().unbind(),
-            frame: Some(lookup.frame),
-            site: Some(site),
-            is_reserved,
-            is_scoped: true,
-            is_async,
-        })
+        if is_in_contextlib(&frame) {
+            warn_of_unpaired_stack(owner, is_async)?;
+        }
+        Ok(unpaired)
     }
 
     /// Registers the granted slots. If this fails, nothing is registered.

@@ -42,7 +42,7 @@ impl LockBase {
     }
 
     fn __enter__(slf: &Bound<'_, Self>) -> PyResult<Option<Py<Slots>>> {
-        let entering = Entering::block(slf, OwnerKind::Lock, false);
+        let entering = Entering::block(slf, OwnerKind::Lock, false)?;
         Request::enter(&request(slf)?, &entering)
     }
 
@@ -55,7 +55,7 @@ impl LockBase {
     }
 
     fn __aenter__<'py>(slf: &Bound<'py, Self>) -> PyResult<Bound<'py, PyAny>> {
-        let entering = Entering::block(slf, OwnerKind::Lock, true);
+        let entering = Entering::block(slf, OwnerKind::Lock, true)?;
         Request::enter_async(&request(slf)?, entering)
     }
 

@@ -221,7 +221,7 @@ fn held(
 #[pymethods]
 impl Request {
     fn __enter__(slf: &Bound<'_, Self>) -> PyResult<Option<Py<Slots>>> {
-        Self::enter(slf, &Entering::block(slf, OwnerKind::Request, false))
+        Self::enter(slf, &Entering::block(slf, OwnerKind::Request, false)?)
     }
 
     #[classattr]
@@ -233,7 +233,7 @@ impl Request {
     }
 
     fn __aenter__<'py>(slf: &Bound<'py, Self>) -> PyResult<Bound<'py, PyAny>> {
-        Self::enter_async(slf, Entering::block(slf, OwnerKind::Request, true))
+        Self::enter_async(slf, Entering::block(slf, OwnerKind::Request, true)?)
     }
 
     #[classattr]

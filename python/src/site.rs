@@ -45,19 +45,24 @@ pub(crate) fn line_of(frame: &Bound<'_, PyAny>) -> Option<i32> {
     line.ok()?.extract().ok()
 }
 
-fn is_skipped(frame: &Bound<'_, PyAny>) -> PyResult<bool> {
+/// Returns whether the frame runs code of `contextlib`.
+pub(crate) fn is_in_contextlib(frame: &Bound<'_, PyAny>) -> bool {
+    is_in_any(frame, &["contextlib"]).unwrap_or(false)
+}
+
+fn is_in_any(frame: &Bound<'_, PyAny>, packages: &[&str]) -> PyResult<bool> {
     let py = frame.py();
     let globals = frame.getattr(intern!(py, "f_globals"))?;
     let module = globals.get_item(intern!(py, "__name__"))?;
     let package = module.cast::<PyString>()?.to_str()?.split('.').next();
-    Ok(package.is_some_and(|package| SKIPPED.contains(&package)))
+    Ok(package.is_some_and(|package| packages.contains(&package)))
 }
 
 /// Returns the application's innermost frame and its `stacklevel`.
 fn application_frame(py: Python<'_>) -> Option<(Bound<'_, PyAny>, i32)> {
     let mut frame = frame(py)?;
     let mut level = 1;
-    while is_skipped(&frame).unwrap_or(false)
+    while is_in_any(&frame, &SKIPPED).unwrap_or(false)
         && let Some(caller) = caller_of(&frame)
     {
         frame = caller;

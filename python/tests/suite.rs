@@ -18,7 +18,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use cluster::Cluster;
-use environment::{PACKAGE, SITE, environment, run};
+use environment::{PACKAGE, SITE, environment, minimal_environment, run};
 
 /// Runs tests in parallel, since many of them wait. Idle workers steal tests that have not started.
 const PARALLEL: [&str; 4] = ["-n", "6", "--dist", "worksteal"];
@@ -33,8 +33,15 @@ const WITHOUT_PREFECT: [&str; 3] = [
 /// This test needs a back-off to reach the controller within 1.5 s, which a saturated machine can miss.
 const TIMED: &str = "test_back_offs_stop_queued_calls_and_overlap";
 
+/// The supported versions of CPython, oldest first.
+const VERSIONS: [&str; 5] = ["3.11", "3.12", "3.13", "3.14", "3.15"];
+
 fn pytest(requirements: &str) -> Command {
-    let mut pytest = Command::new(environment(requirements).join("python"));
+    pytest_in(&environment(requirements))
+}
+
+fn pytest_in(bin: &Path) -> Command {
+    let mut pytest = Command::new(bin.join("python"));
     pytest
         .args(["-m", "pytest", "-q", "-p", "no:cacheprovider"])
         .args(["-p", "sluice.pytest_plugin"])
@@ -71,6 +78,20 @@ fn embedded() {
         .args(WITHOUT_PREFECT)
         .args(["-k", "not cluster"])
         .args(PARALLEL)));
+}
+
+/// Runs the tests that depend on the interpreter's internals. One build serves every version.
+fn check_blocks_on(version: &str) {
+    show(&run(pytest_in(&minimal_environment(version))
+        .args(["tests/test_blocks.py", "tests/test_collection.py"])
+        .args(["-k", "not cluster"])));
+}
+
+#[test]
+fn blocks_on_the_oldest_and_the_newest_python() {
+    let [oldest, .., newest] = VERSIONS;
+    check_blocks_on(oldest);
+    check_blocks_on(newest);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -182,6 +203,12 @@ mod timed {
 
 mod long {
     use super::*;
+
+    #[test]
+    fn blocks_on_each_python_in_between() {
+        let [_, between @ .., _] = VERSIONS;
+        between.into_iter().for_each(check_blocks_on);
+    }
 
     /// The ordinary tier runs these on the embedded store, and their Rust versions on a control plane.
     #[tokio::test(flavor = "multi_thread")]

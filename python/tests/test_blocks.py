@@ -58,6 +58,28 @@ def test_another_task_closes_an_exit_stack(block: Any) -> None:
     asyncio.run(main())
 
 
+def test_exit_stack_that_cannot_be_paired_warns(local: sluice.Client, key: str, block: Any) -> None:
+    # A future `contextlib` that looks up `__exit__` only when its stack closes.
+    enter = eval("lambda block: block.__enter__()", {"__name__": "contextlib"})
+    with pytest.warns(RuntimeWarning, match="cannot pair .* with its exit stack") as warned:
+        slots = enter(block)
+    assert [warning.filename for warning in warned] == [__file__]
+    block.__exit__(None, None, None)
+    assert states([slots]) == "r"
+
+    # These tests turn warnings into errors.
+    with pytest.raises(RuntimeWarning):
+        enter(block)
+    wait_for_usage(local, key, 0, 0)
+
+
+def test_exit_stack_accepts_an_overridden_exit(local: sluice.Client, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(sluice.Lock, "__exit__", lambda lock, *_: lock.release())
+    with ExitStack() as stack:
+        slots = stack.enter_context(sluice.lock("schema"))
+    assert states([slots]) == "r"
+
+
 def test_direct_exit_prefers_the_entry_of_its_thread(block: Any) -> None:
     with ThreadPoolExecutor(1) as one, ThreadPoolExecutor(1) as two:
         slots = [thread.submit(block.__enter__).result(TIMEOUT) for thread in (one, two)]

@@ -79,19 +79,34 @@ fn copy(from: &Path, to: &Path) {
 /// environments.
 static CREATION: Mutex<()> = Mutex::new(());
 
-/// Returns the `bin` directory of an environment with these requirements. The environment is
-/// cached, and rebuilt when they change.
+/// Returns the `bin` directory of an environment with these requirements.
 pub(crate) fn environment(requirements: &str) -> PathBuf {
+    let name = requirements.trim_end_matches(".txt");
+    create(name, INTERPRETER.as_ref(), &["--requirement"], requirements)
+}
+
+/// Returns the `bin` directory of an environment with a minor version of CPython, and only the
+/// packages that the tests of blocks need.
+pub(crate) fn minimal_environment(version: &str) -> PathBuf {
+    let python = sluice_testenv::assets::python(version).unwrap_or_else(|error| panic!("{error}"));
+    let install = ["pytest", "uvloop", "--constraint"];
+    create(version, &python, &install, "requirements.txt")
+}
+
+/// Creates an environment unless it is cached. `install` has the arguments of `pip install` that
+/// precede the file `requirements`.
+fn create(name: &str, python: &Path, install: &[&str], requirements: &str) -> PathBuf {
     let _guard = CREATION.lock().unwrap_or_else(PoisonError::into_inner);
-    let wanted = Path::new(PACKAGE).join("tests").join(requirements);
-    let wanted = fs::read_to_string(wanted).unwrap() + &INTERPRETER;
-    let directory = FOLDER.0.join(requirements.trim_end_matches(".txt"));
+    let requirements = Path::new(PACKAGE).join("tests").join(requirements);
+    let pins = fs::read_to_string(&requirements).unwrap();
+    let wanted = format!("{pins}{python:?} {install:?}");
+    let directory = FOLDER.0.join(name);
     let stamp = directory.join("made-of.txt");
     let bin = directory.join("bin");
     if fs::read_to_string(&stamp).is_ok_and(|stamp| stamp == wanted) {
         return bin;
     }
-    run(Command::new(&*INTERPRETER)
+    run(Command::new(python)
         .args(["-m", "venv", "--clear"])
         .arg(&directory));
     run(Command::new(bin.join("python"))
@@ -104,8 +119,8 @@ pub(crate) fn environment(requirements: &str) -> PathBuf {
             "--no-compile",
             "--disable-pip-version-check",
         ])
-        .arg("--requirement")
-        .arg(Path::new(PACKAGE).join("tests").join(requirements)));
+        .args(install)
+        .arg(requirements));
     fs::write(stamp, wanted).unwrap();
     bin
 }

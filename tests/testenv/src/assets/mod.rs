@@ -149,6 +149,29 @@ pub async fn helm_version(version: &'static str) -> Result<PathBuf> {
     found.await.map(|directory| directory.join("helm"))
 }
 
+/// Finds a minor version of CPython, such as `3.15`: on the `PATH`, or else with micromamba.
+///
+/// # Errors
+/// When that version is not on the `PATH`, and micromamba is missing or fails.
+pub fn python(version: &str) -> Result<PathBuf> {
+    let program = format!("python{version}");
+    if tool::succeeds(&program, "-cimport venv, ensurepip") {
+        return Ok(program.into());
+    }
+
+    let key = format!("python-{version}-package");
+    if conda::existing(&key)?.is_none() && !conda::is_installed() {
+        return Err(Error::because(
+            format!("find {program}"),
+            "install it with its module venv, or install micromamba",
+        ));
+    }
+    // Free-threaded builds do not support the stable ABI.
+    let abi = format!("python_abi={version}=*_cp{}", version.replace('.', ""));
+    let directory = conda::install(&key, &[&format!("python={version}"), &abi])?;
+    Ok(directory.join(program))
+}
+
 /// Obtains the control plane and Helm. A test calls this before it starts any deadline, because a build takes minutes and uses
 /// every core.
 ///
