@@ -75,6 +75,24 @@ const PACKAGES: [(&str, &str); 5] = [
     ("sluice-bridge", "crates/bridge"),
 ];
 
+/// An application can have only one of a crate's compatible versions, so an upper bound would block its updates.
+#[test]
+fn published_packages_accept_every_compatible_dependency() {
+    let mut metadata = Command::new(env!("CARGO"));
+    metadata.args(["metadata", "--no-deps", "--format-version=1"]);
+    let metadata: Value = serde_json::from_slice(&run(metadata.current_dir(repository()))).unwrap();
+    let packages = metadata["packages"].as_array().unwrap();
+
+    for (name, _) in PACKAGES {
+        let package = packages.iter().find(|it| it["name"] == name).unwrap();
+        for dependency in package["dependencies"].as_array().unwrap() {
+            let is_ours = dependency["path"].is_string();
+            let is_compatible_range = dependency["req"].as_str().unwrap().starts_with('^');
+            assert!(is_ours || is_compatible_range, "{name}: {dependency}");
+        }
+    }
+}
+
 /// Approximates `docker build` without Docker: Cargo can load the workspace from the build context, and every included file is
 /// present. The Dockerfile copies the whole context, so that it does not have to list directories.
 #[test]
