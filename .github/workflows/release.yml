@@ -14,6 +14,7 @@ jobs:
     runs-on: ubuntu-24.04
     steps:
     - uses: actions/checkout@v4
+    - run: rustup toolchain install
     - run: release/check "$GITHUB_REF_NAME" "$REGISTRY"
 
   binary:
