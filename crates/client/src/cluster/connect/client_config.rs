@@ -54,7 +54,7 @@ pub(super) fn configuration(cluster: &Cluster, user: AuthInfo) -> Result<Config,
     }
 
     config.proxy_url = match &cluster.proxy_url {
-        Some(proxy) => Some(proxy_url(proxy)?),
+        Some(proxy) => Some(proxy_url("proxy-url", proxy)?),
         None => proxy_of_environment(&url, &|name| std::env::var(name).ok())?,
     };
 
@@ -109,14 +109,15 @@ fn authority(cluster: &Cluster) -> Result<Option<Vec<Vec<u8>>>, String> {
     Ok(Some(plain.collect()))
 }
 
-fn proxy_url(text: &str) -> Result<Uri, String> {
+/// Parses the URL of a proxy. An error names its `source` instead of the URL, which can contain a password.
+fn proxy_url(source: &str, text: &str) -> Result<Uri, String> {
     let url = text
         .parse::<Uri>()
-        .map_err(|why| format!("proxy-url {text}: {why}"))?;
+        .map_err(|why| format!("invalid {source}: {why}"))?;
     match url.scheme_str() {
-        Some("http" | "https" | "socks5") => Ok(url),
+        Some("http" | "https" | "socks5" | "socks5h") => Ok(url),
         _ => Err(format!(
-            "proxy-url {text}: must start with http://, https:// or socks5://"
+            "invalid {source}: must start with http://, https://, socks5:// or socks5h://"
         )),
     }
 }
@@ -131,9 +132,9 @@ fn proxy_of_environment(
         let non_empty = |name: &str| variable(name).filter(|text| !text.is_empty());
         non_empty(name).or_else(|| non_empty(&name.to_lowercase()))
     };
-    let named = match server.scheme_str() {
-        Some("https") => lookup("HTTPS_PROXY"),
-        _ => lookup("HTTP_PROXY"),
+    let source = match server.scheme_str() {
+        Some("https") => "HTTPS_PROXY",
+        _ => "HTTP_PROXY",
     };
 
     let host = server.host().unwrap_or_default();
@@ -142,7 +143,7 @@ fn proxy_of_environment(
     if is_local {
         return Ok(None);
     }
-    let Some(proxy) = named else {
+    let Some(proxy) = lookup(source) else {
         return Ok(None);
     };
 
@@ -162,9 +163,9 @@ fn proxy_of_environment(
     }
 
     if proxy.contains("://") {
-        proxy_url(&proxy).map(Some)
+        proxy_url(source, &proxy).map(Some)
     } else {
-        proxy_url(&format!("http://{proxy}")).map(Some)
+        proxy_url(source, &format!("http://{proxy}")).map(Some)
     }
 }
 
@@ -299,7 +300,7 @@ mod tests {
             (json!({}), "no server"),
             (
                 json!({"server": "https://a", "proxy-url": "ftp://b"}),
-                "proxy-url ftp://b",
+                "invalid proxy-url: must start with",
             ),
             (
                 json!({"server": "https://a", "certificate-authority": "/none"}),
@@ -361,6 +362,27 @@ mod tests {
         assert_eq!(proxy("http://api.example:8080", ""), None);
         assert_eq!(proxy("https://192.0.2.1", "*"), None);
         assert_eq!(proxy("https://[fd00::1]", "localhost, *"), None);
+    }
+
+    #[test]
+    fn proxy_is_accepted_or_rejected_without_its_password() {
+        let server = Uri::from_static("https://api.example");
+        for scheme in ["http", "https", "socks5", "socks5h", "socks4"] {
+            let url = format!("{scheme}://me:secret@proxy.example:1080/");
+            let variable = |name: &str| (name == "HTTPS_PROXY").then(|| url.clone());
+            let cluster = json!({"server": server.to_string(), "proxy-url": url});
+            let from_kubeconfig = build(cluster, json!({})).map(|config| config.proxy_url);
+            for proxy in [from_kubeconfig, proxy_of_environment(&server, &variable)] {
+                if scheme == "socks4" {
+                    assert!(!proxy.unwrap_err().contains("secret"));
+                } else {
+                    assert_eq!(proxy.unwrap().unwrap().to_string(), url);
+                }
+            }
+        }
+
+        let malformed = proxy_url("proxy-url", "http://me:a secret@proxy.example");
+        assert!(!malformed.unwrap_err().contains("secret"));
     }
 
     #[test]
