@@ -17,7 +17,7 @@ jobs:
     - uses: actions/checkout@v4
     - uses: actions/setup-go@v5
       with: {go-version-file: tests/testenv/controlplane/go.mod, cache: false}
-    # Without it, `tests/run` would build Helm from source.
+    # Installs Helm and the tested versions of Python.
     - uses: mamba-org/setup-micromamba@v2
       with: {init-shell: none}
     # The test control plane and Helm are built once and kept.
@@ -41,6 +41,8 @@ jobs:
     - uses: actions/checkout@v4
     - uses: actions/setup-go@v5
       with: {go-version-file: tests/testenv/controlplane/go.mod, cache: false}
+    - uses: mamba-org/setup-micromamba@v2
+      with: {init-shell: none}
     - uses: actions/cache@v4
       with:
         path: |
@@ -100,7 +102,7 @@ jobs:
     - uses: actions/checkout@v4
     - run: rustup toolchain install && cargo install mdbook --version 0.5.2 --locked
     - run: release/site
-  # The code that only macOS compiles, and the release scripts with Bash 3.2 and BSD tools.
+  # The README's two commands with the real download, the code that only macOS compiles, and the release scripts with Bash 3.2 and BSD tools.
   macos:
     runs-on: macos-15
     timeout-minutes: 90
@@ -108,7 +110,9 @@ jobs:
     - uses: actions/checkout@v4
     - run: rustup toolchain install
     - run: cargo clippy --locked --package kube-sluice --bin sluice -- -D warnings
-    - run: "cargo test --locked --lib --package kube-sluice -- --include-ignored cli::acquisition:: cli::process:: cli::commands::run::"
+    - run: cargo run --example demo
+    - run: cargo test
+    - run: "cargo test --lib -- --ignored cli::process::"
     - run: release/binary aarch64-apple-darwin
     - run: release/wheel aarch64-apple-darwin
   # The image and the chart on real nodes. The runner has Docker, kind, kubectl and Helm.

@@ -133,6 +133,8 @@ async fn respond(rules: &PodRules, request: Request<Incoming>) -> Response<Full<
     response
 }
 
+// Only Linux can shut down a listening socket.
+#[cfg(target_os = "linux")]
 #[cfg(test)]
 mod tests {
     use std::net::Shutdown;
