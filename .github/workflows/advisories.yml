@@ -9,6 +9,6 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 15
     steps:
-    - uses: actions/checkout@v4
+    - uses: actions/checkout@v7
     - run: rustup toolchain install
     - run: .ci/advisories

@@ -14,14 +14,14 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 150
     steps:
-    - uses: actions/checkout@v4
-    - uses: actions/setup-go@v5
+    - uses: actions/checkout@v7
+    - uses: actions/setup-go@v7
       with: {go-version-file: tests/testenv/controlplane/go.mod, cache: false}
     # Installs Helm and the tested versions of Python.
-    - uses: mamba-org/setup-micromamba@v2
+    - uses: mamba-org/setup-micromamba@v3
       with: {init-shell: none}
     # The test control plane and Helm are built once and kept.
-    - uses: actions/cache@v4
+    - uses: actions/cache@v6
       with:
         path: |
           ~/.cache/sluice-testenv
@@ -38,12 +38,12 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 150
     steps:
-    - uses: actions/checkout@v4
-    - uses: actions/setup-go@v5
+    - uses: actions/checkout@v7
+    - uses: actions/setup-go@v7
       with: {go-version-file: tests/testenv/controlplane/go.mod, cache: false}
-    - uses: mamba-org/setup-micromamba@v2
+    - uses: mamba-org/setup-micromamba@v3
       with: {init-shell: none}
-    - uses: actions/cache@v4
+    - uses: actions/cache@v6
       with:
         path: |
           ~/.cache/sluice-testenv
@@ -58,11 +58,11 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 90
     steps:
-    - uses: actions/checkout@v4
+    - uses: actions/checkout@v7
       with: {fetch-depth: 0}
-    - uses: actions/setup-go@v5
+    - uses: actions/setup-go@v7
       with: {go-version-file: tests/testenv/controlplane/go.mod, cache: false}
-    - uses: actions/cache@v4
+    - uses: actions/cache@v6
       with:
         path: |
           ~/.cache/sluice-testenv
@@ -80,10 +80,10 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 90
     steps:
-    - uses: actions/checkout@v4
-    - uses: actions/setup-go@v5
+    - uses: actions/checkout@v7
+    - uses: actions/setup-go@v7
       with: {go-version-file: tests/testenv/controlplane/go.mod, cache: false}
-    - uses: actions/cache@v4
+    - uses: actions/cache@v6
       with:
         path: |
           ~/.cache/sluice-testenv
@@ -99,7 +99,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 30
     steps:
-    - uses: actions/checkout@v4
+    - uses: actions/checkout@v7
     - run: rustup toolchain install && cargo install mdbook --version 0.5.2 --locked
     - run: release/site
   # The README's two commands with the real download, the code that only macOS compiles, and the release scripts with Bash 3.2 and BSD tools.
@@ -107,7 +107,7 @@ jobs:
     runs-on: macos-15
     timeout-minutes: 90
     steps:
-    - uses: actions/checkout@v4
+    - uses: actions/checkout@v7
     - run: rustup toolchain install
     - run: cargo clippy --locked --package kube-sluice --bin sluice -- -D warnings
     - run: cargo run --example demo
@@ -120,8 +120,8 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 90
     steps:
-    - uses: actions/checkout@v4
-    - uses: actions/setup-go@v5
+    - uses: actions/checkout@v7
+    - uses: actions/setup-go@v7
       with: {go-version-file: tests/testenv/controlplane/go.mod, cache: false}
     - run: sudo apt-get update && sudo apt-get install --yes busybox-static musl-tools
     - run: rustup toolchain install && rustup target add x86_64-unknown-linux-musl
@@ -131,15 +131,15 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 60
     steps:
-    - uses: actions/checkout@v4
+    - uses: actions/checkout@v7
     - run: .ci/readme
   # A release to a registry on the runner, and an installation from it.
   rehearsal:
     runs-on: ubuntu-24.04
     timeout-minutes: 90
     steps:
-    - uses: actions/checkout@v4
-    - uses: actions/setup-go@v5
+    - uses: actions/checkout@v7
+    - uses: actions/setup-go@v7
       with: {go-version-file: tests/testenv/controlplane/go.mod, cache: false}
     - run: sudo apt-get update && sudo apt-get install --yes busybox-static musl-tools
     - run: rustup toolchain install && rustup target add x86_64-unknown-linux-musl

@@ -13,7 +13,7 @@ jobs:
   check:
     runs-on: ubuntu-24.04
     steps:
-    - uses: actions/checkout@v4
+    - uses: actions/checkout@v7
     - run: rustup toolchain install
     - run: release/check "$GITHUB_REF_NAME" "$REGISTRY"
 
@@ -28,12 +28,12 @@ jobs:
         - {runner: macos-15, target: x86_64-apple-darwin}
     runs-on: ${{ matrix.runner }}
     steps:
-    - uses: actions/checkout@v4
+    - uses: actions/checkout@v7
     - if: runner.os == 'Linux'
       run: sudo apt-get update && sudo apt-get install --yes musl-tools
     - run: rustup toolchain install && rustup target add ${{ matrix.target }}
     - run: release/binary ${{ matrix.target }}
-    - uses: actions/upload-artifact@v4
+    - uses: actions/upload-artifact@v7
       with: {name: "${{ matrix.target }}", path: dist, if-no-files-found: error}
 
   # The package for Python, for the same platforms.
@@ -50,10 +50,10 @@ jobs:
         - {runner: macos-15, target: x86_64-apple-darwin}
     runs-on: ${{ matrix.runner }}
     steps:
-    - uses: actions/checkout@v4
+    - uses: actions/checkout@v7
     - run: rustup toolchain install && rustup target add ${{ matrix.target }}
     - run: release/wheel ${{ matrix.target }}
-    - uses: actions/upload-artifact@v4
+    - uses: actions/upload-artifact@v7
       with: {name: "wheel-${{ matrix.target }}", path: dist, if-no-files-found: error}
 
   publish:
@@ -68,8 +68,8 @@ jobs:
       REGISTRY_USER: ${{ secrets.REGISTRY_USER || github.actor }}
       REGISTRY_PASSWORD: ${{ secrets.REGISTRY_PASSWORD || github.token }}
     steps:
-    - uses: actions/checkout@v4
-    - uses: actions/download-artifact@v4
+    - uses: actions/checkout@v7
+    - uses: actions/download-artifact@v8
       with: {path: dist, merge-multiple: true}
     - uses: sigstore/cosign-installer@v4.1.2
     # release/sbom runs Cargo.
@@ -85,9 +85,9 @@ jobs:
     permissions: {contents: read, pages: write, id-token: write}
     environment: github-pages
     steps:
-    - uses: actions/checkout@v4
+    - uses: actions/checkout@v7
     - run: rustup toolchain install && cargo install mdbook --version 0.5.2 --locked
     - run: release/site "$GITHUB_REF_NAME"
-    - uses: actions/upload-pages-artifact@v3
+    - uses: actions/upload-pages-artifact@v5
       with: {path: target/site}
-    - uses: actions/deploy-pages@v4
+    - uses: actions/deploy-pages@v5
