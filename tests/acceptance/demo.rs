@@ -20,6 +20,8 @@ use crate::namespace::TIMEOUT;
 const DEMO_TIMEOUT: Duration = Duration::from_secs(300);
 /// The only programs on the demo's `PATH`.
 const TOOLS: [&str; 5] = ["curl", "dirname", "gzip", "sh", "tar"];
+/// A proxy that refuses every connection. Loopback requests must not use it.
+const CLOSED_PROXY: &str = "http://127.0.0.1:1";
 
 /// A machine with only [`TOOLS`], and a server for the archive.
 struct Machine {
@@ -29,8 +31,8 @@ struct Machine {
 }
 
 impl Machine {
-    /// The server sends `response`, and then closes the connection. If that is empty, it never responds.
-    fn new(response: Vec<u8>, archive: &[u8]) -> Self {
+    /// The server sends `response` after `delay`, and then closes the connection.
+    fn new(response: Vec<u8>, delay: Duration, archive: &[u8]) -> Self {
         let home = tempfile::tempdir().unwrap();
         fs::create_dir(home.path().join("bin")).unwrap();
         let path = std::env::var_os("PATH").unwrap();
@@ -41,7 +43,7 @@ impl Machine {
         }
 
         let response = Arc::new(response);
-        let server = Listener::start(move |client| respond(client, Arc::clone(&response)));
+        let server = Listener::start(move |client| respond(client, Arc::clone(&response), delay));
         Self {
             home,
             server: server.unwrap(),
@@ -58,6 +60,8 @@ impl Machine {
             .env("PATH", self.home.path().join("bin"))
             .env("SLUICE_TESTENV_ARCHIVE_URL", url)
             .env("SLUICE_TESTENV_ARCHIVE_SHA512", &self.sha512)
+            .envs(["HTTPS_PROXY", "http_proxy", "ALL_PROXY"].map(|name| (name, CLOSED_PROXY)))
+            .env("NO_PROXY", "*.corp.example,")
             .kill_on_drop(true);
         command
     }
@@ -71,14 +75,12 @@ impl Machine {
     }
 }
 
-async fn respond(mut client: TcpStream, response: Arc<Vec<u8>>) {
+async fn respond(mut client: TcpStream, response: Arc<Vec<u8>>, delay: Duration) {
     let mut request = Vec::new();
     while !request.ends_with(b"\r\n\r\n") {
         request.push(client.read_u8().await.unwrap());
     }
-    if response.is_empty() {
-        std::future::pending::<()>().await;
-    }
+    tokio::time::sleep(delay).await;
     client.write_all(&response).await.unwrap();
 }
 
@@ -120,7 +122,7 @@ fn demo() -> PathBuf {
 #[ignore = "needs the pinned Kubernetes; tests/run runs it"]
 async fn kept_cluster_from_the_archive_queues_the_gpu_example() {
     let archive = archive(&["etcd", "kube-apiserver", "kubectl"]).await;
-    let machine = Machine::new(success(&archive), &archive);
+    let machine = Machine::new(success(&archive), Duration::ZERO, &archive);
     let mut command = machine.command(demo());
     let mut demo = command
         .arg("--keep")
@@ -193,19 +195,39 @@ async fn failed_download_falls_through_to_go_and_caches_nothing() {
         (success(&incomplete), &complete, "its SHA-512 is"),
         (success(half), half, "tar:"),
         (success(&incomplete), &incomplete, "has no kube-apiserver"),
-        (Vec::new(), &complete, "curl: (28)"),
     ] {
-        let machine = Machine::new(response, expected_archive);
-        let go = "#!/bin/sh\necho \"go $1 was called\"; [ \"$1\" = version ]\n";
-        write_script(&machine.home.path().join("bin/go"), go).unwrap();
+        let machine = Machine::new(response, Duration::ZERO, expected_archive);
+        assert_falls_through(&machine, cause).await;
+    }
+}
 
-        let output = timeout(TIMEOUT, machine.command(demo()).output()).await;
-        let output = output.unwrap().unwrap();
-        let stderr = String::from_utf8(output.stderr).unwrap();
-        assert_eq!(output.status.code(), Some(1), "{stderr}");
-        for expected in [cause, "go build was called", "no control plane"] {
-            assert!(stderr.contains(expected), "{expected}: {stderr}");
-        }
-        assert_eq!(machine.cached_archives(), [""; 0], "{cause}");
+async fn assert_falls_through(machine: &Machine, cause: &str) {
+    let go = "#!/bin/sh\necho \"go $1 was called\"; [ \"$1\" = version ]\n";
+    write_script(&machine.home.path().join("bin/go"), go).unwrap();
+
+    let output = timeout(TIMEOUT, machine.command(demo()).output()).await;
+    let output = output.unwrap().unwrap();
+    let stderr = String::from_utf8(output.stderr).unwrap();
+    assert_eq!(output.status.code(), Some(1), "{stderr}");
+    for expected in [cause, "go build was called", "no control plane"] {
+        assert!(stderr.contains(expected), "{expected}: {stderr}");
+    }
+    assert_eq!(machine.cached_archives(), [""; 0], "{cause}");
+}
+
+mod long {
+    use super::*;
+
+    #[tokio::test]
+    #[ignore = "is slow; .ci/long runs it"]
+    async fn download_survives_a_stall_of_30_seconds_but_not_a_silent_server() {
+        // The missing program is detected only after a complete download.
+        let archive = archive(&["etcd", "kubectl"]).await;
+        let slow = Machine::new(success(&archive), Duration::from_secs(30), &archive);
+        let silent = Machine::new(success(&archive), DEMO_TIMEOUT, &archive);
+        tokio::join!(
+            assert_falls_through(&slow, "has no kube-apiserver"),
+            assert_falls_through(&silent, "curl: (28)"),
+        );
     }
 }

@@ -2,8 +2,6 @@
 
 use std::path::Path;
 
-use kube::Config;
-use kube::config::{KubeConfigOptions, Kubeconfig};
 use sluice::controller::{self, KubeTransport};
 use tokio::sync::watch;
 
@@ -19,8 +17,7 @@ pub(crate) async fn run_controller(
     kubeconfig: &Path,
     stop: watch::Receiver<bool>,
 ) -> Result<(), ControllerError> {
-    let kubeconfig = Kubeconfig::read_from(kubeconfig)?;
-    let config = Config::from_custom_kubeconfig(kubeconfig, &KubeConfigOptions::default()).await?;
+    let config = sluice::client::configuration_of(Some(kubeconfig), None).await?;
     let (client, clock) = sluice::client::connect_with(config)?;
     let settings = controller::Config {
         namespaces: Vec::new(),

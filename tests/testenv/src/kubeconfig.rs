@@ -7,9 +7,10 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use kube::Config;
 use kube::config::{
-    AuthInfo, Cluster, Context, KubeConfigOptions, Kubeconfig, NamedAuthInfo, NamedCluster,
-    NamedContext,
+    AuthInfo, Cluster, Context, Kubeconfig, NamedAuthInfo, NamedCluster, NamedContext,
 };
+use rustls_pki_types::CertificateDer;
+use rustls_pki_types::pem::PemObject as _;
 
 use crate::error::{Error, Result};
 use crate::pki::Identity;
@@ -80,15 +81,26 @@ pub(crate) fn write(path: &Path, kubeconfig: &Kubeconfig) -> Result<()> {
 }
 
 /// Returns a client configuration without automatic retries, so that a test observes every response.
-pub(crate) async fn config(user: &str, kubeconfig: Kubeconfig) -> Result<Config> {
-    let mut config = Config::from_custom_kubeconfig(kubeconfig, &KubeConfigOptions::default())
-        .await
-        .map_err(|error| Error::Kubeconfig {
-            user: user.to_owned(),
-            reason: error.to_string(),
-        })?;
+pub(crate) fn config(user: &str, kubeconfig: Kubeconfig) -> Result<Config> {
+    let mut config = direct_config(kubeconfig).ok_or_else(|| Error::Kubeconfig {
+        user: user.to_owned(),
+        reason: "expected a server, a certificate authority and a user".to_owned(),
+    })?;
     config.default_retry = false;
     config.read_timeout = Some(Duration::from_secs(READ_SECONDS));
     config.reset_reader_on_write = true;
     Ok(config)
+}
+
+/// Converts a result of [`kubeconfig`]. kube's own conversion applies `HTTPS_PROXY` even to loopback addresses, and rejects
+/// common forms of `NO_PROXY`.
+fn direct_config(mut kubeconfig: Kubeconfig) -> Option<Config> {
+    let cluster = kubeconfig.clusters.pop()?.cluster?;
+    let pem = STANDARD.decode(cluster.certificate_authority_data?).ok()?;
+    let authority = CertificateDer::from_pem_slice(&pem).ok()?;
+
+    let mut config = Config::new(cluster.server?.parse().ok()?);
+    config.root_cert = Some(vec![authority.to_vec()]);
+    config.auth_info = kubeconfig.auth_infos.pop()?.auth_info?;
+    Some(config)
 }

@@ -44,6 +44,7 @@ impl Harness {
             .await
             .unwrap();
         config.default_retry = false;
+        config.proxy_url = None;
         let client = Client::try_from(config).unwrap();
         Self {
             proxied: Api::namespaced(client, "default"),

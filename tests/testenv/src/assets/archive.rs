@@ -3,6 +3,7 @@
 //! `tests/acceptance/demo.rs` tests this module against a loopback server.
 
 use std::fs::{self, File};
+use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
@@ -16,8 +17,9 @@ const RELEASES: &str = "https://github.com/kubernetes-sigs/controller-tools/rele
 
 /// The size limit of an archive, in bytes.
 const MAX_BYTES: u64 = 1 << 30;
-/// How long a connection attempt, or a transfer below [`MIN_BYTES_PER_SECOND`], may last.
-const STALL_SECONDS: u64 = 5;
+/// How long a connection attempt, or a transfer below [`MIN_BYTES_PER_SECOND`], may last. A proxy that scans
+/// the file can take half a minute to respond.
+const STALL_SECONDS: u64 = 45;
 const MIN_BYTES_PER_SECOND: u64 = 10_000;
 /// The length of a SHA-512 digest, in hexadecimal digits.
 const DIGEST_LENGTH: usize = 128;
@@ -106,7 +108,11 @@ impl Archive {
 
     fn unpack_into(&self, directory: &Path) -> std::io::Result<()> {
         let file = directory.join("archive.tar.gz");
-        run(Command::new("curl")
+        let mut curl = Command::new("curl");
+        if is_loopback(&self.url) {
+            curl.args(["--noproxy", "*"]);
+        }
+        run(curl
             .args(["--fail", "--location", "--silent", "--show-error"])
             .args(["--connect-timeout", &STALL_SECONDS.to_string()])
             .args(["--speed-time", &STALL_SECONDS.to_string()])
@@ -136,6 +142,15 @@ impl Archive {
         }
         fs::remove_file(file)
     }
+}
+
+fn is_loopback(url: &str) -> bool {
+    let url = url.parse::<http::Uri>().unwrap_or_default();
+    let host = url.host().unwrap_or_default().trim_matches(['[', ']']);
+    host == "localhost"
+        || host
+            .parse()
+            .is_ok_and(|address: IpAddr| address.is_loopback())
 }
 
 /// Runs a tool to completion. An error contains its stderr.

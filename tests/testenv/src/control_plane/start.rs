@@ -46,7 +46,7 @@ impl ControlPlane {
             fsync: options.fsync,
         };
         let pki = Pki::create(directory.path())?;
-        let admin = write_kubeconfigs(&layout, &pki).await?;
+        let admin = write_kubeconfigs(&layout, &pki)?;
         let plane = Self {
             processes: processes(&programs, &layout, &options)?,
             programs,
@@ -148,7 +148,7 @@ fn older_apiserver(component: Component, options: &Options) -> Option<Program> {
 }
 
 /// Writes the kubeconfigs for the components and the admin, and returns the admin's configuration.
-async fn write_kubeconfigs(layout: &Layout, pki: &Pki) -> Result<kube::Config> {
+fn write_kubeconfigs(layout: &Layout, pki: &Pki) -> Result<kube::Config> {
     let write = |file: &str, user: &str, group: Option<&str>| -> Result<_> {
         let identity = kubeconfig::by_certificate(&pki.client(user, group)?);
         let url = layout.apiserver_url();
@@ -163,5 +163,5 @@ async fn write_kubeconfigs(layout: &Layout, pki: &Pki) -> Result<kube::Config> {
     std::fs::write(&scheduler, layout.scheduler_configuration())
         .map_err(Error::io(format!("write {}", scheduler.display())))?;
     let admin = write("admin", "admin", Some("system:masters"))?;
-    kubeconfig::config("admin", admin).await
+    kubeconfig::config("admin", admin)
 }
