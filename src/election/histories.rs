@@ -358,39 +358,42 @@ impl Simulation {
     }
 }
 
-proptest! {
-    #![proptest_config(ProptestConfig::with_cases(2_000))]
+#[test]
+fn mandates_never_overlap() {
+    check_histories(200, false);
+}
 
-    /// Clocks run at 80 to 120 percent, which is safe because the lease duration is 1.5 times the
-    /// renew deadline.
-    #[test]
-    fn mandates_never_overlap(
-        rates in (80..=120_u64, 80..=120_u64),
-        actions in prop::collection::vec(any_action(false), 1..120),
-    ) {
-        let mut sim = Simulation::new([rates.0, rates.1]);
+/// After a deletion, a process that has observed the Lease waits a full duration before
+/// recreating it.
+#[test]
+fn mandates_never_overlap_after_lease_deletion() {
+    check_histories(200, true);
+}
+
+#[test]
+#[ignore = "takes seconds; tests/run runs it"]
+fn mandates_never_overlap_in_more_histories() {
+    check_histories(2_000, false);
+    check_histories(2_000, true);
+}
+
+/// Clocks run at 80 to 120 percent, which is safe because the lease duration is 1.5 times the
+/// renew deadline.
+fn check_histories(cases: u32, with_deletions: bool) {
+    let rates = [80..=120_u64, 80..=120_u64];
+    let actions = prop::collection::vec(any_action(with_deletions), 1..120);
+    proptest!(ProptestConfig::with_cases(cases), |(rates in rates, actions in actions)| {
+        let mut sim = Simulation::new(rates);
+        if with_deletions {
+            sim.put(Record { holder: "before".to_owned(), duration_seconds: 15, ..Record::default() });
+            for candidate in &mut sim.candidates {
+                candidate.state.answered(mono(0), mono(0), Answer::Found(sim.lease.clone()));
+            }
+        }
         for action in &actions {
             sim.apply(action);
         }
-    }
-
-    /// After a deletion, a process that has observed the Lease waits a full duration before
-    /// recreating it.
-    #[test]
-    fn mandates_never_overlap_after_lease_deletion(
-        rates in (80..=120_u64, 80..=120_u64),
-        actions in prop::collection::vec(any_action(true), 1..120),
-    ) {
-        let mut sim = Simulation::new([rates.0, rates.1]);
-        sim.put(Record { holder: "before".to_owned(), duration_seconds: 15, ..Record::default() });
-        for index in 0..2 {
-            let found = sim.lease.clone();
-            sim.candidates[index].state.answered(mono(0), mono(0), Answer::Found(found));
-        }
-        for action in &actions {
-            sim.apply(action);
-        }
-    }
+    });
 }
 
 /// Checks that leadership does change in this model, so that the properties are not vacuous.

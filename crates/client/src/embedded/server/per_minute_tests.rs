@@ -115,19 +115,26 @@ impl Sim {
 
 #[test]
 fn sustained_load_gets_exactly_the_per_minute_limit() {
-    for (most, least) in [(1, 3), (5, 13), (500, 1_500)] {
-        let mut sim = Sim::new(most);
-        for _ in 0..most * 4 {
-            sim.request(1);
-        }
-        sim.run_until(200_000);
-        assert!(
-            sim.peak_per_minute() <= most,
-            "{} of {most}",
-            sim.peak_per_minute()
-        );
-        assert!(sim.admitted.len() >= least, "{}", sim.admitted.len());
+    for (most, least) in [(1, 3), (5, 13), (50, 150)] {
+        check_sustained_load(most, least);
     }
+}
+
+#[test]
+#[ignore = "takes seconds; tests/run runs it"]
+fn sustained_load_gets_exactly_a_large_per_minute_limit() {
+    check_sustained_load(500, 1_500);
+}
+
+fn check_sustained_load(most: u32, least: usize) {
+    let mut sim = Sim::new(most);
+    for _ in 0..most * 4 {
+        sim.request(1);
+    }
+    sim.run_until(200_000);
+    let peak = sim.peak_per_minute();
+    assert!(peak <= most, "{peak} of {most}");
+    assert!(sim.admitted.len() >= least, "{}", sim.admitted.len());
 }
 
 #[test]

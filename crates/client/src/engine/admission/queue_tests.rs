@@ -94,7 +94,18 @@ fn incomparable_requests_rotate_while_older_claims_stay() {
 
 #[test]
 fn random_operations_preserve_the_admission_invariants() {
-    for seed in 0..20 {
+    check_random_operations([0, 19]);
+}
+
+#[test]
+#[ignore = "takes seconds; tests/run runs it"]
+fn random_operations_preserve_the_admission_invariants_for_more_seeds() {
+    check_random_operations(1..19);
+}
+
+/// A higher seed also uses more locks.
+fn check_random_operations(seeds: impl IntoIterator<Item = u64>) {
+    for seed in seeds {
         let mut random = fastrand::Rng::with_seed(seed);
         let (mut queue, mut ranks) = (AdmissionQueue::default(), Vec::new());
         for step in 0..600 {

@@ -321,16 +321,29 @@ impl Drop for Trace {
     }
 }
 
-/// Visits every reachable world, shortest paths first. A path has either one restore, or any number
-/// of wrong 404s.
 #[test]
+fn short_interleavings_move_forwards_and_converge() {
+    explore(7);
+}
+
+#[test]
+#[ignore = "takes seconds; tests/run runs it"]
 fn every_interleaving_moves_forwards_and_converges() {
+    explore(usize::MAX);
+}
+
+/// Visits every world that is reachable in `max_steps`, shortest paths first. A path has either one
+/// restore, or any number of wrong 404s.
+fn explore(max_steps: usize) {
     let mut visited = BTreeSet::new();
     let mut pending = VecDeque::from([(World::default(), Vec::new())]);
     let mut taken = Vec::new();
     while let Some((world, steps)) = pending.pop_front() {
         let mut trace = Trace(steps);
         world.clone().assert_converges();
+        if trace.0.len() == max_steps {
+            continue;
+        }
 
         for step in &STEPS {
             let mut next = world.clone();
