@@ -15,6 +15,7 @@ RUN cargo build --profile "$PROFILE" --locked --package kube-sluice --bin sluice
     && cp "target/$PROFILE/sluice" /usr/local/bin/sluice
 
 FROM scratch
+LABEL org.opencontainers.image.source=https://github.com/sluice-dev/sluice
 COPY --from=build /usr/local/bin/sluice /sluice
 COPY LICENSE /LICENSE
 # The same unprivileged user as in the chart. It is numeric, so that `runAsNonRoot` can verify it.

@@ -26,6 +26,11 @@ annotations:
       name: locks.sluice.dev
       displayName: Lock
       description: A lock that pods hold in exclusive or shared mode
+    - kind: SlotClaim
+      version: v1alpha1
+      name: slotclaims.sluice.dev
+      displayName: SlotClaim
+      description: A request for slots and locks from a script or an application
   artifacthub.io/crdsExamples: |
     - apiVersion: sluice.dev/v1alpha1
       kind: ConcurrencyLimit

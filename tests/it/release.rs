@@ -52,6 +52,10 @@ async fn release_artifacts_are_complete_and_consistent() {
     krew_manifest_matches_archives(dist);
     let chart = dist.join(format!("sluice-{VERSION}.tgz"));
     let chart = chart.to_str().unwrap();
+    let readme = helm.run(&["show", "readme", chart]).await.unwrap();
+    let install =
+        format!("```sh\nhelm install sluice oci://{REGISTRY}/charts/sluice --version {VERSION} \\");
+    assert!(readme.contains(&install), "{readme}");
     let template = ["template", "sluice", chart, "--kube-version", "1.37.0"];
     let rendered = helm.run(&template).await.unwrap();
     let manifest = |file| fs::read_to_string(dist.join(file)).unwrap();
@@ -225,6 +229,8 @@ fn image_has_only_binary_and_license(dist: &Path) {
         let manifest = json(&blob(variant));
         let config = json(&blob(&manifest["config"]));
         assert_eq!(config["config"]["Entrypoint"][0], "/sluice");
+        let source = &config["config"]["Labels"]["org.opencontainers.image.source"];
+        assert_eq!(source, "https://github.com/sluice-dev/sluice");
         assert_eq!(config["architecture"], variant["platform"]["architecture"]);
         platforms.push(config["architecture"].as_str().unwrap().to_owned());
         let [layer] = &manifest["layers"].as_array().unwrap()[..] else {
