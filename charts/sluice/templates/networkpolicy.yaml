@@ -1,7 +1,7 @@
 {{- if .Values.networkPolicy.enabled }}
 # For clusters that deny traffic by default. Metrics can be scraped from anywhere in the cluster, and probes come from
-# the node. The controller and the uninstall hook connect only to the API server. A NetworkPolicy cannot select it, so
-# egress is restricted by port.
+# the node. The controller and the uninstall hook connect only to the API server and to DNS. A NetworkPolicy cannot
+# select the API server, so egress is restricted by port.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
@@ -27,4 +27,7 @@ spec:
     {{- range .Values.networkPolicy.apiServerPorts }}
     - {port: {{ . }}, protocol: TCP}
     {{- end }}
+    # On some clusters, KUBERNETES_SERVICE_HOST is a host name.
+    - {port: 53, protocol: UDP}
+    - {port: 53, protocol: TCP}
 {{- end }}

@@ -272,6 +272,10 @@ async fn platform_values_reach_the_pods() {
         assert!(variables.contains(&variable), "{variable}");
     }
     let network = &find(&objects, "NetworkPolicy", "sluice")["spec"];
+    for protocol in ["UDP", "TCP"] {
+        let allowed = network["egress"][0]["ports"].as_array().unwrap();
+        assert!(allowed.contains(&json!({"port": 53, "protocol": protocol})));
+    }
     let selected = network["podSelector"]["matchLabels"].as_object().unwrap();
     for object in [deployment, hook] {
         let labels = &object["spec"]["template"]["metadata"]["labels"];
