@@ -3,7 +3,7 @@
 #
 #   sed 's,replace-with-your-registry.invalid,YOUR-REGISTRY,' install.yaml | kubectl apply -f -
 #
-# The policies name the namespace sluice-system. For another one, use the chart: helm template sluice charts/sluice -n NAMESPACE
+# The policies name the namespace sluice-system. For another one, use the chart: helm template sluice charts/sluice --no-hooks -n NAMESPACE
 #
 # On GKE, remove the RoleBinding sluice-lease-reader from this file, or name your own group in it. GKE can reject a binding to
 # system:authenticated, which there includes every Google account. If it rejects the two FlowSchemas, remove them too.

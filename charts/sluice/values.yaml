@@ -118,8 +118,7 @@ rbac:
   aggregate: true
   # -- Allow the controller to read cluster-scoped objects: nodes (limits with `releasePolicy: Confirmed` release slots
   # when a node is gone), PriorityClasses (without them, whole Jobs have priority 0) and this chart's admission policies
-  # (the `Unguarded` condition). A Role cannot grant this; disable it if you do not have permission to create
-  # ClusterRoles.
+  # (the `Unguarded` condition). Installing the chart requires permission to create ClusterRoles even if this is false.
   clusterScopedReads: true
   # -- RoleBinding subjects that can read the leader election Lease. With this permission, `sluice why`, `sluice limits`
   # and the other commands report immediately when no leader is elected; without it, they may wrongly display a limit as
@@ -196,8 +195,8 @@ flowSchema:
 
 cleanup:
   # -- On `helm uninstall`, stop gating new pods, let all waiting pods start, and remove Sluice's finalizers.
-  # `helm template` and Argo CD omit this hook. With false, waiting pods keep waiting until you run
-  # `sluice ungate-all` or install Sluice again.
+  # Argo CD omits this hook. Pass --no-hooks to `helm template` and `helm diff`, because applying the hook switches
+  # Sluice off. With false, waiting pods keep waiting until you run `sluice ungate-all` or install Sluice again.
   ungateOnUninstall: true
   # -- Maximum number of waiting pods that an uninstall can start. If more are waiting, `helm uninstall` fails without
   # changing anything. To start them all, run `sluice ungate-all` and then `helm uninstall` again. To keep using Sluice,

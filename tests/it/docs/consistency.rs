@@ -247,6 +247,24 @@ fn documented_chart_values_exist() {
     assert!(known > 15, "only {known} values are named");
 }
 
+/// A connected render contains the uninstall Job.
+#[test]
+fn documented_renders_omit_hooks() {
+    let mut texts = vec![read_repository_file("release/install-yaml")];
+    texts.extend(
+        documents()
+            .iter()
+            .map(|path| std::fs::read_to_string(path).unwrap()),
+    );
+    let text = texts.concat().replace("\\\n", "");
+    let command = regex::Regex::new(r"helm (template|diff) [^`\n]+").unwrap();
+
+    assert!(command.is_match(&text));
+    for found in command.find_iter(&text) {
+        assert!(found.as_str().contains("--no-hooks"), "{found:?}");
+    }
+}
+
 fn parse(document: &Path) -> Markdown {
     Markdown::parse(&std::fs::read_to_string(document).unwrap())
 }
