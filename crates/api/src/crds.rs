@@ -113,6 +113,32 @@ mod tests {
         }
     }
 
+    /// Editors and linters validate a manifest without applying defaults.
+    #[test]
+    fn no_field_with_a_default_is_required() {
+        for crd in all_crds() {
+            let crd = serde_json::to_value(crd).unwrap();
+            let root = &crd["spec"]["versions"][0]["schema"]["openAPIV3Schema"];
+            walk("", root, &mut |path, schema| {
+                for name in schema["required"].as_array().into_iter().flatten() {
+                    let field = &schema["properties"][name.as_str().unwrap()];
+                    assert_eq!(field.get("default"), None, "{path}.{name}");
+                }
+            });
+        }
+    }
+
+    /// Headlamp and Freelens evaluate these paths with their own JSONPath libraries.
+    #[test]
+    fn default_columns_need_no_union_or_escape() {
+        let versions = all_crds().into_iter().flat_map(|crd| crd.spec.versions);
+        for column in versions.flat_map(|version| version.additional_printer_columns.unwrap()) {
+            let is_wide = column.priority > Some(0);
+            assert!(!column.json_path.contains(','), "{column:?}");
+            assert!(is_wide || !column.json_path.contains('\\'), "{column:?}");
+        }
+    }
+
     #[test]
     fn no_object_in_a_spec_is_nullable() {
         for crd in all_crds() {

@@ -124,8 +124,12 @@ fn complete_spec(
 ) -> CustomResourceDefinition {
     for version in &mut crd.spec.versions {
         let schema = version.schema.as_mut();
-        let schema = schema.and_then(|it| it.open_api_v3_schema.as_mut());
-        let fields = schema.and_then(|it| it.properties.as_mut());
+        let Some(root) = schema.and_then(|it| it.open_api_v3_schema.as_mut()) else {
+            continue;
+        };
+        // Editors and linters validate a manifest without applying defaults.
+        root.required = None;
+        let fields = root.properties.as_mut();
         if let Some(spec) = fields.and_then(|it| it.get_mut("spec")) {
             spec.default = Some(JSON(serde_json::json!({})));
             extend(spec);

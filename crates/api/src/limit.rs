@@ -62,8 +62,7 @@ pub const MAX_RESERVE_AFTER_SECONDS: i32 = 604_800;
         label_selector_path = ".status.selector"
     ),
     printcolumn(name = "Slots", type_ = "integer", json_path = ".spec.slots"),
-    // Displays the first of these fields that is present.
-    printcolumn(name = "In-Use", type_ = "integer", json_path = ".status['taken','inUse']"),
+    printcolumn(name = "In-Use", type_ = "integer", json_path = ".status.taken"),
     printcolumn(name = "Waiting", type_ = "integer", json_path = ".status.waiting"),
     printcolumn(name = "Mode", type_ = "string", json_path = ".spec.mode"),
     printcolumn(name = "Ready", type_ = "string", json_path = ".status.conditions[?(@.type==\"Ready\")].status"),

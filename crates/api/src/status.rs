@@ -143,8 +143,8 @@ pub struct ConcurrencyLimitStatus {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 0, max = MAX_SLOTS))]
     pub slots: Option<i32>,
-    /// Number of slots that were held or not yet refilled when this status was written. Set only
-    /// for a limit with `decay`. Displayed by `kubectl get`.
+    /// Number of slots that were held or not yet refilled when this status was written. Without
+    /// `decay`, it equals `inUse`. Displayed by `kubectl get`.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 0))]
     pub taken: Option<i32>,

@@ -381,7 +381,7 @@ pub struct LimitState {
     pub slots: Option<Units>,
     /// The number of slots in use, or of leases for a lock. Informational.
     pub in_use: i64,
-    /// For a limit with decay, `in_use` plus the slots consumed and not yet refilled.
+    /// `in_use`, plus the slots not yet refilled if the limit has decay. `None` for a lock.
     pub taken: Option<Units>,
     /// The number of waiting requests. Informational.
     pub waiting: i64,

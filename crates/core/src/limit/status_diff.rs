@@ -19,7 +19,7 @@ pub(super) enum StatusDiff {
 }
 
 impl StatusDiff {
-    pub(super) fn between(base: &LimitState, next: &LimitState) -> Self {
+    pub(super) fn between(base: &LimitState, next: &LimitState, decays: bool) -> Self {
         // Destructure exhaustively, so that a new field cannot be overlooked.
         let LimitState {
             schema,
@@ -63,7 +63,7 @@ impl StatusDiff {
 
         let same_cosmetic = *in_use == next.in_use
             && *observed_generation == next.observed_generation
-            && (*conditions == next.conditions || conditions_match(base, next))
+            && (*conditions == next.conditions || (decays && conditions_match(base, next)))
             && *workers == next.workers;
         match (same_holders, same_cosmetic, *waiting == next.waiting) {
             (false, _, _) => Self::Holders,
@@ -76,7 +76,7 @@ impl StatusDiff {
 
 /// Returns `true` if the conditions are equal, ignoring the one derived from the level.
 fn conditions_match(base: &LimitState, next: &LimitState) -> bool {
-    let is_derived = |kind: &str| next.taken.is_some() && kind == SATURATED;
+    let is_derived = |kind: &str| kind == SATURATED;
     let base = base.conditions.iter().filter(|(kind, _)| !is_derived(kind));
     let next = next.conditions.iter().filter(|(kind, _)| !is_derived(kind));
     base.eq(next)

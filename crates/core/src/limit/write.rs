@@ -398,7 +398,11 @@ impl Limit {
         describe(&inputs, next);
         if let Some(totals) = context.totals {
             next.in_use = i64::try_from(totals.held).unwrap_or(i64::MAX);
-            next.taken = next.taken.and(Some(totals.taken));
+            next.taken = Some(if inputs.decays() {
+                totals.taken
+            } else {
+                totals.held
+            });
             next.waiting = i64::try_from(totals.waiting).unwrap_or(i64::MAX);
         }
     }

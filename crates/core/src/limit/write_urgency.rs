@@ -36,19 +36,25 @@ impl Limit {
             return WriteUrgency::Nothing;
         };
         let now = context.now.tick;
-        let mut diff = StatusDiff::between(base, next);
+        let ours = base
+            .batch
+            .as_ref()
+            .is_some_and(|batch| is_written_by(batch, context.process));
+        let decays = self.spec().is_some_and(|spec| spec.decay.is_some());
+        let mut diff = StatusDiff::between(base, next, decays);
 
-        // A family's `taken` changes without its level.
-        if diff == StatusDiff::Nothing && context.totals.is_some() && base.taken != next.taken {
+        let is_taken_outdated = match base.taken {
+            // A family's `taken` changes without its level.
+            Some(_) => context.totals.is_some() && base.taken != next.taken,
+            // An earlier version omitted it. If our own write lacks it, an old CRD prunes it.
+            None => next.taken.is_some() && !ours,
+        };
+        if diff == StatusDiff::Nothing && is_taken_outdated {
             diff = StatusDiff::Cosmetic;
         }
 
         let is_used = next.level.is_some() || base.level.is_some();
         let crosses_zero = next.waiting == 0 || base.waiting == 0;
-        let ours = base
-            .batch
-            .as_ref()
-            .is_some_and(|batch| is_written_by(batch, context.process));
         let due = self.write.applied_at().after(WAITING_WRITE_AFTER);
         let is_due = due <= now || self.write.applied_at() == Tick(0);
         let write_cosmetic = match diff {

@@ -108,8 +108,11 @@ pub(crate) fn describe(inputs: &ConditionInputs<'_>, next: &mut LimitState) {
         LimitKind::Limit => i64::try_from(next.held()).unwrap_or(i64::MAX),
         LimitKind::Lock => i64::try_from(next.entries().count()).unwrap_or(i64::MAX),
     };
-    let decays = inputs.spec.is_some_and(|spec| spec.decay.is_some());
-    next.taken = decays.then(|| next.units().saturating_add(inputs.consumed));
+    next.taken = match inputs.kind {
+        LimitKind::Limit if inputs.decays() => Some(next.units().saturating_add(inputs.consumed)),
+        LimitKind::Limit => Some(next.held()),
+        LimitKind::Lock => None,
+    };
     next.waiting = i64::try_from(inputs.waiting).unwrap_or(i64::MAX);
 
     let (ready, reason, message) = readiness(inputs, next);
@@ -158,7 +161,7 @@ fn describe_capacity(inputs: &ConditionInputs<'_>, next: &mut LimitState) {
     let full = counts && taken.saturating_add(inputs.external).saturating_add(paused) >= capacity;
 
     let (reason, message) = match (counts, full) {
-        (true, true) if next.taken.is_some() => (
+        (true, true) if inputs.decays() => (
             "Full",
             "all slots are used and refill over time; further requests wait",
         ),
@@ -332,6 +335,11 @@ fn readiness<'a>(
 }
 
 impl ConditionInputs<'_> {
+    /// Returns whether the limit's slots refill over time.
+    pub(crate) fn decays(&self) -> bool {
+        self.spec.is_some_and(|spec| spec.decay.is_some())
+    }
+
     /// Sets a condition if it has changed.
     fn condition(
         &self,

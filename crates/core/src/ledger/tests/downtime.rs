@@ -2,7 +2,7 @@
 //! reconciled them.
 
 use crate::testing::harness::Harness;
-use crate::testing::helpers::{harness, is_gate_open};
+use crate::testing::helpers::{harness, is_gate_open, status};
 use crate::testing::server::limit;
 use crate::testing::{limit_spec, pod};
 use crate::*;
@@ -59,4 +59,26 @@ fn unconfirmed_slots_are_freed_when_the_gate_is_restored() {
     harness.server.put_pod(pod("a", "gpu=1"));
     harness.settle_seconds(5);
     assert!(is_gate_open(&harness, &a));
+}
+
+#[test]
+fn status_without_taken_is_completed_once_per_controller() {
+    let mut harness = harness(&[("gpu", 3)]);
+    harness.server.put_pod(pod("a", "gpu=2"));
+    harness.settle_seconds(10);
+    assert_eq!(status(&harness, "gpu").taken, Some(2));
+
+    // As an old CRD prunes it: another write would never help.
+    let mut object = harness.server.limits[&limit("gpu")].clone();
+    let mut pruned = status(&harness, "gpu").clone();
+    pruned.taken = None;
+    object.status = Parsed::Read(pruned.into());
+    harness.server.put_limit(object);
+    harness.settle_seconds(60);
+    assert_eq!(status(&harness, "gpu").taken, None);
+
+    // As after an upgrade, while the holder keeps running.
+    harness.controllers = vec![harness.start()];
+    harness.settle_seconds(10);
+    assert_eq!(status(&harness, "gpu").taken, Some(2));
 }
