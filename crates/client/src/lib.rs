@@ -93,6 +93,9 @@ pub use client::Client;
 #[cfg(feature = "cluster")]
 #[doc(hidden)]
 pub use cluster::apiserver;
+#[cfg(all(feature = "cluster", feature = "testing"))]
+#[doc(hidden)]
+pub use cluster::connect::scripted::{ScriptedPlugin, ScriptedRun};
 #[cfg(feature = "cluster")]
 pub use cluster::connect::{configuration, connect, connect_with};
 #[cfg(feature = "cluster")]

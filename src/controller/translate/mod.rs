@@ -38,7 +38,7 @@ pub(crate) use pod::{has_request, is_managed};
 pub(crate) use pod_wire::PodStatusWire;
 pub use pod_wire::PodWire;
 pub use status::{status_json, status_patch, words_patch};
-pub use worker_limit::{child_manifest, child_patch};
+pub use worker_limit::{child_manifest, child_patch, spec_json};
 
 #[cfg(test)]
 mod earlier_tests;

@@ -98,7 +98,8 @@ pub fn child_patch(
     operations
 }
 
-fn spec_json(spec: &LimitSpec) -> Value {
+/// Returns the fields of a spec that a worker inherits.
+pub fn spec_json(spec: &LimitSpec) -> Value {
     let seconds = |span: Span| span.0 / 1000;
     let (order, reserve_after) = match spec.order {
         Order::Strict => ("Strict", None),

@@ -8,7 +8,6 @@ mod hung;
 mod lost_responses;
 mod named_slots;
 mod outage;
-mod requests;
 mod server;
 mod split_brain;
 mod stop;

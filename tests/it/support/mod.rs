@@ -30,6 +30,8 @@ mod paths;
 mod pod;
 mod policy;
 mod proxy;
+#[expect(dead_code, unreachable_pub, reason = "shared with the workloads")]
+#[path = "../../workloads/src/proxy_response.rs"]
 mod proxy_response;
 mod random_load;
 mod shell;

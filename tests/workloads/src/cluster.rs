@@ -10,9 +10,9 @@ use sluice::controller::transport::{Failure, Kind, Watched};
 use sluice::controller::{self, Config, Election};
 use sluice::election::{LeaseNews, Timing};
 use sluice::ledger::{ClaimOptions, LedgerBug, LimitKey, LimitSpec, MemoryBounds, Name};
-use sluice_client::{Clock, Stamp};
+use sluice_client::{Clock, ServerClock, Stamp};
 use sluice_sim::rng::Rng;
-use sluice_sim::server::{Call, Change, Server, Setup};
+use sluice_sim::server::{Call, Change, Entry, Server, Setup};
 use sluice_sim::transport::{Connection, ModelTransport, Response};
 use tokio::sync::{Notify, watch};
 use tokio::task::{AbortHandle, JoinSet};
@@ -29,7 +29,7 @@ const WRITE_TIME: Duration = Duration::from_micros(500);
 
 /// A handle to the simulated cluster.
 #[derive(Clone, Debug)]
-pub(crate) struct Cluster(Arc<Shared>);
+pub struct Cluster(Arc<Shared>);
 
 #[derive(Debug)]
 struct Shared {
@@ -59,7 +59,7 @@ struct State {
 
 impl Cluster {
     /// Creates the workload's limits and starts a controller on the current runtime.
-    pub(crate) fn start(workload: &Workload, bug: Option<LedgerBug>) -> Self {
+    pub fn start(workload: &Workload, bug: Option<LedgerBug>) -> Self {
         let mut server = Server::new(Setup {
             guards: true,
             ..Setup::default()
@@ -161,7 +161,7 @@ impl Cluster {
     }
 
     /// Kills the controller.
-    pub(crate) fn kill_controller(&self) {
+    pub fn kill_controller(&self) {
         self.state().controller.abort_all();
     }
 
@@ -174,13 +174,23 @@ impl Cluster {
         self.0.started.elapsed()
     }
 
+    /// Returns an exact estimate of the server's clock.
+    pub fn server_clock(&self) -> ServerClock {
+        let clock = ServerClock::default();
+        // The clock needs two readings that agree.
+        for _ in 0..2 {
+            clock.hear_at(self.server_micros(), Instant::now().into_std());
+        }
+        clock
+    }
+
     /// Sleeps until this long after the start of the run.
     pub(crate) fn sleep_until(&self, time: Duration) -> tokio::time::Sleep {
         sleep_until(self.0.started + time)
     }
 
     /// Accesses the server without latency.
-    pub(crate) fn with<T>(&self, access: impl FnOnce(&mut Server) -> T) -> T {
+    pub fn with<T>(&self, access: impl FnOnce(&mut Server) -> T) -> T {
         let server = &mut self.state().server;
         server.now = u64::try_from(self.elapsed().as_micros()).unwrap_or(u64::MAX);
         let length = server.log.len();
@@ -266,6 +276,15 @@ impl Cluster {
         select: impl Fn(&Server, &Change) -> Option<T> + Send + Sync + 'static,
     ) -> BoxStream<'static, T> {
         let from = self.state().server.log.len();
+        self.changes_from(from, move |server, entry| select(server, &entry.change))
+    }
+
+    /// Like [`Cluster::changes`], from a position in the server's log.
+    pub(crate) fn changes_from<T: Send + 'static>(
+        &self,
+        from: usize,
+        select: impl Fn(&Server, &Entry) -> Option<T> + Send + Sync + 'static,
+    ) -> BoxStream<'static, T> {
         let start = (self.clone(), select, from);
         futures::stream::unfold(start, |(cluster, select, mut position)| async move {
             let (at, event) = loop {
@@ -273,7 +292,7 @@ impl Cluster {
                 let found = cluster.with(|server| {
                     server.log[position..].iter().find_map(|entry| {
                         position += 1;
-                        Some((entry.at, select(server, &entry.change)?))
+                        Some((entry.at, select(server, entry)?))
                     })
                 });
                 match found {
@@ -336,7 +355,8 @@ impl Connection for Cluster {
     }
 }
 
-fn config(workload: &Workload, bug: Option<LedgerBug>) -> Config {
+/// Returns the configuration of a controller without an election.
+pub fn config(workload: &Workload, bug: Option<LedgerBug>) -> Config {
     Config {
         namespaces: Vec::new(),
         metrics_address: None,

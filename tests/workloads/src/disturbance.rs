@@ -12,8 +12,8 @@ use tokio::runtime::Builder;
 use tokio::time::{sleep, timeout};
 
 use crate::cluster::Cluster;
+use crate::connection::{Connection, Degradation};
 use crate::run::{Options, connect, leaked};
-use crate::store::{Connection, Degradation};
 use crate::workload::{Limit, Process, Workload};
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -134,7 +134,7 @@ impl Disturbance {
         };
         let cluster = Cluster::start(&workload, None);
         let connection = Connection::new(&cluster, 0, &Process::default(), random::bits());
-        let client = connect(&cluster, &connection, Options::default())?;
+        let client = connect(&connection, Options::default())?;
         let (mut rng, running) = (Rng::new(self.seed), Cell::new(0));
         let mut time = |most| Duration::from_millis(rng.between(500, most));
         let disturbance = self.disturb(&cluster, &workload, &connection, time(6_000));

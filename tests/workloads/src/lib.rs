@@ -9,26 +9,30 @@
 
 mod check;
 mod cluster;
+mod connection;
 mod disturbance;
+pub mod fault;
 mod generate;
 mod impairment;
 mod limit_spec;
-mod login;
 mod outage;
 mod outcome;
 mod pauses;
+mod proxy_response;
 mod run;
-mod store;
 pub mod sweep;
 pub mod workload;
 
 pub use check::{Violation, check, check_run, violations};
+pub use cluster::{Cluster, config};
+pub use connection::{Connection, Degradation};
 pub use disturbance::Disturbance;
 pub use generate::{Focus, generate, generate_focused};
 pub use impairment::Impairment;
-pub use login::{PluginRun, client_with_plugin};
+pub use limit_spec::NAMESPACE;
 pub use outage::{Outage, OutageKind};
 pub use outcome::{BackOff, Call, Failure, Outcome, Use};
 pub use pauses::{PauseRun, Replicas};
+pub use proxy_response::ProxyResponse;
 pub use run::{Options, run};
 pub use workload::Workload;

@@ -13,7 +13,7 @@ use sluice_sim::server::Server;
 use crate::workload::{Edit, LEASE, Limit, Workload};
 
 /// The namespace of all limits.
-pub(crate) const NAMESPACE: &str = "default";
+pub const NAMESPACE: &str = "default";
 
 /// Returns the key and the initial spec of the limit with this index.
 pub(crate) fn initial(workload: &Workload, index: usize) -> (LimitKey, LimitSpec) {

@@ -12,8 +12,8 @@ use tokio::runtime::Builder;
 use tokio::time::{sleep, timeout};
 
 use crate::cluster::Cluster;
+use crate::connection::Connection;
 use crate::run::{Options, connect, leaked};
-use crate::store::Connection;
 use crate::workload::{LEASE, Limit, Process, Workload};
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -135,7 +135,7 @@ impl Outage {
         let connections: Vec<_> = processes
             .map(|(index, it)| Connection::new(&cluster, index, it, run_id))
             .collect();
-        let client = |index: usize| connect(&cluster, &connections[index], Options::default());
+        let client = |index: usize| connect(&connections[index], Options::default());
         let (worker, caller, rival) = (client(0)?, client(1)?, client(2)?);
         let fail = async {
             let set_refused = |is_down: bool| {

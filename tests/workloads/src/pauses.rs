@@ -15,10 +15,10 @@ use tokio::runtime::Builder;
 use tokio::time::sleep;
 
 use crate::cluster::Cluster;
+use crate::connection::Connection;
 use crate::impairment::Impairment;
 use crate::limit_spec::NAMESPACE;
 use crate::run::{Options, connect};
-use crate::store::Connection;
 use crate::workload::{Limit, Process, Workload};
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -104,7 +104,7 @@ impl PauseRun {
         }
 
         let connection = Connection::new(&cluster, 0, &Process::default(), random::bits());
-        let client = connect(&cluster, &connection, Options::default())?;
+        let client = connect(&connection, Options::default())?;
         let request = client
             .concurrency(Workload::name(0))
             .on_loss(OnLoss::Continue);

@@ -2,8 +2,8 @@
 
 #![cfg(test)]
 
-#[cfg(test)]
 mod login;
+mod requests;
 mod rule_bugs;
 mod scenarios;
 mod tables;
@@ -169,13 +169,13 @@ fn operations_survive_slow_writes() {
 #[test]
 fn finds_a_request_that_is_not_retried() {
     let failures = sweep::failed_requests(1, Some(SeededBug::LockRequestNotRetried));
-    assert!(failures.iter().any(|it| it.starts_with("ManagedLock")));
+    assert!(failures.iter().any(|it| it.contains("Exact(ManagedLock")));
 }
 
 #[test]
 fn finds_a_deadline_that_assumes_fast_writes() {
     let failures = sweep::slow_writes(1, Some(SeededBug::ReportDeadlineFixed));
-    assert!(failures.iter().any(|it| it.starts_with("ShortTimeout")));
+    assert!(failures.iter().any(|it| it.contains("Exact(ShortTimeout")));
 }
 
 #[test]

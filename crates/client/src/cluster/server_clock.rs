@@ -115,14 +115,14 @@ impl ServerClock {
     pub fn micros(&self) -> u64 {
         let state = self.state();
         let best = state.reading.or(state.other.map(|(other, _)| other));
-        best.map_or(0, |it| it.at(Instant::now()))
+        best.map_or(0, |it| it.at(now()))
     }
 
     /// Returns microseconds since the Unix epoch, for tokens; 0 until two consecutive responses
     /// have agreed.
     #[doc(hidden)]
     pub fn agreed_micros(&self) -> u64 {
-        self.state().reading.map_or(0, |it| it.at(Instant::now()))
+        self.state().reading.map_or(0, |it| it.at(now()))
     }
 
     fn state(&self) -> ClockState {
@@ -137,7 +137,7 @@ impl ServerClock {
         let Some(micros) = text.and_then(parse) else {
             return;
         };
-        self.hear_at(micros, Instant::now());
+        self.hear_at(micros, now());
     }
 
     /// Records a server time, in microseconds since the Unix epoch, that was received at `at`.
@@ -148,6 +148,11 @@ impl ServerClock {
         state.observe(Reading { micros, at });
         state.reading.map_or(0, |it| it.at(at))
     }
+}
+
+/// Reads tokio's clock, which a test can pause.
+fn now() -> Instant {
+    tokio::time::Instant::now().into_std()
 }
 
 /// Parses an HTTP date (RFC 9110) into microseconds since the Unix epoch.

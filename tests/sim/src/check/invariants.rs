@@ -114,7 +114,7 @@ impl Invariants {
                 let object = now.as_ref().map(|seen| seen.claim.manifest());
                 (reference.clone(), Write::read(&reference, object.as_ref()))
             }
-            Change::Namespace(_) | Change::Lease(_) => return Ok(()),
+            Change::Job { .. } | Change::Namespace(_) | Change::Lease(_) => return Ok(()),
             Change::Restored => {
                 self.restored_at = server.clock().0;
                 self.checker.restore(objects(server), at_ms);

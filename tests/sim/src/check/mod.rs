@@ -164,7 +164,7 @@ impl Checker {
             Change::Claim { before, now } => {
                 self.claim(before.as_deref(), now.as_ref(), entry, truth, counts)
             }
-            Change::Namespace(_) | Change::Lease(_) => Ok(()),
+            Change::Job { .. } | Change::Namespace(_) | Change::Lease(_) => Ok(()),
             Change::Restored => {
                 self.restored(truth.server);
                 Ok(())

@@ -1,6 +1,8 @@
 //! The modelled server's representation of a claim, its translation by the controller, and an
 //! independent implementation of the CRD validation rules (`CLAIM_*` in `crates/api/src/rules.rs`).
 
+use std::collections::BTreeMap;
+
 use serde_json::{Value, json};
 use sluice::api::claim::{
     ClaimKind, ClaimPhase, ClaimSpecExtension, SlotClaimSpec, SlotClaimStatus,
@@ -28,6 +30,8 @@ pub struct Claim {
     pub version: u128,
     /// `metadata.creationTimestamp`.
     pub created: Micros,
+    /// `metadata.labels`.
+    pub labels: BTreeMap<String, String>,
     /// The spec, written by the holder.
     pub spec: SlotClaimSpec,
     /// The parts of the spec that its type cannot represent.
@@ -45,6 +49,8 @@ pub struct SeenClaim {
     pub claim: Claim,
     /// The request, as the controller's translation reads it.
     pub view: RequestView,
+    /// The body of a response. Converting it for each reader would dominate the SDK's workloads.
+    pub(super) json: String,
 }
 
 /// A rule of the CRD about claims.
@@ -73,6 +79,18 @@ impl ClaimRule {
 }
 
 impl SeenClaim {
+    /// Returns the same claim at a later version, as its deletion reports it.
+    pub(super) fn at_version(&self, version: u128) -> Self {
+        let field = |version: u128| format!("\"resourceVersion\":\"{version}\"");
+        let mut next = self.clone();
+        next.json = self
+            .json
+            .replacen(&field(self.claim.version), &field(version), 1);
+        next.claim.version = version;
+        next.view.version.0 = version;
+        next
+    }
+
     /// Returns the object that a controller receives.
     pub fn object(&self) -> Object {
         Object::Request(Box::new(self.view.clone()))
@@ -99,13 +117,19 @@ impl Claim {
 
     /// The claim with the request that it carries.
     pub fn seen(self) -> SeenClaim {
-        let view = match serde_json::from_value(self.manifest()) {
+        let manifest = self.manifest();
+        let json = serde_json::to_string(&manifest).unwrap_or_default();
+        let view = match serde_json::from_value(manifest) {
             Ok(object) => translate::claim(object, None),
             Err(error) => crate::bug(&format!(
                 "failed to parse a claim from the modelled server: {error}"
             )),
         };
-        SeenClaim { claim: self, view }
+        SeenClaim {
+            claim: self,
+            view,
+            json,
+        }
     }
 
     /// Returns the claim's JSON representation.
@@ -119,6 +143,7 @@ impl Claim {
                 "name": self.name.as_str(),
                 "resourceVersion": self.version.to_string(),
                 "creationTimestamp": time_text(self.created),
+                "labels": self.labels,
             },
             "spec": self.spec,
             "status": self.status,
@@ -159,6 +184,8 @@ pub(super) fn patched(
         next.status = serde_json::from_value(part("status")).map_err(schema)?;
     } else {
         (next.spec, next.unparsable_time) = read_spec(part("spec")).map_err(schema)?;
+        next.labels =
+            serde_json::from_value(object["metadata"]["labels"].take()).map_err(schema)?;
     }
     Ok(next)
 }

@@ -48,33 +48,32 @@ impl Server {
         name: &Name,
         spec: &SlotClaimSpec,
     ) -> Result<Arc<SeenClaim>, Failure> {
-        self.create_extended_claim(by, namespace, name, spec, &ClaimSpecExtension::default())
+        let claim = self.new_claim(namespace, name, spec)?;
+        Ok(self.put_claim(by, claim))
     }
 
-    /// Like [`Server::create_claim`], for a back-off or a take with `minSlots`.
-    pub fn create_extended_claim(
+    /// Assigns a UID to a claim that is not stored yet. Fails if its name is in use.
+    pub(super) fn new_claim(
         &mut self,
-        by: Writer,
         namespace: &Name,
         name: &Name,
         spec: &SlotClaimSpec,
-        extension: &ClaimSpecExtension,
-    ) -> Result<Arc<SeenClaim>, Failure> {
+    ) -> Result<Claim, Failure> {
         if self.claim_at(namespace, name).is_some() {
             return Err(Failure::Conflict(format!("claim {name} already exists")));
         }
-        let claim = Claim {
+        Ok(Claim {
             uid: self.state.objects.fresh_uid("claim"),
             namespace: namespace.clone(),
             name: name.clone(),
             version: 0,
             created: self.clock(),
             spec: spec.clone(),
-            extension: extension.clone(),
+            labels: Default::default(),
+            extension: ClaimSpecExtension::default(),
             unparsable_time: None,
             status: SlotClaimStatus::default(),
-        };
-        Ok(self.put_claim(by, claim))
+        })
     }
 
     /// Patches a claim. A holder changes the spec, a controller the status.
@@ -130,11 +129,9 @@ impl Server {
         let Some(last) = self.claim(uid).cloned() else {
             return false;
         };
-        let mut claim = last.claim.clone();
-        let key = (claim.namespace.clone(), claim.name.clone());
+        let key = (last.claim.namespace.clone(), last.claim.name.clone());
         self.state.claims.remove(&key);
-        claim.version = self.next_version();
-        let before = Some(Arc::new(claim.seen()));
+        let before = Some(Arc::new(last.at_version(self.next_version())));
         self.record(by, Change::Claim { before, now: None });
         true
     }

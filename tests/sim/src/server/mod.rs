@@ -11,6 +11,8 @@
 
 pub mod claim;
 mod claims;
+mod http;
+mod jobs;
 mod patch;
 pub mod pod;
 mod requests;
@@ -20,6 +22,7 @@ mod writes;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use serde_json::Value;
 use sluice::api::names;
 use sluice::election::LeaseObject;
 use sluice::ledger::testing::describe::limit_line;
@@ -27,6 +30,7 @@ use sluice::ledger::testing::server as objects;
 use sluice::ledger::{LimitKey, LimitObject, Micros, Name, Uid};
 
 pub use self::claim::{Claim, ClaimRule, SeenClaim};
+pub use self::http::ApiRequest;
 pub use self::pod::{Container, Kubelet, Phase, Pod, PodBehaviour, Readiness, SeenPod};
 pub(crate) use self::requests::limit_kind;
 pub use self::requests::{ATTEMPT, Call, Reply};
@@ -73,6 +77,13 @@ pub enum Change {
         /// The new version.
         now: Option<Arc<SeenClaim>>,
     },
+    /// A Job changed.
+    Job {
+        /// The previous version.
+        before: Option<Value>,
+        /// The new version.
+        now: Option<Value>,
+    },
     /// A namespace's labels changed.
     Namespace(Name),
     /// The Lease changed; `None` if it was deleted.
@@ -86,6 +97,8 @@ pub enum Change {
 pub struct Entry {
     /// The true time, in microseconds.
     pub at: u64,
+    /// The server's resource version after the change.
+    pub version: u128,
     /// The author.
     pub by: Writer,
     /// The change.
@@ -103,6 +116,7 @@ struct State {
     pods: BTreeMap<Uid, Arc<SeenPod>>,
     by_name: BTreeMap<(Name, Name), Uid>,
     claims: BTreeMap<(Name, Name), Arc<SeenClaim>>,
+    jobs: BTreeMap<String, Value>,
     namespaces: BTreeMap<Name, Labels>,
     nodes: BTreeMap<Name, bool>,
     lease: Option<LeaseObject>,
@@ -260,6 +274,10 @@ impl Server {
         self.record(Writer::Server, Change::Restored);
     }
 
+    fn version(&self) -> u128 {
+        self.state.objects.version
+    }
+
     fn next_version(&mut self) -> u128 {
         self.state.objects.next_version().0
     }
@@ -267,6 +285,7 @@ impl Server {
     fn record(&mut self, by: Writer, change: Change) {
         self.log.push(Entry {
             at: self.now,
+            version: self.version(),
             by,
             change,
         });
@@ -370,6 +389,7 @@ fn line(entry: &Entry) -> String {
                 .map_or("?", |before| before.claim.name.as_str());
             format!("{at}: claim {name} is gone")
         }
+        Change::Job { now, .. } => format!("{at}: Job {now:?}"),
         Change::Namespace(name) => format!("{at}: labels of namespace {name} changed"),
         Change::Lease(lease) => {
             let record = lease.as_ref().map(|lease| &lease.record);

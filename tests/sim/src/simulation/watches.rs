@@ -254,6 +254,6 @@ fn watched(server: &Server, change: &Change) -> Option<Watched> {
                 labels.clone(),
             )))
         }
-        Change::Lease(_) | Change::Restored => None,
+        Change::Job { .. } | Change::Lease(_) | Change::Restored => None,
     }
 }

@@ -12,13 +12,13 @@ use std::time::Duration;
 use sluice::api::claim::ClaimKind;
 use sluice::ledger::LedgerBug;
 use sluice_client::{CancellationToken, Client, Locks, SeededBug, random};
-use tokio::runtime::{Builder, Handle};
+use tokio::runtime::Builder;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use crate::cluster::Cluster;
+use crate::connection::Connection;
 use crate::outcome::Outcome;
-use crate::store::Connection;
 use crate::workload::{LEASE, Workload};
 
 /// The deadline of a run if neither its options nor its workload have one.
@@ -93,7 +93,7 @@ async fn run_all(workload: &Workload, options: Options) -> Outcome {
     let (mut finite, mut loops, mut clients) = (JoinSet::new(), JoinSet::new(), Vec::new());
     for (index, process) in workload.processes.iter().enumerate() {
         let connection = Connection::new(&cluster, index, process, run_id);
-        let client = match connect(&cluster, &connection, options) {
+        let client = match connect(&connection, options) {
             Ok(client) => client,
             Err(error) => {
                 locked(&outcome).errors.push(error);
@@ -132,7 +132,7 @@ async fn run_all(workload: &Workload, options: Options) -> Outcome {
     let finished = timeout(deadline, all).await;
     let stopped_at = cluster.elapsed();
     let leaked = leaked(&cluster, workload).await;
-    let reads = clients.iter().map(|(_, it)| it.reads()).sum();
+    let reads = clients.iter().map(|(_, it)| it.count("GET")).sum();
     for (client, _) in &clients {
         // Any acquisition removes the idle-claims files that killed processes left on its host.
         let _ = timeout(LEASE, client.concurrency("missing").acquire()).await;
@@ -149,15 +149,9 @@ async fn run_all(workload: &Workload, options: Options) -> Outcome {
     }
 }
 
-pub(crate) fn connect(
-    cluster: &Cluster,
-    store: &Arc<Connection>,
-    options: Options,
-) -> Result<Client, String> {
-    let mut builder = Client::builder()
-        .store(Arc::clone(store) as _)
-        .clock(Arc::new(cluster.clone()))
-        .runtime(Handle::current())
+pub(crate) fn connect(connection: &Arc<Connection>, options: Options) -> Result<Client, String> {
+    let mut builder = connection
+        .builder(None)
         .seeded_bug(options.bug)
         .lease(LEASE);
     if options.own_claims {

@@ -2,9 +2,9 @@
 //!
 //! An operation checks its own results, so they are the same in every run. Afterwards nothing may be
 //! held, and the rate limit must be charged exactly. It is assumed that a late request arrives
-//! within ten seconds, and while the client is running. `tests/it/cli/sweep.rs` covers the CLI and
-//! the real transport.
+//! within ten seconds, and while the client is running. `tests/it/cli/sweep.rs` covers the CLI.
 
+mod behind_proxy;
 pub(crate) mod operations;
 
 use std::time::Duration;
@@ -15,58 +15,74 @@ use tokio::runtime::Builder;
 use tokio::time::{sleep, timeout};
 
 use crate::cluster::Cluster;
+use crate::connection::Connection;
+use crate::fault::{Extent, Failure, Fault, FaultPlan, RequestId};
+use crate::proxy_response::ProxyResponse;
 use crate::run::{Options, connect, leaked};
-use crate::store::{Connection, Fault};
 use crate::workload::{Process, Workload};
 use operations::{Clients, Operation, SECOND};
 
-const FAULTS: [Fault; 7] = [
-    Fault::NoCredentials,
-    Fault::Throttled,
-    Fault::Unavailable,
-    Fault::NotApplied,
-    Fault::ResponseLost,
-    Fault::Late(Duration::from_millis(1_050)),
-    Fault::Late(Duration::from_secs(6)),
+/// The failures that must not change the result of any operation.
+const TRANSIENT: [Failure; 7] = [
+    Failure::NoCredentials,
+    Failure::Replaced(ProxyResponse::Throttled),
+    Failure::Replaced(ProxyResponse::Unavailable),
+    Failure::NotApplied,
+    Failure::ResponseLost,
+    Failure::Late(Duration::from_millis(1_050)),
+    Failure::Late(Duration::from_secs(6)),
 ];
 const WRITE_DELAYS: [Duration; 3] = [Duration::from_millis(300), SECOND, Duration::from_secs(3)];
 
-/// The conditions of one run.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Copy, Debug)]
+enum Subject {
+    Exact(Operation),
+    BehindProxy(behind_proxy::Operation),
+}
+
+/// One run of an operation.
+#[derive(Clone, Debug)]
 struct Conditions {
+    subject: Subject,
     seed: u64,
-    fault: Option<(usize, Fault)>,
+    fault: Option<Fault>,
     write_delay: Duration,
     bug: Option<SeededBug>,
 }
 
 /// Repeats each operation once per request and fault. Returns the failures.
 pub fn failed_requests(seed: u64, bug: Option<SeededBug>) -> Vec<String> {
-    let undisturbed = Conditions {
-        seed,
-        bug,
-        ..Conditions::default()
-    };
+    use behind_proxy::Operation::{CreateLock, Hold};
+    let exact = Operation::ALL.iter().copied().map(Subject::Exact);
+
     let mut failures = Vec::new();
-    for operation in Operation::ALL {
-        let requests = check(*operation, undisturbed).unwrap_or_else(|failure| {
+    for subject in exact.chain([Hold, CreateLock].map(Subject::BehindProxy)) {
+        let check_with = |fault| {
+            check(&Conditions {
+                subject,
+                seed,
+                fault,
+                write_delay: Duration::ZERO,
+                bug,
+            })
+        };
+        let mut requests = check_with(None).unwrap_or_else(|failure| {
             failures.push(failure);
-            0
+            Vec::new()
         });
-        for request in 0..requests {
-            for fault in FAULTS {
-                let fault = Some((request, fault));
-                failures.extend(
-                    check(
-                        *operation,
-                        Conditions {
-                            fault,
-                            ..undisturbed
-                        },
-                    )
-                    .err(),
-                );
+        let faults = match subject {
+            Subject::Exact(_) => Fault::all(&requests, &TRANSIENT, &[Extent::Once]),
+            Subject::BehindProxy(_) => {
+                requests.retain(RequestId::is_early);
+                Fault::all(
+                    &requests,
+                    &Failure::of_proxies(),
+                    &[Extent::Once, Extent::Everything],
+                )
             }
+        };
+        for fault in faults {
+            failures.extend(check_with(Some(fault)).err());
         }
     }
     failures
@@ -75,40 +91,43 @@ pub fn failed_requests(seed: u64, bug: Option<SeededBug>) -> Vec<String> {
 /// Runs each operation while the writes of the clients and the controller are slow. Returns the failures.
 pub fn slow_writes(seed: u64, bug: Option<SeededBug>) -> Vec<String> {
     let mut failures = Vec::new();
-    for operation in Operation::ALL {
+    for subject in Operation::ALL.iter().copied().map(Subject::Exact) {
         for write_delay in WRITE_DELAYS {
-            failures.extend(
-                check(
-                    *operation,
-                    Conditions {
-                        seed,
-                        fault: None,
-                        write_delay,
-                        bug,
-                    },
-                )
-                .err(),
-            );
+            let conditions = Conditions {
+                subject,
+                seed,
+                fault: None,
+                write_delay,
+                bug,
+            };
+            failures.extend(check(&conditions).err());
         }
     }
     failures
 }
 
-/// Runs an operation in virtual time, and returns the number of its requests.
-fn check(operation: Operation, conditions: Conditions) -> Result<usize, String> {
-    fastrand::seed(conditions.seed);
+/// Runs `test` on a new runtime with a paused clock and a seeded jitter, for at most ten minutes.
+pub fn in_virtual_time<T>(
+    seed: u64,
+    test: impl Future<Output = Result<T, String>>,
+) -> Result<T, String> {
+    fastrand::seed(seed);
     let runtime = Builder::new_current_thread()
         .enable_time()
         .start_paused(true)
         .build();
     let runtime = runtime.map_err(|error| error.to_string())?;
-    let result =
-        runtime.block_on(async { timeout(600 * SECOND, run(operation, conditions)).await });
-    let result = result.unwrap_or_else(|_| Err("the run stalled".to_owned()));
-    result.map_err(|error| format!("{operation:?} with {conditions:?}: {error}"))
+    let result = runtime.block_on(async { timeout(600 * SECOND, test).await });
+    result.map_err(|_| "the run stalled")?
 }
 
-async fn run(operation: Operation, conditions: Conditions) -> Result<usize, String> {
+/// Runs an operation, and returns its requests.
+fn check(conditions: &Conditions) -> Result<Vec<RequestId>, String> {
+    in_virtual_time(conditions.seed, run(conditions))
+        .map_err(|error| format!("{conditions:?}: {error}"))
+}
+
+async fn run(conditions: &Conditions) -> Result<Vec<RequestId>, String> {
     let workload = Workload {
         seed: conditions.seed,
         latency: Duration::from_millis(10),
@@ -124,13 +143,22 @@ async fn run(operation: Operation, conditions: Conditions) -> Result<usize, Stri
         ..Options::default()
     };
     let clients = Clients {
-        client: connect(&cluster, &connection, options)?,
-        other: connect(&cluster, &other, Options::default())?,
+        client: connect(&connection, options)?,
+        other: connect(&other, Options::default())?,
     };
     sleep(5 * SECOND).await;
 
     cluster.set_write_delay(conditions.write_delay);
-    connection.degradation().fault = conditions.fault;
+    *connection.plan() = FaultPlan::new(conditions.fault.clone());
+    let fault = conditions.fault.as_ref();
+    let requests = || connection.plan().requests.clone();
+    let operation = match conditions.subject {
+        Subject::Exact(operation) => operation,
+        Subject::BehindProxy(operation) => {
+            behind_proxy::run(operation, &clients.client, fault, &cluster).await?;
+            return Ok(requests());
+        }
+    };
     clients
         .run(operation)
         .await
@@ -138,7 +166,7 @@ async fn run(operation: Operation, conditions: Conditions) -> Result<usize, Stri
 
     sleep(3 * conditions.write_delay).await;
     let mut leaked = leaked(&cluster, &workload).await;
-    if matches!(conditions.fault, Some((_, Fault::Late(_)))) {
+    if fault.is_some_and(|fault| matches!(fault.failure, Failure::Late(_))) {
         // The late copy of a health probe has no lease, and is left for the controller to delete.
         leaked.retain(|it| !it.starts_with("claim probe-"));
     }
@@ -155,8 +183,9 @@ async fn run(operation: Operation, conditions: Conditions) -> Result<usize, Stri
     if charged != operation.charge() {
         return Err(format!("charged {charged} slots"));
     }
-    if operation == Operation::FastTake && connection.creates() > 2 {
-        return Err(format!("made {} claims", connection.creates()));
+    let creates = connection.count("POST slotclaims");
+    if operation == Operation::FastTake && creates > 2 {
+        return Err(format!("made {creates} claims"));
     }
-    Ok(connection.requests())
+    Ok(requests())
 }

@@ -1,33 +1,49 @@
 //! Tests the rules of "Logins" in docs/client-reference.md, for a first login and for a refresh.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::FutureExt as _;
 use sluice::api::lock::LockSpec;
-use sluice_client::store::StoreError;
-use sluice_client::{AcquireError, Client, IfUnavailable, LockManager as _, Request};
-use sluice_workloads::{PluginRun, client_with_plugin};
+use sluice_client::ScriptedRun::{self, Fails, Succeeds};
+use sluice_client::{
+    AcquireError, Client, IfUnavailable, LockManager as _, Request, ScriptedPlugin,
+};
+use sluice_workloads::workload::LEASE;
 use tokio::runtime::Handle;
 use tokio::time::{Instant, sleep};
 
+use crate::requests::{ONE_SLOT, connect, start};
+
 const SECOND: Duration = Duration::from_secs(1);
-const HUNG: PluginRun = (Duration::from_secs(86_400), Ok(()));
+const HUNG: ScriptedRun = Succeeds(Duration::from_secs(86_400));
+
+/// Returns a client that can use the limit `l0`, and a function that expires its credentials.
+fn client_with_plugin() -> (Client, impl Fn(&[ScriptedRun])) {
+    fastrand::seed(1);
+    let plugin = Arc::<ScriptedPlugin>::default();
+    let builder = connect(&start(&[ONE_SLOT])).builder(Some(Arc::clone(&plugin)));
+    let expire = move |runs: &[ScriptedRun]| {
+        plugin.set_runs(runs);
+        plugin.expire();
+    };
+    (builder.lease(LEASE).build().unwrap(), expire)
+}
 
 fn request(client: &Client) -> Request {
     client.concurrency("l0").own_claim()
 }
 
 /// Calls `test` with a new client, and with one whose credentials have expired.
-async fn with_plugin(runs: &[PluginRun], test: impl AsyncFn(Client, Instant)) {
+async fn with_plugin(runs: &[ScriptedRun], test: impl AsyncFn(Client, Instant)) {
     for is_refresh in [false, true] {
         let client = logged_out_client(is_refresh, runs).await;
         test(client, Instant::now()).await;
     }
 }
 
-async fn logged_out_client(is_refresh: bool, runs: &[PluginRun]) -> Client {
-    fastrand::seed(1);
-    let (client, expire) = client_with_plugin().unwrap();
+async fn logged_out_client(is_refresh: bool, runs: &[ScriptedRun]) -> Client {
+    let (client, expire) = client_with_plugin();
     if is_refresh {
         drop(client.concurrency("l0").acquire().await.unwrap());
     }
@@ -51,17 +67,13 @@ async fn call_with_proceed(client: &Client, timeout_seconds: Option<u32>) -> (bo
 
 #[tokio::test(start_paused = true)]
 async fn failing_plugin_is_retried_within_the_timeout() {
-    let failure = (
-        Duration::ZERO,
-        Err(StoreError::NoCredentials("offline".to_owned())),
-    );
-    with_plugin(&vec![failure; 7], async |client, started| {
+    with_plugin(&[Fails(Duration::ZERO); 7], async |client, started| {
         let error = request(&client)
             .timeout(10 * SECOND)
             .acquire()
             .await
             .unwrap_err();
-        assert_eq!(error, AcquireError::Unavailable("offline".to_owned()));
+        assert!(matches!(&error, AcquireError::Unavailable(why) if why.contains("login failed")));
         assert_eq!(started.elapsed().as_secs(), 10);
         drop(request(&client).acquire().await.unwrap());
     })
@@ -88,7 +100,7 @@ async fn hung_plugin_is_restarted_although_calls_overlap() {
 
 #[tokio::test(start_paused = true)]
 async fn waiting_caller_keeps_a_browser_login_running() {
-    with_plugin(&[(300 * SECOND, Ok(())), HUNG], async |client, started| {
+    with_plugin(&[Succeeds(300 * SECOND), HUNG], async |client, started| {
         drop(request(&client).acquire().await.unwrap());
         assert_eq!(started.elapsed().as_secs(), 300);
     })
@@ -97,7 +109,7 @@ async fn waiting_caller_keeps_a_browser_login_running() {
 
 #[tokio::test(start_paused = true)]
 async fn trying_once_allows_a_minute() {
-    with_plugin(&[HUNG, (59 * SECOND, Ok(()))], async |client, started| {
+    with_plugin(&[HUNG, Succeeds(59 * SECOND)], async |client, started| {
         let error = request(&client).try_acquire().await.unwrap_err();
         assert!(
             error
@@ -115,19 +127,18 @@ async fn trying_once_allows_a_minute() {
 
 #[tokio::test(start_paused = true)]
 async fn free_slot_is_granted_after_a_login_that_uses_up_the_timeout() {
-    with_plugin(
-        &[(Duration::from_millis(7_998), Ok(()))],
-        async |client, _| {
-            drop(
-                request(&client)
-                    .timeout(8 * SECOND)
-                    .acquire()
-                    .await
-                    .unwrap(),
-            );
-        },
-    )
-    .await;
+    // A refresh ends with a comparison of the user names.
+    for (is_refresh, millis) in [(false, 7_998), (true, 7_950)] {
+        let client =
+            logged_out_client(is_refresh, &[Succeeds(Duration::from_millis(millis))]).await;
+        drop(
+            request(&client)
+                .timeout(8 * SECOND)
+                .acquire()
+                .await
+                .unwrap(),
+        );
+    }
 }
 
 #[tokio::test(start_paused = true)]
@@ -152,7 +163,7 @@ async fn abandoned_calls_leave_no_tasks() {
 
 #[tokio::test(start_paused = true)]
 async fn proceed_waits_for_a_slow_login_but_not_for_a_hung_one() {
-    for (run, is_bypassed, seconds) in [((9 * SECOND, Ok(())), false, 9..10), (HUNG, true, 10..12)]
+    for (run, is_bypassed, seconds) in [(Succeeds(9 * SECOND), false, 9..10), (HUNG, true, 10..12)]
     {
         with_plugin(&[run], async |client, started| {
             for _ in 0..2 {
@@ -173,7 +184,7 @@ async fn proceed_waits_for_a_slow_login_but_not_for_a_hung_one() {
 #[tokio::test(start_paused = true)]
 async fn proceed_is_limited_after_a_first_login_within_the_timeout() {
     for (timeout, login_seconds) in [(Some(0), 59), (Some(30), 29), (Some(600), 599), (None, 900)] {
-        let login = (Duration::from_secs(login_seconds), Ok(()));
+        let login = Succeeds(Duration::from_secs(login_seconds));
         let client = logged_out_client(false, &[login]).await;
         let outcome = call_with_proceed(&client, timeout).await;
         assert_eq!(outcome, (false, login_seconds), "timeout {timeout:?}");
@@ -183,7 +194,7 @@ async fn proceed_is_limited_after_a_first_login_within_the_timeout() {
 #[tokio::test(start_paused = true)]
 async fn hung_first_login_proceeds_after_the_timeout() {
     for (timeout, expected_seconds) in [(0, 65..67), (30, 35..37), (600, 605..607)] {
-        let client = logged_out_client(false, &[HUNG]).await;
+        let client = logged_out_client(false, &[HUNG, HUNG]).await;
         let (is_bypassed, seconds) = call_with_proceed(&client, Some(timeout)).await;
         assert!(is_bypassed, "timeout {timeout}");
         assert!(expected_seconds.contains(&seconds), "{timeout}: {seconds}");
@@ -203,7 +214,7 @@ async fn hung_refresh_proceeds_regardless_of_the_timeout() {
 /// A synchronous call on an event loop suspends the asynchronous calls that started before it.
 #[tokio::test(start_paused = true)]
 async fn caller_that_is_not_polled_delays_no_other() {
-    with_plugin(&[(2 * SECOND, Ok(()))], async |client, started| {
+    with_plugin(&[Succeeds(2 * SECOND)], async |client, started| {
         let mut suspended = [request(&client).acquire(), request(&client).acquire()];
         for call in &mut suspended {
             assert!(call.now_or_never().is_none());
@@ -218,12 +229,11 @@ async fn caller_that_is_not_polled_delays_no_other() {
 
 #[tokio::test(start_paused = true)]
 async fn waiting_callers_share_the_failure_of_one_run() {
-    let offline = StoreError::NoCredentials("offline".to_owned());
-    with_plugin(&[(3 * SECOND, Err(offline))], async |client, _| {
+    with_plugin(&[Fails(3 * SECOND)], async |client, _| {
         let calls = (0..100).map(|_| request(&client).try_acquire());
         for result in futures::future::join_all(calls).await {
             let error = result.unwrap_err().to_string();
-            assert!(error.contains("offline"), "{error}");
+            assert!(error.contains("login failed"), "{error}");
         }
     })
     .await;
@@ -233,8 +243,7 @@ async fn waiting_callers_share_the_failure_of_one_run() {
 #[tokio::test(start_paused = true)]
 async fn timeout_applies_when_credentials_expire_during_a_call() {
     for operation in ["acquire", "retries", "lock", "wait_for"] {
-        fastrand::seed(1);
-        let (client, expire) = client_with_plugin().unwrap();
+        let (client, expire) = client_with_plugin();
         let locks = client.lock_manager().create_missing(LockSpec::default());
         assert!(locks.acquire("key", "first", None, None).await.unwrap());
         let mut held = Vec::new();
@@ -267,8 +276,7 @@ async fn timeout_applies_when_credentials_expire_during_a_call() {
 #[tokio::test(start_paused = true)]
 async fn release_of_a_block_waits_three_seconds_unless_the_outage_is_known() {
     for (outage_seconds, expected_seconds) in [(0, 3), (50, 0)] {
-        fastrand::seed(1);
-        let (client, expire) = client_with_plugin().unwrap();
+        let (client, expire) = client_with_plugin();
         let slots = request(&client).acquire().await.unwrap();
         expire(&[HUNG]);
         sleep(outage_seconds * SECOND).await;

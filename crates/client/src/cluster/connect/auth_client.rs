@@ -65,6 +65,9 @@ pub(super) type HttpResponse = Response<Box<DynBody>>;
 /// A connection pool for one client certificate.
 type Connections = Arc<tokio::sync::Mutex<BoxService<Request<Body>, HttpResponse, BoxError>>>;
 
+/// Builds a connection pool.
+pub(super) type Connector = Box<dyn Fn(Config) -> kube::Result<Connections> + Send + Sync>;
+
 /// The current connection pool and its certificate.
 type Pool = Mutex<Option<(Option<Certificate>, Connections)>>;
 
@@ -74,6 +77,7 @@ pub(crate) struct AuthClient {
     /// provider.
     config: Config,
     credentials: Arc<Credentials>,
+    connector: Connector,
     pool: Pool,
     /// The pool for watches, which close their connections and share only TLS sessions.
     watch_pool: Pool,
@@ -99,28 +103,37 @@ impl AuthClient {
     /// Creates a client that is bound to the current runtime. Fails if no connection pool can be
     /// built from the latest credentials.
     pub(super) fn open(
-        mut config: Config,
+        config: Config,
         credentials: Arc<Credentials>,
         response_timeout: Option<Duration>,
     ) -> kube::Result<Arc<Self>> {
+        let material = credentials.last().map(|it| it.material.clone());
+        let mut auth = Self::new(config, credentials, Box::new(connect));
+        auth.response_timeout = response_timeout;
+        auth.connections(&auth.pool, &material.unwrap_or_default())?;
+        Ok(Arc::new(auth))
+    }
+
+    pub(super) fn new(
+        mut config: Config,
+        credentials: Arc<Credentials>,
+        connector: Connector,
+    ) -> Self {
         config.default_retry = false;
         if config.auth_info.auth_provider.is_none() {
             config.auth_info = impersonation(config.auth_info);
         }
 
-        let auth = Self {
+        Self {
             config,
+            connector,
             pool: Pool::default(),
             watch_pool: Pool::default(),
             hedge: Hedge::new(),
             runtime: Handle::current(),
-            response_timeout,
+            response_timeout: None,
             credentials,
-        };
-
-        let material = auth.credentials.last().map(|it| it.material.clone());
-        auth.connections(&auth.pool, &material.unwrap_or_default())?;
-        Ok(Arc::new(auth))
+        }
     }
 
     pub(crate) fn credentials(&self) -> &Arc<Credentials> {
@@ -275,7 +288,7 @@ impl AuthClient {
             config.auth_info.client_certificate_data = user.client_certificate_data;
             config.auth_info.client_key_data = user.client_key_data;
         }
-        connect(config)
+        (self.connector)(config)
     }
 }
 

@@ -10,16 +10,17 @@
 
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::thread::JoinHandle;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use futures::future::BoxFuture;
 use jiff::Timestamp;
-use kube::config::{AuthInfo, ExecConfig};
+use kube::config::AuthInfo;
 use serde_json::json;
 use tokio::sync::{OwnedMutexGuard, oneshot};
+use tokio::time::Instant;
 use tracing::{debug, warn};
 
-use super::exec_plugin::{self, PluginError};
+use super::exec_plugin::{Plugin, PluginError};
 use super::static_credentials::{self, AuthMaterial, StaticCredentialsError};
 use crate::data::{CredentialsError, PLUGIN_TIMEOUT, locked, login_timed_out, login_timeout};
 
@@ -102,9 +103,9 @@ enum Trigger {
     Rejection,
 }
 
-enum Source {
+pub(super) enum Source {
     Static(Box<AuthInfo>),
-    Plugin(Box<ExecConfig>),
+    Plugin(Arc<dyn Plugin>),
 }
 
 /// The credentials of one kubeconfig user.
@@ -143,12 +144,12 @@ impl Credentials {
         if plugins.len() >= PLUGINS_MAX {
             plugins.remove(0);
         }
-        let new = Self::new(Source::Plugin(Box::new(exec.clone())));
+        let new = Self::new(Source::Plugin(Arc::new(exec.clone())));
         plugins.push((key, Arc::clone(&new)));
         new
     }
 
-    fn new(source: Source) -> Arc<Self> {
+    pub(super) fn new(source: Source) -> Arc<Self> {
         Arc::new(Self {
             source,
             inner: Mutex::default(),
@@ -200,7 +201,7 @@ impl Credentials {
     pub(crate) fn due_in(&self) -> Option<Duration> {
         let inner = self.inner();
         let due = inner.cached.as_ref()?.refresh_at?;
-        let left = Duration::try_from(due.duration_since(Timestamp::now())).unwrap_or_default();
+        let left = Duration::try_from(due.duration_since(self.now())).unwrap_or_default();
         let failed = inner.failed.as_ref().map(|(at, _)| at.elapsed());
         let backoff = failed.map_or(Duration::ZERO, |ago| RETRY_INTERVAL.saturating_sub(ago));
         Some(left.max(backoff))
@@ -214,7 +215,7 @@ impl Credentials {
         if self.valid().is_some() {
             return None;
         }
-        exec.command.as_deref()
+        Some(exec.command())
     }
 
     /// Blocks until valid credentials are available, on behalf of a caller with this timeout.
@@ -282,7 +283,7 @@ impl Credentials {
 
         let allowed = login_timeout(timeout);
         let Ok(result) = tokio::time::timeout(allowed, self.log_in()).await else {
-            let plugin = exec.command.clone().unwrap_or_default();
+            let plugin = exec.command().to_owned();
             return Err(RefreshError::LoginTimeout { plugin, allowed }.into());
         };
         result
@@ -322,6 +323,13 @@ impl Credentials {
         self.inner().cached.clone()
     }
 
+    fn now(&self) -> Timestamp {
+        match &self.source {
+            Source::Plugin(plugin) => plugin.now(),
+            Source::Static(_) => Timestamp::now(),
+        }
+    }
+
     fn inner(&self) -> MutexGuard<'_, CredentialsState> {
         locked(&self.inner)
     }
@@ -331,7 +339,7 @@ impl Credentials {
         held.filter(|cached| {
             cached
                 .expires_at
-                .is_none_or(|expires_at| expires_at > Timestamp::now())
+                .is_none_or(|expires_at| expires_at > self.now())
         })
     }
 
@@ -357,7 +365,7 @@ impl Credentials {
             Source::Static(user) => static_credentials::read(user)
                 .map(|material| (material, None))
                 .map_err(RefreshError::from),
-            Source::Plugin(exec) => run_plugin(exec, trigger, before.is_none()).await,
+            Source::Plugin(exec) => run_plugin(exec.as_ref(), trigger, before.is_none()).await,
         };
         let (material, until) = match fetched {
             Ok(fetched) => fetched,
@@ -376,10 +384,10 @@ impl Credentials {
 
         let (refresh_at, expires_at) = match &self.source {
             Source::Static(user) if static_credentials::uses_files(user) => {
-                (None, later(FILE_REREAD_INTERVAL))
+                (None, self.now().checked_add(FILE_REREAD_INTERVAL).ok())
             }
             Source::Static(_) => (None, None),
-            Source::Plugin(_) => refresh_schedule(until),
+            Source::Plugin(_) => refresh_schedule(self.now(), until),
         };
         let next = Arc::new(CachedCredentials {
             material,
@@ -422,17 +430,17 @@ impl Credentials {
 
 /// Runs a plugin. Only a caller's first login may prompt, because a command can own the terminal later.
 async fn run_plugin(
-    exec: &ExecConfig,
+    exec: &dyn Plugin,
     trigger: Trigger,
     is_first: bool,
 ) -> Result<(AuthMaterial, Option<Timestamp>), RefreshError> {
-    debug!(target: "sluice::client", plugin = exec.command, "running credential plugin");
+    debug!(target: "sluice::client", plugin = exec.command(), "running credential plugin");
     let output = if trigger == Trigger::Caller {
-        exec_plugin::run(exec, is_first).await?
+        exec.run(is_first).await?
     } else {
-        let result = tokio::time::timeout(PLUGIN_TIMEOUT, exec_plugin::run(exec, false)).await;
+        let result = tokio::time::timeout(PLUGIN_TIMEOUT, exec.run(false)).await;
         result.map_err(|_| RefreshError::LoginTimeout {
-            plugin: exec.command.clone().unwrap_or_default(),
+            plugin: exec.command().to_owned(),
             allowed: PLUGIN_TIMEOUT,
         })??
     };
@@ -447,15 +455,17 @@ async fn run_plugin(
 
 /// Returns when to refresh plugin credentials and when they expire. Credentials that have already
 /// expired indicate clock skew, and are used until the server rejects them.
-fn refresh_schedule(until: Option<Timestamp>) -> (Option<Timestamp>, Option<Timestamp>) {
-    let now = Timestamp::now();
+fn refresh_schedule(
+    now: Timestamp,
+    until: Option<Timestamp>,
+) -> (Option<Timestamp>, Option<Timestamp>) {
     let lifetime = until.and_then(|until| Duration::try_from(until.duration_since(now)).ok());
     match lifetime.filter(|lifetime| !lifetime.is_zero()) {
-        Some(lifetime) => (later(lifetime - REFRESH_LEAD_MAX.min(lifetime / 3)), until),
+        Some(lifetime) => (
+            now.checked_add(lifetime - REFRESH_LEAD_MAX.min(lifetime / 3))
+                .ok(),
+            until,
+        ),
         None => (None, None),
     }
-}
-
-fn later(after: Duration) -> Option<Timestamp> {
-    Timestamp::now().checked_add(after).ok()
 }

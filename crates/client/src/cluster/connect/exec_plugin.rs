@@ -6,6 +6,8 @@ use std::io::{self, IsTerminal as _};
 use std::process::{ExitStatus, Stdio};
 use std::time::Duration;
 
+use async_trait::async_trait;
+use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::config::{ExecConfig, ExecInteractiveMode};
 use serde::Deserialize;
@@ -60,12 +62,33 @@ struct PluginOutput {
     status: Option<PluginCredentials>,
 }
 
-/// Runs the plugin, letting it prompt on the terminal if `may_prompt` is set. Dropping the future
-/// kills the plugin.
-pub(super) async fn run(
-    exec: &ExecConfig,
-    may_prompt: bool,
-) -> Result<PluginCredentials, PluginError> {
+/// A credential plugin: a process, or a script in virtual time.
+#[async_trait]
+pub(super) trait Plugin: Send + Sync {
+    fn command(&self) -> &str;
+
+    /// Runs the plugin, letting it prompt on the terminal if `may_prompt` is set. Dropping the future
+    /// kills the plugin.
+    async fn run(&self, may_prompt: bool) -> Result<PluginCredentials, PluginError>;
+
+    /// Reads the clock by which its credentials expire.
+    fn now(&self) -> Timestamp {
+        Timestamp::now()
+    }
+}
+
+#[async_trait]
+impl Plugin for ExecConfig {
+    fn command(&self) -> &str {
+        self.command.as_deref().unwrap_or_default()
+    }
+
+    async fn run(&self, may_prompt: bool) -> Result<PluginCredentials, PluginError> {
+        run(self, may_prompt).await
+    }
+}
+
+async fn run(exec: &ExecConfig, may_prompt: bool) -> Result<PluginCredentials, PluginError> {
     let program = exec.command.clone().unwrap_or_default();
     let is_terminal = io::stdin().is_terminal();
     let interactive = match exec.interactive_mode {

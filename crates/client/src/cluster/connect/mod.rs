@@ -17,6 +17,8 @@ mod exec_plugin;
 mod hedge;
 mod kubeconfig;
 mod object_check;
+#[cfg(feature = "testing")]
+pub(crate) mod scripted;
 mod static_credentials;
 #[cfg(test)]
 mod tests;
@@ -153,9 +155,14 @@ pub(crate) fn open(
 
     let namespace = config.default_namespace.clone();
     let auth = AuthClient::open(config, credentials, response_timeout)?;
+    let (client, clock) = kube_client(&auth, namespace);
+    Ok((client, clock, auth))
+}
 
+/// Returns a kube client that sends through `auth`, and a clock that its responses set.
+fn kube_client(auth: &Arc<AuthClient>, namespace: String) -> (Client, ServerClock) {
     let clock = ServerClock::default();
-    let service_auth = Arc::clone(&auth);
+    let service_auth = Arc::clone(auth);
     let listener = clock.clone();
     let service = tower::service_fn(move |request| {
         let auth = Arc::clone(&service_auth);
@@ -166,7 +173,7 @@ pub(crate) fn open(
             retain_retry_after(response).await
         }
     });
-    Ok((Client::new(service, namespace), clock, auth))
+    (Client::new(service, namespace), clock)
 }
 
 /// Converts a response that requests a delay to an error, because kube would drop the header.

@@ -7,19 +7,24 @@ use serde_json::json;
 
 /// A response to a request that did not reach the API server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum ProxyResponse {
+pub enum ProxyResponse {
     /// Traefik's response for a backend without endpoints.
     Plain404,
     /// Teleport's response for a cluster without an agent: a `Status` without details.
     Status404,
     /// A `Status` that names the proxy's own record of the cluster.
     Named404,
+    /// A 401.
     Unauthorized,
+    /// A 403.
     Forbidden,
+    /// A 429 with `Retry-After`.
     Throttled,
     /// A 503 with an HTML body and `Retry-After`.
     Unavailable,
+    /// A 502.
     BadGateway,
+    /// A 302 to a login page.
     Redirect,
     /// A 200 with an HTML body.
     LoginPage,
@@ -79,6 +84,6 @@ impl ProxyResponse {
             Self::Redirect => response.header(LOCATION, "/login"),
             _ => response,
         };
-        response.body(body.into()).unwrap()
+        response.body(body.into()).unwrap_or_default()
     }
 }

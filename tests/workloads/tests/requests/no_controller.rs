@@ -7,15 +7,19 @@
 use std::time::Duration;
 
 use futures::future::join_all;
-use serde_json::json;
 use sluice::client::{AcquireError, LockError, LockManager as _, Locks};
+use sluice_workloads::ProxyResponse;
+use sluice_workloads::sweep::in_virtual_time;
+use sluice_workloads::workload::Limit;
 use tokio::time::sleep;
 
-use super::proxy::{Extent, Failure, Fault, RequestId};
-use super::scenario::{LOCK, create_limit};
-use super::{sdk, simulate};
-use crate::support::ProxyResponse;
+use super::{ONE_SLOT, connect, fail_from_next_read, start};
 
+const RATE: Limit = Limit::Rate {
+    slots: 100,
+    refill: 100,
+    period: Duration::from_secs(1),
+};
 /// Long enough to expire as a timeout error (docs/client-reference.md).
 const LONG_TIMEOUT: Duration = Duration::from_secs(7);
 /// Delays between the calls, from less than a round trip to many.
@@ -33,17 +37,17 @@ enum Call {
 impl Call {
     async fn run(self, locks: &Locks, timeout: Duration) -> Result<(), AcquireError> {
         let client = locks.client();
-        let request = client.concurrency("db").timeout(timeout);
-        let take = client.rate_limit("db").timeout(timeout);
+        let request = client.concurrency("l0").timeout(timeout);
+        let take = client.rate_limit("l0").timeout(timeout);
         match self {
             Self::Slots => request.acquire().await.map(drop),
             Self::SlotsWithId => request.id("job").acquire().await.map(drop),
             Self::Take => take.acquire().await,
             Self::TakeInDebt => {
-                client.spent("db", 1);
+                client.spent("l0", 1);
                 take.acquire().await
             }
-            Self::ManagedLock => match locks.acquire(LOCK, "run-1", Some(timeout), None).await {
+            Self::ManagedLock => match locks.acquire("l1", "run-1", Some(timeout), None).await {
                 Ok(_) => Ok(()),
                 Err(LockError::Acquire { error, .. }) => Err(error),
                 Err(error) => panic!("{error}"),
@@ -64,14 +68,12 @@ struct Case {
 
 impl Case {
     fn check(self) -> Result<(), String> {
-        let checked = simulate(None, async |store, proxy| {
-            proxy.lock().unwrap().delay = self.delay;
-            create_limit(&mut store.lock().unwrap(), LOCK, 1);
-            create_limit(&mut store.lock().unwrap(), "db", 100);
-            store.lock().unwrap().edit("concurrencylimits", "db", |it| {
-                it["spec"]["decay"] = json!({"slots": 100, "perSeconds": 1});
-            });
-            let locks = sdk::builder(store, proxy).build().unwrap().lock_manager();
+        in_virtual_time(1, async {
+            let cluster = start(&[RATE, Limit::Lock]);
+            cluster.kill_controller();
+            let connection = connect(&cluster);
+            connection.degradation().delay = self.delay;
+            let locks = connection.builder(None).build().unwrap().lock_manager();
 
             let start = async |(position, call): (u32, Call)| {
                 sleep(self.interval * position).await;
@@ -82,8 +84,7 @@ impl Case {
             };
             let results = join_all((0..).zip(self.calls).map(start)).await;
             results.into_iter().collect()
-        });
-        checked.map(drop)
+        })
     }
 
     /// The table "If no controller responds" in docs/client-reference.md.
@@ -147,25 +148,14 @@ fn error_does_not_depend_on_the_request_in_flight() {
     assert!(failures.is_empty(), "{}", failures.join("\n"));
 }
 
-#[test]
-fn client_that_cannot_read_its_claim_reports_the_denial() {
-    let fault = Fault {
-        first: RequestId {
-            verb: "GET".to_owned(),
-            plural: "slotclaims".to_owned(),
-            name: String::new(),
-            repetition: 0,
-        },
-        failure: Failure::Replaced(ProxyResponse::Forbidden),
-        extent: Extent::Everything,
-    };
-    let checked = simulate(Some(fault), async |store, proxy| {
-        create_limit(&mut store.lock().unwrap(), "db", 1);
-        let locks = sdk::builder(store, proxy).build().unwrap().lock_manager();
-        match Call::Slots.run(&locks, Duration::ZERO).await {
-            Err(error) if error.to_string().contains("forbidden") => Ok(()),
-            result => Err(format!("{result:?}")),
-        }
-    });
-    checked.unwrap();
+#[tokio::test(start_paused = true)]
+async fn client_that_cannot_read_its_claim_reports_the_denial() {
+    let cluster = start(&[ONE_SLOT]);
+    cluster.kill_controller();
+    let connection = connect(&cluster);
+    fail_from_next_read(&connection, ProxyResponse::Forbidden);
+
+    let locks = connection.builder(None).build().unwrap().lock_manager();
+    let error = Call::Slots.run(&locks, Duration::ZERO).await.unwrap_err();
+    assert!(error.to_string().contains("forbidden"), "{error}");
 }
