@@ -54,6 +54,14 @@ impl Client {
         Err(exception(py, "ClientClosed", message))
     }
 
+    /// Returns whether the client has no credentials because its plugin has failed.
+    pub(crate) fn has_login_failed(&self) -> bool {
+        match &*locked(&self.connection) {
+            Connection::Open(own) => own.get().is_some_and(client::Client::has_login_failed),
+            _ => false,
+        }
+    }
+
     /// Returns whether the client has a default timeout.
     pub(crate) fn has_timeout(&self) -> bool {
         self.options.timeout.is_some()

@@ -38,9 +38,9 @@ fn check_key(py: Python<'_>, key: &str) -> PyResult<()> {
 }
 
 /// Returns the `Limit` that was read, or Python's `None` if it does not exist.
-fn limit_or_error(py: Python<'_>, lookup: Lookup) -> PyResult<Py<PyAny>> {
+fn limit_or_error(py: Python<'_>, lookup: Lookup, has_login_failed: bool) -> PyResult<Py<PyAny>> {
     match lookup.error {
-        Some(error) => Err(acquire_error(py, error.into())),
+        Some(error) => Err(acquire_error(py, error, has_login_failed)),
         None => to_py_limit(py, lookup.status),
     }
 }
@@ -205,7 +205,8 @@ impl Client {
 
     /// Waits for the login as a request with this timeout would.
     fn _log_in(&self, py: Python<'_>, timeout: &Bound<'_, PyAny>) -> PyResult<Pending> {
-        let mut request = self.with(py, |client| client.request())?;
+        let client = self.with(py, Clone::clone)?;
+        let mut request = client.request();
         if !timeout.is_none() {
             request = match time::limit("timeout", timeout)? {
                 Some(timeout) => request.timeout(timeout),
@@ -214,9 +215,9 @@ impl Client {
         }
 
         Ok(pending(
-            async move { request.log_in().await },
-            |py, result| {
-                result.map_err(|error| acquire_error(py, error.into()))?;
+            async move { (request.log_in().await, client.has_login_failed()) },
+            |py, (result, has_login_failed)| {
+                result.map_err(|error| acquire_error(py, error, has_login_failed))?;
                 Ok(py.None())
             },
         ))
@@ -231,9 +232,11 @@ impl Client {
             LookupKind::Limit
         };
 
-        let found = async move { client.look_up(kind, keys).await };
-        Ok(pending(found, |py, found| {
-            let found = found.into_iter().map(|lookup| limit_or_error(py, lookup));
+        let found = async move { (client.look_up(kind, keys).await, client.has_login_failed()) };
+        Ok(pending(found, |py, (found, has_login_failed)| {
+            let found = found
+                .into_iter()
+                .map(|lookup| limit_or_error(py, lookup, has_login_failed));
             let found = found.collect::<PyResult<Vec<_>>>()?;
             Ok(PyTuple::new(py, found)?.into_any().unbind())
         }))
@@ -243,8 +246,10 @@ impl Client {
     /// selects the lock.
     fn _find(&self, py: Python<'_>, key: String) -> PyResult<Pending> {
         let client = self.with(py, Clone::clone)?;
-        let found = async move { find(&client, &key).await };
-        Ok(pending(found, limit_or_error))
+        let found = async move { (find(&client, &key).await, client.has_login_failed()) };
+        Ok(pending(found, |py, (lookup, has_login_failed)| {
+            limit_or_error(py, lookup, has_login_failed)
+        }))
     }
 
     /// Resumes slots from the string that `Slots.detach` returned.
@@ -256,12 +261,15 @@ impl Client {
         })?;
 
         let client = self.with(py, Clone::clone)?;
-        let resumed = async move { client.resume(claim).await };
+        let resumed = async move { (client.resume(claim).await, client.has_login_failed()) };
         let site = Site::of_application(py);
-        Ok(pending(resumed, |py, resumed| match resumed {
-            Ok(slots) => Ok(Py::new(py, Slots::acquired_at(slots, site))?.into_any()),
-            Err(error) => Err(acquire_error(py, error.into())),
-        }))
+        Ok(pending(
+            resumed,
+            |py, (resumed, has_login_failed)| match resumed {
+                Ok(slots) => Ok(Py::new(py, Slots::acquired_at(slots, site))?.into_any()),
+                Err(error) => Err(acquire_error(py, error, has_login_failed)),
+            },
+        ))
     }
 
     /// Resolves the worker name of this process. Also returns the last segment of its keys.

@@ -61,7 +61,7 @@ pub(crate) fn _cycles(py: Python<'_>, cycles: u32) -> PyResult<f64> {
     let started = Instant::now();
     for _ in 0..cycles {
         let acquired = client.concurrency("gpu").acquire().wait();
-        drop(acquired.map_err(|error| acquire_error(py, error.into()))?);
+        drop(acquired.map_err(|error| acquire_error(py, error, false))?);
     }
     Ok(started.elapsed().as_secs_f64())
 }

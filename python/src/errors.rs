@@ -23,11 +23,17 @@ pub(crate) struct ErrorContext {
     /// Whether it is the request of a `sluice.Lock`: one lock and no slots.
     pub(crate) is_lock: bool,
     pub(crate) creates_locks: bool,
+    /// Whether the client has no credentials because its login has failed.
+    pub(crate) has_login_failed: bool,
 }
 
 /// Converts an acquisition error for which no request details are available.
-pub(crate) fn acquire_error(py: Python<'_>, error: TryAcquireError) -> PyErr {
-    not_granted(py, error, ErrorContext::default(), None)
+pub(crate) fn acquire_error(py: Python<'_>, error: AcquireError, has_login_failed: bool) -> PyErr {
+    let context = ErrorContext {
+        has_login_failed,
+        ..ErrorContext::default()
+    };
+    not_granted(py, error.into(), context, None)
 }
 
 /// Like [`acquire_error`], but adds the request's details and obstacles as attributes.
@@ -49,7 +55,7 @@ pub(crate) fn not_granted(
             AcquireError::IdConflict { .. } => ("IdConflict", "", None),
             AcquireError::Forbidden(_) => ("Forbidden", "", None),
             AcquireError::Closed => ("ClientClosed", "", None),
-            _ if error.is_login_failure() => ("LoginFailed", "", None),
+            _ if context.has_login_failed => ("LoginFailed", "", None),
             // The binding uses no cancellation token and never blocks on the SDK's I/O thread.
             _ => ("Unavailable", "", None),
         },
@@ -156,7 +162,7 @@ pub(crate) fn not_released(py: Python<'_>, error: &ReleaseError) -> PyErr {
 pub(crate) fn not_connected(py: Python<'_>, error: &ConnectError) -> PyErr {
     let hint = match error {
         ConnectError::Credentials(_) => {
-            return acquire_error(py, AcquireError::Unavailable(error.to_string()).into());
+            return acquire_error(py, AcquireError::Unavailable(error.to_string()), true);
         }
         ConnectError::NoThread(_) => return exception(py, "Unavailable", error.to_string()),
         ConnectError::NoConfiguration(_)
@@ -173,12 +179,13 @@ pub(crate) fn not_connected(py: Python<'_>, error: &ConnectError) -> PyErr {
 }
 
 /// Converts a lock manager error.
-pub(crate) fn lock_error(py: Python<'_>, error: LockError) -> PyErr {
+pub(crate) fn lock_error(py: Python<'_>, error: LockError, has_login_failed: bool) -> PyErr {
     match error {
         LockError::Acquire { key, error } => {
             let keys = vec![key];
             let context = ErrorContext {
                 keys,
+                has_login_failed,
                 ..ErrorContext::default()
             };
             not_granted(py, error.into(), context, None)

@@ -46,10 +46,14 @@ impl Locks {
             return Err(exception(py, "ClientClosed", message));
         };
 
-        Ok(pending(operation(locks.clone()), |py, done| match done {
-            Ok(done) => convert(py, done),
-            Err(error) => Err(lock_error(py, error)),
-        }))
+        let client = locks.client().clone();
+        Ok(pending(
+            operation(locks.clone()),
+            move |py, done| match done {
+                Ok(done) => convert(py, done),
+                Err(error) => Err(lock_error(py, error, client.has_login_failed())),
+            },
+        ))
     }
 }
 

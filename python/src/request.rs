@@ -45,6 +45,13 @@ struct Overlap {
     is_enclosing: bool,
 }
 
+/// The sources of an acquisition's exception, besides its error.
+struct Diagnostics {
+    client: Py<Client>,
+    /// Receives the reason of a timeout, if the request can time out.
+    explanation: Option<Explanation>,
+}
+
 impl Request {
     pub(crate) fn new(
         py: Python<'_>,
@@ -60,17 +67,21 @@ impl Request {
         })
     }
 
-    /// Starts the acquisition. If it can time out, also returns the handle that receives the
-    /// reason.
-    fn start(&self, py: Python<'_>) -> PyResult<(Acquiring, Option<Explanation>)> {
+    /// Starts the acquisition.
+    fn start(&self, py: Python<'_>) -> PyResult<(Acquiring, Diagnostics)> {
         let client = self.client(py)?;
-        let client = client.get();
-        let can_time_out = self.args.can_time_out() || client.has_timeout();
+        let can_time_out = self.args.can_time_out() || client.get().has_timeout();
         let explanation = can_time_out.then(Explanation::default);
 
         let start = |client: &client::Client| self.args.start(client, explanation.as_ref());
-        match client.with(py, start)? {
-            Ok(acquiring) => Ok((acquiring, explanation)),
+        match client.get().with(py, start)? {
+            Ok(acquiring) => Ok((
+                acquiring,
+                Diagnostics {
+                    client,
+                    explanation,
+                },
+            )),
             Err(error) => Err(not_granted(
                 py,
                 error.into(),
@@ -118,7 +129,7 @@ impl Request {
         let py = slf.py();
         let this = slf.get();
 
-        let (mut acquiring, explanation) = this.start(py)?;
+        let (mut acquiring, diagnostics) = this.start(py)?;
         let acquired = match poll_once(Pin::new(&mut acquiring)) {
             Poll::Ready(acquired) => acquired,
             Poll::Pending => {
@@ -133,24 +144,19 @@ impl Request {
             }
         };
 
-        held(
-            py,
-            acquired,
-            || this.args.error_context(),
-            explanation.as_ref(),
-        )
+        held(py, acquired, || this.args.error_context(), &diagnostics)
     }
 
     /// Returns a [`Pending`] for the acquired slots. `hand_over` is called just before they are returned.
     fn pending(
         &self,
         acquiring: Acquiring,
-        explanation: Option<Explanation>,
+        diagnostics: Diagnostics,
         hand_over: impl FnOnce(&Bound<'_, Slots>) -> PyResult<()> + Send + 'static,
     ) -> Pending {
         let context = self.args.error_context();
         pending(acquiring, move |py, acquired| {
-            let Some(slots) = held(py, acquired, || context, explanation.as_ref())? else {
+            let Some(slots) = held(py, acquired, || context, &diagnostics)? else {
                 return Ok(py.None());
             };
             hand_over(slots.bind(py))?;
@@ -175,10 +181,10 @@ impl Request {
         let py = slf.py();
         let this = slf.get();
 
-        let (mut acquiring, explanation) = this.start(py)?;
+        let (mut acquiring, diagnostics) = this.start(py)?;
         let Poll::Ready(acquired) = poll_once(Pin::new(&mut acquiring)) else {
             let overlaps = this.held_by_caller(py, Vec::new());
-            let pending = this.pending(acquiring, explanation, move |slots| {
+            let pending = this.pending(acquiring, diagnostics, move |slots| {
                 entering.register(slots)
             });
             return if overlaps.is_empty() {
@@ -189,12 +195,7 @@ impl Request {
             };
         };
 
-        let slots = held(
-            py,
-            acquired,
-            || this.args.error_context(),
-            explanation.as_ref(),
-        )?;
+        let slots = held(py, acquired, || this.args.error_context(), &diagnostics)?;
         if let Some(slots) = &slots {
             entering.register(slots.bind(py))?;
         }
@@ -208,13 +209,24 @@ fn held(
     py: Python<'_>,
     acquired: AcquireResult,
     context: impl FnOnce() -> ErrorContext,
-    explanation: Option<&Explanation>,
+    diagnostics: &Diagnostics,
 ) -> PyResult<Option<Py<Slots>>> {
     logs::flush(py);
     match acquired {
         Ok(None) => Ok(None),
         Ok(Some(slots)) => Py::new(py, Slots::new(slots)).map(Some),
-        Err(error) => Err(not_granted(py, error, context(), explanation)),
+        Err(error) => {
+            let context = ErrorContext {
+                has_login_failed: diagnostics.client.get().has_login_failed(),
+                ..context()
+            };
+            Err(not_granted(
+                py,
+                error,
+                context,
+                diagnostics.explanation.as_ref(),
+            ))
+        }
     }
 }
 
@@ -272,13 +284,13 @@ impl Request {
 
     /// Like `acquire()`, for asyncio.
     fn aacquire<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyAny>> {
-        let (acquiring, explanation) = self.start(py)?;
+        let (acquiring, diagnostics) = self.start(py)?;
         let site = Site::of_application(py);
         let hand_over = move |slots: &Bound<'_, Slots>| {
             slots.get().held().set_site(site);
             Ok(())
         };
-        settled(py, self.pending(acquiring, explanation, hand_over))
+        settled(py, self.pending(acquiring, diagnostics, hand_over))
     }
 
     /// Decorates a function so that each call holds the slots while it runs.

@@ -317,6 +317,7 @@ impl RequestArgs {
             has_retries: options.max_retries.is_some(),
             is_lock: self.slots.is_empty() && options.lock.len() + options.shared.len() == 1,
             creates_locks: options.create_lock,
+            has_login_failed: false,
         }
     }
 

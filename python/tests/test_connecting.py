@@ -155,6 +155,24 @@ def test_call_does_not_proceed_during_a_slow_first_login(
         assert (tmp_path / "finished").exists()
 
 
+@pytest.mark.parametrize("cause", ["invalid output", "failed to start", "not a terminal"])
+def test_login_that_cannot_succeed_is_not_retried(
+    backend: Backend, kubeconfig: dict[str, Any], tmp_path: Path, cause: str
+) -> None:
+    path = write_plugin(kubeconfig, tmp_path, "exec echo hello")
+    changes = {"failed to start": {"command": str(tmp_path / "none")}, "not a terminal": {"interactiveMode": "Always"}}
+    kubeconfig["users"][0]["user"]["exec"].update(changes.get(cause, {}))
+    path.write_text(json.dumps(kubeconfig))
+    client = backend.client(kubeconfig=path, context="other", if_unavailable="proceed")
+
+    started = time.monotonic()
+    with pytest.raises(sluice.Unavailable, match=cause) as raised:
+        client.concurrency("gpu").acquire()
+    assert time.monotonic() - started < 30, "retries last for 30 s"
+    assert isinstance(raised.value, sluice.Forbidden)
+    assert raised.value.retryable
+
+
 def test_credential_plugin_is_used(backend: Backend, kubeconfig: dict[str, Any], tmp_path: Path) -> None:
     backend.create({"gpu": 1})
     path = write_plugin(kubeconfig, tmp_path, "true")

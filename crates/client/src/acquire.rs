@@ -8,8 +8,8 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use futures::FutureExt as _;
 use futures::future::BoxFuture;
+use futures::{FutureExt as _, TryFutureExt as _};
 use tokio_util::sync::CancellationToken;
 
 use crate::claim::{self, Attempt, AttemptError, Hooks, PendingAcquire, Slots, WaitMode};
@@ -90,7 +90,7 @@ impl Request {
                 fail_open::acquire_or_proceed(self, Self::acquire_logged_in).boxed()
             }
             Some(retries) => acquire_with_retries(self, retries).boxed(),
-            None => acquire_in_queue(self).boxed(),
+            None => acquire_across_logins(self.draft.timeout, self).boxed(),
         })
     }
 
@@ -102,26 +102,19 @@ impl Request {
     /// [`TryAcquireError::Acquire`] for any other failure.
     pub async fn try_acquire(mut self) -> Result<Slots, TryAcquireError> {
         self.draft.timeout = Some(Duration::ZERO);
-        if self.client.engine().needs_login() {
-            Box::pin(self.log_in()).await?;
-        }
-
-        let acquired = match self.draft.if_unavailable {
-            IfUnavailable::Fail => acquire_in_queue(self).await,
-            IfUnavailable::Proceed => {
-                Box::pin(fail_open::acquire_or_proceed(self, acquire_in_queue)).await
-            }
-        };
-        acquired.map_err(full_if_timed_out)
+        self.max_retries = None;
+        self.acquire().await.map_err(full_if_timed_out)
     }
 
     /// Waits for valid credentials as this request would, for a caller that must read first.
     #[doc(hidden)]
     pub async fn log_in(&self) -> Result<(), AcquireError> {
-        match self.draft.if_unavailable {
-            IfUnavailable::Fail => self.client.engine().log_in(self.draft.timeout).await,
-            IfUnavailable::Proceed => fail_open::log_in_or_proceed(self).await,
+        let engine = self.client.engine();
+        let proceeds = self.draft.if_unavailable == IfUnavailable::Proceed;
+        if proceeds && !fail_open::may_be_superseded(self) {
+            return engine.log_in_or_proceed(self.draft.full_timeout()).await;
         }
+        engine.log_in(self.draft.timeout).await
     }
 
     /// Deducts the time that the CLI has spent before this request from its timeout.
@@ -244,12 +237,12 @@ where
 async fn acquire_with_retries(mut request: Request, retries: u32) -> Result<Slots, AcquireError> {
     let started = request.client.engine().now();
     let timeout = request.draft.timeout.unwrap_or(Duration::MAX);
-    request.draft.timeout = Some(Duration::ZERO);
+    let mut login_timeout = request.draft.timeout.replace(Duration::ZERO);
 
     let mut retries_left = retries;
     loop {
         let clock = Arc::clone(request.client.engine());
-        match acquire_in_queue(request.clone()).await {
+        match acquire_across_logins(login_timeout, request.clone()).await {
             Ok(slots) => return Ok(slots),
             Err(AcquireError::Timeout {
                 request, detail, ..
@@ -272,7 +265,41 @@ async fn acquire_with_retries(mut request: Request, retries: u32) -> Result<Slot
 
         let waited = clock.now().at_most_since(started);
         let delay = RETRY_DELAY.mul_f64(0.5 + fastrand::f64());
-        clock.sleep(delay.min(timeout.saturating_sub(waited))).await;
+        let remaining = timeout.saturating_sub(waited);
+        clock.sleep(delay.min(remaining)).await;
+        // A timeout of zero would mean trying once.
+        login_timeout = Some(remaining.max(RETRY_DELAY));
+    }
+}
+
+/// Acquires, and gives this timeout to a login that becomes necessary meanwhile.
+async fn acquire_across_logins(
+    timeout: Option<Duration>,
+    request: Request,
+) -> Result<Slots, AcquireError> {
+    let engine = request.client.engine();
+    // A repeated request could overtake a newer one.
+    if engine.store().direct().is_some() || request.draft.only_latest.is_some() {
+        return acquire_in_queue(request).await;
+    }
+
+    let attempt = |spent: Duration| {
+        let mut request = request.clone();
+        if !spent.is_zero() {
+            request.draft.deduct(spent);
+        }
+        Box::pin(acquire_in_queue(request)).map_err(move |error| error.after_waiting(spent))
+    };
+    let is_unavailable = |result: &_| matches!(result, Err(AcquireError::Unavailable(_)));
+    let cancelled_in_login = async {
+        request.cancel.as_ref()?.cancelled().await;
+        engine.needs_login().then_some(())
+    };
+    tokio::select! {
+        biased;
+        result = engine.with_login(timeout, attempt, is_unavailable) => result?,
+        // The attempt reports the cancellation.
+        Some(()) = cancelled_in_login => attempt(Duration::ZERO).await,
     }
 }
 

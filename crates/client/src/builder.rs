@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use crate::client::{Client, Defaults};
 #[cfg(feature = "cluster")]
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, connect::wait_for_credentials};
 use crate::data::{Clock, ConnectError, Draft, Pod, SeededBug, SystemClock};
 use crate::embedded::{Embedded, EmbeddedError, Limits};
 use crate::engine::{Engine, Settings, Thread};
@@ -246,8 +246,7 @@ impl ClientBuilder {
                 Some(config) => config,
                 None => crate::cluster::connect::configuration().await?,
             };
-            crate::cluster::connect::wait_for_credentials(&config, self.defaults.draft.timeout)
-                .await?;
+            wait_for_credentials(&config, self.defaults.draft.timeout).await?;
             self.config = Some(config);
         }
         self.build()
@@ -262,7 +261,7 @@ impl ClientBuilder {
     pub fn build(self) -> Result<Client, ConnectError> {
         #[cfg(feature = "cluster")]
         if let (None, None, Some(config)) = (&self.store, &self.client, &self.config) {
-            crate::cluster::connect::block_for_credentials(config, self.defaults.draft.timeout)?;
+            pollster::block_on(wait_for_credentials(config, self.defaults.draft.timeout))?;
         }
         self.build_before_login()
     }

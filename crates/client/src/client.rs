@@ -113,9 +113,16 @@ impl Client {
     /// Returns the outage during which requests with
     /// [`IfUnavailable::Proceed`](crate::IfUnavailable) succeed without slots, if there is one.
     ///
-    /// Only such requests detect an outage. This sends no request.
+    /// Only such requests detect an outage. An overdue login is reported as
+    /// [`Health::ServerUnreachable`]. This sends no request.
     pub fn health(&self) -> Health {
-        self.engine().health.current()
+        self.engine().reported_health()
+    }
+
+    /// Returns whether the client has no credentials because its plugin has failed.
+    #[doc(hidden)]
+    pub fn has_login_failed(&self) -> bool {
+        self.engine().needs_login() && self.engine().store().login_failure().is_some()
     }
 
     /// Returns whether the latest request for a claim got a response, so that its release is worth

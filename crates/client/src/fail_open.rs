@@ -14,50 +14,10 @@ use tokio_util::sync::CancellationToken;
 
 use crate::claim::Slots;
 use crate::client::Client;
-use crate::data::{AcquireError, Health, IfUnavailable, login_timeout};
+use crate::data::{AcquireError, IfUnavailable};
 use crate::engine::HealthWatch;
 use crate::request::Request;
-use crate::store::Retry;
 use decision::{FailedCall, NextStep};
-
-/// How long a call waits for a credential refresh before the health monitor starts.
-const REFRESH_GRACE: Duration = Duration::from_secs(5);
-
-/// Waits until the client has logged in, or until a hung login has become an outage.
-pub(crate) async fn log_in_or_proceed(request: &Request) -> Result<(), AcquireError> {
-    let engine = request.client.engine();
-    let Some(plugin) = engine.store().pending_login() else {
-        return Ok(());
-    };
-    if may_be_superseded(request) {
-        return engine.log_in(request.draft.timeout).await;
-    }
-    if engine.health.current() != Health::Healthy {
-        return Ok(());
-    }
-
-    // A refresh starts before the credentials expire, so it is already late. A first login may be
-    // merely slow, and each command has one, so proceeding early would disable its limit.
-    let grace = if engine.store().has_logged_in() {
-        REFRESH_GRACE
-    } else if let Some(timeout) = request.draft.timeout {
-        login_timeout(timeout)
-    } else {
-        return engine.log_in(None).await;
-    };
-
-    let outage = async {
-        engine.sleep(grace).await;
-        HealthWatch::start(engine).outage().await?;
-        tracing::warn!(target: "sluice::client", outage = "login", "credential plugin {plugin} has not finished");
-        Ok(())
-    };
-    tokio::select! {
-        biased;
-        result = engine.log_in_within(None, Retry::within(request.draft.timeout)) => result,
-        result = outage => result,
-    }
-}
 
 /// Calls `acquire`, or returns a guard without slots if there is an outage.
 pub(crate) async fn acquire_or_proceed<F>(
@@ -73,7 +33,8 @@ where
     if engine.store().direct().is_some() || engine.is_closed() || may_be_superseded(&request) {
         return acquire(request).await;
     }
-    if engine.health.current() != Health::Healthy {
+    let is_login_overdue = engine.proceeds_in(request.draft.full_timeout()) == Some(Duration::ZERO);
+    if is_login_overdue || engine.health.is_outage() {
         return bypass(request);
     }
 
@@ -102,14 +63,13 @@ where
     };
 
     let waited = engine.now().at_most_since(started);
-    let deducted = request.draft.deducted;
     let step = decision::next_step(FailedCall {
         failure: (&error).into(),
-        waited: waited + deducted,
-        timeout: request.draft.timeout.map(|it| it.saturating_add(deducted)),
+        waited: waited + request.draft.deducted,
+        timeout: request.draft.full_timeout(),
         is_queued: watch.is_queued(),
         was_interrupted: engine.responsive_part(waited) < waited,
-        is_healthy: engine.health.current() == Health::Healthy,
+        is_healthy: !engine.health.is_outage(),
     });
     let needs_probe = matches!(step, NextStep::ProbeOrFail | NextStep::ProbeOrTryOnce);
     if needs_probe && watch.confirms_outage().await? {
@@ -135,12 +95,15 @@ impl Client {
     /// Waits for an outage, so that a caller can abandon the reads that precede its request.
     #[doc(hidden)]
     pub async fn wait_for_outage(&self) -> Result<(), AcquireError> {
+        if self.engine().overdue_login_age().is_some() {
+            return Ok(());
+        }
         HealthWatch::start(self.engine()).outage().await
     }
 }
 
 /// Returns whether the request must not proceed, because only a controller knows that it is the newest.
-fn may_be_superseded(request: &Request) -> bool {
+pub(crate) fn may_be_superseded(request: &Request) -> bool {
     static WARNED: Once = Once::new();
     if request.draft.only_latest.is_none() {
         return false;

@@ -1,13 +1,13 @@
 //! Reads the state of limits and locks without acquiring them.
 
-use std::sync::Arc;
+use std::time::Duration;
 
 use futures::future::join_all;
 use sluice_api::key::quoted;
 use sluice_api::worker::parse_key;
 
 use crate::client::Client;
-use crate::data::{AcquireError, Keys, LimitStatus, Lookup, Wanted};
+use crate::data::{AcquireError, IfUnavailable, Keys, LimitStatus, Lookup, Wanted};
 use crate::store::{Store, explain, find_lock};
 
 /// What the strings of a lookup identify.
@@ -70,17 +70,30 @@ impl Client {
     #[doc(hidden)]
     pub async fn look_up(&self, kind: LookupKind, keys: Vec<String>) -> Vec<Lookup> {
         let engine = self.engine();
-        let error = match self.request().log_in().await {
-            Ok(()) => {
-                let keys = keys.clone();
-                let query = |store: Arc<dyn Store>| async move {
-                    join_all(keys.iter().map(|key| read(store.as_ref(), kind, key))).await
-                };
-                match engine.call_store(query).await {
-                    Some(lookups) => return lookups,
-                    None => engine.check_process().err().unwrap_or(AcquireError::Closed),
-                }
-            }
+        let attempt = |_| {
+            let keys = keys.clone();
+            engine.call_store(move |store| async move {
+                join_all(keys.iter().map(|key| read(store.as_ref(), kind, key))).await
+            })
+        };
+        let is_unavailable = |lookups: &Option<Vec<Lookup>>| {
+            lookups
+                .iter()
+                .flatten()
+                .any(|it| matches!(it.error, Some(AcquireError::Unavailable(_))))
+        };
+
+        let draft = &self.defaults().draft;
+        // Nothing can be read without the login, so this fails when an acquisition would proceed.
+        let timeout = match draft.if_unavailable {
+            IfUnavailable::Fail => draft.timeout,
+            IfUnavailable::Proceed => engine
+                .proceeds_in(draft.timeout)
+                .map(|it| it.max(Duration::from_secs(1))),
+        };
+        let error = match engine.with_login(timeout, attempt, is_unavailable).await {
+            Ok(Some(lookups)) => return lookups,
+            Ok(None) => engine.check_process().err().unwrap_or(AcquireError::Closed),
             Err(error) => error,
         };
 

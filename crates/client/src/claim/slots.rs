@@ -336,7 +336,7 @@ impl Slots {
         if held.engine.store().direct().is_some() {
             return None;
         }
-        let is_outage = held.engine.health.current() != Health::Healthy
+        let is_outage = held.engine.reported_health() != Health::Healthy
             || !held.engine.responsiveness().is_responding()
             || self.state() != LeaseState::Held;
         if is_outage {

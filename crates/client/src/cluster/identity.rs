@@ -81,7 +81,7 @@ impl Identity {
     }
 
     /// Returns the credentials, unless the caller supplied the kube client.
-    pub(crate) fn credentials(&self) -> Option<&Arc<Credentials>> {
+    pub(crate) fn credentials(&self) -> Option<&Credentials> {
         Some(self.auth.as_ref()?.credentials())
     }
 

@@ -37,7 +37,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize as _, Serialize};
 use serde_json::{Value, json};
 
-use crate::data::{ConnectError, LimitStatus, Wanted};
+use crate::data::{ConnectError, LimitStatus, LoginFailure, Wanted};
 use crate::store::{ClaimAt, ClaimVersion, NameStatus, NewClaim, Store, StoreError, Swap, Watched};
 use sluice_api::claim::ClaimSpecExtension;
 use sluice_api::key::QualifiedKey;
@@ -47,7 +47,7 @@ use sluice_api::names;
 use sluice_api::{SlotClaim, claim, slot_names};
 
 use apiserver::{JSON, JSON_PATCH, MERGE_PATCH};
-use connect::AuthClient;
+use connect::{AuthClient, Credentials};
 use identity::Identity;
 use requests::{call, store_error};
 pub use server_clock::ServerClock;
@@ -87,7 +87,7 @@ impl Cluster {
     /// The connections are bound to the current runtime. Blocks if a credential plugin has not run
     /// yet.
     pub fn connect(config: Config, namespace: Option<String>) -> Result<Self, ConnectError> {
-        connect::block_for_credentials(&config, None)?;
+        pollster::block_on(connect::wait_for_credentials(&config, None))?;
         Self::connect_before_login(config, namespace)
     }
 
@@ -100,8 +100,9 @@ impl Cluster {
         let server = config.cluster_url.to_string();
         let host = host::annotations(config.cluster_url.host());
 
-        let (client, clock, auth) = connect::open(config.clone(), None)?;
-        let (renewals, _, _) = connect::open(config, None)?;
+        let credentials = Credentials::of(&config.auth_info);
+        let (client, clock, auth) = connect::open(credentials.clone(), config.clone(), None)?;
+        let (renewals, _, _) = connect::open(credentials, config, None)?;
         let cluster = Self::new(client, renewals, namespace, Some(auth), host);
         Ok(Self {
             server: Some(server),
@@ -269,9 +270,19 @@ impl Store for Cluster {
         let Some(credentials) = self.identity.credentials() else {
             return Ok(());
         };
-        match credentials.log_in().await {
-            Ok(()) => Ok(()),
+        match credentials.refresh(true).await {
+            Ok(_) => Ok(()),
             Err(error) => Err(StoreError::NoCredentials(error.to_string())),
+        }
+    }
+
+    fn login_failure(&self) -> Option<LoginFailure> {
+        self.identity.credentials()?.failure()
+    }
+
+    async fn close(&self) {
+        if let Some(credentials) = self.identity.credentials() {
+            credentials.close().await;
         }
     }
 

@@ -127,6 +127,7 @@ impl AcquireError {
 
     /// Returns whether the request was not sent because its credentials could not be obtained.
     #[doc(hidden)]
+    #[deprecated(note = "use `Client::has_login_failed`")]
     pub fn is_login_failure(&self) -> bool {
         matches!(self, Self::Unavailable(cause) if cause.contains(LOGIN_FAILED))
     }

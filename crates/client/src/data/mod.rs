@@ -54,7 +54,7 @@ pub use keys::{Keys, limit_entries, lock_entries};
 pub use lease_state::{LeaseState, Loss};
 pub use limit_status::{Found, HeldBy, LimitStatus, Lookup, Wanted};
 pub(crate) use login::PLUGIN_TIMEOUT;
-pub use login::{login_timed_out, login_timeout};
+pub use login::{LoginFailure, login_timed_out, login_timeout};
 pub use obstacles::{Explanation, Obstacles};
 pub use on_demand::OnDemandLock;
 pub(crate) use on_demand::{hash, lock_named, lock_of, with_idle_default};

@@ -132,6 +132,11 @@ impl Draft {
         self.timeout = Some(remaining);
     }
 
+    /// Returns the timeout before any deduction.
+    pub(crate) fn full_timeout(&self) -> Option<Duration> {
+        Some(self.timeout?.saturating_add(self.deducted))
+    }
+
     /// Returns the timeout for the claim's spec.
     fn claim_timeout(&self) -> Option<Duration> {
         match self.timeout {

@@ -147,6 +147,8 @@ async fn drained(
         }
     };
     let _ = tokio::time::timeout(DETACH_TIMEOUT, ended).await;
+    // Until now, a release could need a login.
+    engine.store.close().await;
 
     report.held.sort_unstable();
     report.unreleased.sort_unstable();

@@ -27,11 +27,10 @@ impl Locks {
     pub(super) async fn acquire_lock(
         &self,
         key_holder: &KeyHolder<'_>,
+        started: Stamp,
         timeout: Option<Duration>,
         hold: Option<Duration>,
     ) -> Result<bool, LockError> {
-        let started = self.client.engine().now();
-        self.log_in(key_holder.key, timeout).await?;
         let left = || timeout.map(|timeout| self.remaining(started, timeout));
         let retry = || Retry::within(left());
 

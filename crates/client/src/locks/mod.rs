@@ -176,8 +176,8 @@ impl Locks {
     /// Returns the name under which the lock's current holder acquired it, or `None` if the lock is
     /// free. If the holder's claim cannot be read, returns `claim NAME`.
     pub async fn holder(&self, key: &str) -> Result<Option<String>, LockError> {
-        self.log_in(key, self.default_timeout()).await?;
-        let held_by = self.held_by(key, Retry::DEFAULT).await?;
+        let read = || self.held_by(key, Retry::DEFAULT);
+        let held_by = self.with_login(key, self.default_timeout(), read).await?;
         Ok(held_by.map(|held_by| {
             if held_by.holder.is_empty() {
                 held_by.who
@@ -220,14 +220,23 @@ impl Locks {
         self.client.defaults().draft.timeout
     }
 
-    /// Waits for valid credentials at the start of a call. If they expire later, the timeout of each
-    /// request covers the refresh.
-    async fn log_in(&self, key: &str, timeout: Option<Duration>) -> Result<(), LockError> {
-        let login = self.client.engine().log_in(timeout).await;
-        login.map_err(|error| LockError::Acquire {
+    /// Runs a repeatable call, and gives this timeout to each login that it needs.
+    async fn with_login<T, F: Future<Output = Result<T, LockError>>>(
+        &self,
+        key: &str,
+        timeout: Option<Duration>,
+        call: impl Fn() -> F,
+    ) -> Result<T, LockError> {
+        let is_unavailable = |result: &Result<T, LockError>| match result {
+            Err(LockError::Acquire { error, .. }) => error.is_retryable(),
+            other => matches!(other, Err(LockError::Unknown { .. })),
+        };
+        let engine = self.client.engine();
+        let result = engine.with_login(timeout, move |_| call(), is_unavailable);
+        result.await.map_err(|error| LockError::Acquire {
             key: key.to_owned(),
             error,
-        })
+        })?
     }
 
     /// Returns this holder's claim if it is granted.
@@ -313,9 +322,9 @@ impl LockManager for Locks {
         hold_timeout: Option<Duration>,
     ) -> Result<bool, LockError> {
         let key_holder = KeyHolder::new(key, self.lock_of(key), holder);
-        let acquired = self
-            .acquire_lock(&key_holder, acquire_timeout, hold_timeout)
-            .await;
+        let started = self.client.engine().now();
+        let acquire = || self.acquire_lock(&key_holder, started, acquire_timeout, hold_timeout);
+        let acquired = self.with_login(key, acquire_timeout, acquire).await;
         if !matches!(acquired, Ok(true)) {
             let entry = self.entry(&key_holder.id);
             self.remove_if_unused(&key_holder.id, entry);
@@ -332,8 +341,9 @@ impl LockManager for Locks {
     }
 
     async fn is_locked(&self, key: &str) -> Result<bool, LockError> {
-        self.log_in(key, self.default_timeout()).await?;
-        Ok(self.read_lock(key, Retry::DEFAULT).await?.held > 0)
+        let read = || self.read_lock(key, Retry::DEFAULT);
+        let lock = self.with_login(key, self.default_timeout(), read).await?;
+        Ok(lock.held > 0)
     }
 
     async fn is_lock_holder(&self, key: &str, holder: &str) -> Result<bool, LockError> {
@@ -343,13 +353,13 @@ impl LockManager for Locks {
             guard.as_ref().map(|guard| guard.check().is_ok())
         });
 
-        let retry = if own.is_some() {
-            Retry::SHORT
+        let granted = if own.is_some() {
+            self.granted(&key_holder, Retry::SHORT).await
         } else {
-            self.log_in(key, self.default_timeout()).await?;
-            Retry::DEFAULT
+            let read = || self.granted(&key_holder, Retry::DEFAULT);
+            self.with_login(key, self.default_timeout(), read).await
         };
-        match (own, self.granted(&key_holder, retry).await) {
+        match (own, granted) {
             (Some(false), _) => Ok(false),
             (None, Ok(None)) => self.check_installed(key).await.map(|()| false),
             (_, Ok(claim)) => Ok(claim.is_some()),
@@ -361,9 +371,9 @@ impl LockManager for Locks {
 
     async fn wait_for(&self, key: &str, timeout: Option<Duration>) -> Result<bool, LockError> {
         let started = self.client.engine().now();
-        self.log_in(key, timeout).await?;
-        let left = timeout.map(|it| self.remaining(started, it));
-        let first = self.read_lock(key, Retry::within(left)).await?;
+        let left = || timeout.map(|it| self.remaining(started, it));
+        let read = || self.read_lock(key, Retry::within(left()));
+        let first = self.with_login(key, timeout, read).await?;
 
         let mut now = first.clone();
         loop {

@@ -61,8 +61,9 @@ impl Locks {
 
     /// Releases a lock that the same holder acquired in another process, and returns its tokens.
     async fn release_elsewhere(&self, key_holder: &KeyHolder<'_>) -> Result<Vec<i64>, LockError> {
-        self.log_in(key_holder.key, self.default_timeout()).await?;
-        let Some(claim) = self.granted(key_holder, Retry::DEFAULT).await? else {
+        let read = || self.granted(key_holder, Retry::DEFAULT);
+        let granted = self.with_login(key_holder.key, self.default_timeout(), read);
+        let Some(claim) = granted.await? else {
             return Err(self.not_holder(key_holder, "it has no granted claim").await);
         };
 

@@ -37,7 +37,7 @@ use sluice_api::limit::ConcurrencyLimitSpec;
 use sluice_api::lock::LockSpec;
 
 use crate::data::{AcquireError, advice};
-pub use crate::data::{Found, HeldBy, LimitStatus, Lookup, Wanted};
+pub use crate::data::{Found, HeldBy, LimitStatus, LoginFailure, Lookup, Wanted};
 // The previous path of the module.
 pub use claim::{ClaimAt, ClaimVersion, NewClaim, Swap, Watched};
 pub(crate) use create_lock::{create_lock, create_on_demand};
@@ -194,10 +194,18 @@ pub trait Store: Debug + Send + Sync + 'static {
         None
     }
 
-    /// Runs that plugin. Dropping the future kills it.
+    /// Waits for the result of that plugin, which keeps running if the future is dropped.
     async fn log_in(&self) -> Result<(), StoreError> {
         Ok(())
     }
+
+    /// Returns how that plugin has failed, unless it has succeeded since.
+    fn login_failure(&self) -> Option<LoginFailure> {
+        None
+    }
+
+    /// Kills that plugin, and starts no other.
+    async fn close(&self) {}
 
     /// Returns whether this process has ever obtained credentials, even if they have expired.
     fn has_logged_in(&self) -> bool {

@@ -121,6 +121,7 @@ pub(super) const METHODS: &Table = &[
     ("RateLimit::", "if_unavailable", OUTAGE),
     ("RateLimit::", "create_if_missing", Excluded("forwards to `Request::create_if_missing`")),
     ("Client::", "wait_for_outage", Excluded("only the CLI calls it; see cli::outage")),
+    ("Client::", "has_login_failed", Excluded("only Python calls it; see test_connecting.py")),
     ("Client::", "is_server_responding", Excluded("only the CLI calls it; see cli::sweep")),
     ("Slots::", "is_bypassed", OUTAGE),
     ("Request::", "only_latest", ONLY_LATEST),

@@ -10,6 +10,7 @@
 
 use std::cell::Cell;
 use std::error::Error;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -76,7 +77,7 @@ pub(crate) struct AuthClient {
     /// The client configuration. Credentials live in `credentials` instead, except those of an auth
     /// provider.
     config: Config,
-    credentials: Arc<Credentials>,
+    credentials: Credentials,
     connector: Connector,
     pool: Pool,
     /// The pool for watches, which close their connections and share only TLS sessions.
@@ -104,7 +105,7 @@ impl AuthClient {
     /// built from the latest credentials.
     pub(super) fn open(
         config: Config,
-        credentials: Arc<Credentials>,
+        credentials: Credentials,
         response_timeout: Option<Duration>,
     ) -> kube::Result<Arc<Self>> {
         let material = credentials.last().map(|it| it.material.clone());
@@ -114,11 +115,7 @@ impl AuthClient {
         Ok(Arc::new(auth))
     }
 
-    pub(super) fn new(
-        mut config: Config,
-        credentials: Arc<Credentials>,
-        connector: Connector,
-    ) -> Self {
+    pub(super) fn new(mut config: Config, credentials: Credentials, connector: Connector) -> Self {
         config.default_retry = false;
         if config.auth_info.auth_provider.is_none() {
             config.auth_info = impersonation(config.auth_info);
@@ -136,7 +133,7 @@ impl AuthClient {
         }
     }
 
-    pub(crate) fn credentials(&self) -> &Arc<Credentials> {
+    pub(crate) fn credentials(&self) -> &Credentials {
         &self.credentials
     }
 
@@ -148,6 +145,9 @@ impl AuthClient {
         let cached = self.credentials.current().await?;
         let retry = clone_request(&request);
         let response = self.send_with(&cached, request).await?;
+        if response.status().is_success() {
+            cached.is_rejected.store(false, Ordering::Relaxed);
+        }
         if response.status() != StatusCode::UNAUTHORIZED {
             return Ok(response);
         }

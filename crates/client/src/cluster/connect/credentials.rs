@@ -1,28 +1,31 @@
-//! Credential cache with refresh-ahead.
+//! Credential cache with refresh-ahead, and the only owner of a plugin's runs.
 //!
-//! - An exec plugin runs once per process for all connections that share a kubeconfig entry. It
-//!   runs again before its credentials expire, and when the server rejects them.
+//! - A plugin runs once per process for all connections that share a kubeconfig entry. It runs again
+//!   before its credentials expire, and when the server rejects them.
+//! - A run is a task that requests and callers join, so their timeouts do not end it. It is killed when
+//!   its client closes, or after [`PLUGIN_TIMEOUT`] once the callers that were waiting then have left.
 //! - Credential files are reread every minute, and when the server rejects their contents.
-//! - Valid credentials stay in use during a refresh. If the refresh fails, they are used until they
-//!   expire.
-//!
-//! This module never contacts the server.
+//! - Credentials stay in use until they expire, even during a refresh or after it has failed.
 
+use std::convert::Infallible;
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
-use std::thread::JoinHandle;
 use std::time::Duration;
 
-use futures::future::BoxFuture;
+use futures::FutureExt as _;
+use futures::future::{BoxFuture, Shared, join_all};
 use jiff::Timestamp;
 use kube::config::AuthInfo;
 use serde_json::json;
-use tokio::sync::{OwnedMutexGuard, oneshot};
-use tokio::time::Instant;
-use tracing::{debug, warn};
+use tokio::sync::mpsc;
+use tokio::time::{Instant, sleep};
+use tokio_util::sync::CancellationToken;
+use tracing::warn;
 
 use super::exec_plugin::{Plugin, PluginError};
 use super::static_credentials::{self, AuthMaterial, StaticCredentialsError};
-use crate::data::{CredentialsError, PLUGIN_TIMEOUT, locked, login_timed_out, login_timeout};
+use crate::data::{CredentialsError, LoginFailure, PLUGIN_TIMEOUT, locked};
 
 /// Plugin credentials are refreshed when a third of their lifetime remains, but at most this long
 /// before they expire.
@@ -31,14 +34,10 @@ const REFRESH_LEAD_MAX: Duration = Duration::from_secs(300);
 const FILE_REREAD_INTERVAL: Duration = Duration::from_secs(60);
 /// Delay before retrying a failed refresh while the old credentials are still valid.
 const RETRY_INTERVAL: Duration = Duration::from_secs(10);
-/// Minimum interval before another refresh after a failure, or after fresh credentials were
-/// rejected.
+/// Minimum interval before another refresh after a failure, or after fresh credentials were rejected.
 const REFRESH_COOLDOWN: Duration = Duration::from_secs(1);
 /// Maximum number of plugins cached per process.
 const PLUGINS_MAX: usize = 64;
-
-/// Receives the result of a refresh.
-type RefreshReceiver = oneshot::Receiver<Result<(), CredentialsError>>;
 
 /// The cause of a failed refresh.
 #[derive(Debug, thiserror::Error)]
@@ -47,21 +46,11 @@ enum RefreshError {
     Static(#[from] StaticCredentialsError),
     #[error("credential plugin {0}")]
     Plugin(#[from] PluginError),
-    #[error("{}", login_timed_out(.plugin, *.allowed))]
-    LoginTimeout { plugin: String, allowed: Duration },
-    #[error("failed to start the credential refresh thread: {0}")]
-    NoThread(std::io::Error),
+    #[error("the client is closed")]
+    Closed,
 }
 
-fn thread_exited() -> CredentialsError {
-    RefreshError::NoThread(std::io::Error::other("the thread exited unexpectedly")).into()
-}
-
-impl From<RefreshError> for CredentialsError {
-    fn from(reason: RefreshError) -> Self {
-        Self::new(reason)
-    }
-}
+type Refreshed = Result<Arc<CachedCredentials>, CredentialsError>;
 
 /// A listener that is notified before refreshed credentials are used.
 pub(crate) trait BeforeRenewal: Send + Sync {
@@ -74,15 +63,15 @@ pub(crate) trait BeforeRenewal: Send + Sync {
 }
 
 /// One generation of credentials, used until the next refresh.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct CachedCredentials {
     pub(super) material: AuthMaterial,
-    obtained_at: Instant,
-    /// When to refresh (`refresh_at`), and when the credentials expire (`expires_at`).
     refresh_at: Option<Timestamp>,
     expires_at: Option<Timestamp>,
-    /// Whether they were obtained because the server rejected the previous ones.
-    after_rejection: bool,
+    /// When they replaced credentials that the server had rejected.
+    replaced_at: Option<Instant>,
+    /// Set from a 401 until the refresh has a result, or the server accepts them again.
+    pub(super) is_rejected: AtomicBool,
 }
 
 impl CachedCredentials {
@@ -92,235 +81,170 @@ impl CachedCredentials {
     }
 }
 
-/// The reason for a refresh.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Trigger {
-    /// A caller is waiting for the login, and decides when to abandon it.
-    Caller,
-    /// The credentials have expired, or are about to.
-    Expiry,
-    /// The server has rejected the credentials.
-    Rejection,
-}
-
+#[derive(Clone)]
 pub(super) enum Source {
-    Static(Box<AuthInfo>),
+    Static(Arc<AuthInfo>),
     Plugin(Arc<dyn Plugin>),
 }
 
-/// The credentials of one kubeconfig user.
+/// One client's handle to the credentials of a kubeconfig user.
+#[derive(Clone)]
 pub(crate) struct Credentials {
     source: Source,
-    inner: Mutex<CredentialsState>,
-    /// Held during a refresh, so that only one task refreshes at a time.
-    refresh_lock: Arc<tokio::sync::Mutex<()>>,
+    state: Arc<Mutex<State>>,
+    closed: CancellationToken,
 }
 
 #[derive(Default)]
-struct CredentialsState {
+struct State {
     cached: Option<Arc<CachedCredentials>>,
-    failed: Option<(Instant, CredentialsError)>,
+    /// The latest result of a run, if it is a failure.
+    failed: Option<Failed>,
+    run: Option<Run>,
     listeners: Vec<Weak<dyn BeforeRenewal>>,
+}
+
+struct Failed {
+    at: Instant,
+    error: CredentialsError,
+    kind: LoginFailure,
+}
+
+/// A handle to the task of a refresh.
+#[derive(Clone)]
+struct Run {
+    /// `None` if the run was killed.
+    result: Shared<BoxFuture<'static, Option<Refreshed>>>,
+    /// Each waiting caller has a clone. After [`PLUGIN_TIMEOUT`], new callers get none.
+    keep_alive: Option<mpsc::Sender<Infallible>>,
+    /// The token of the client that started it.
+    closed: CancellationToken,
 }
 
 /// Plugin credentials by kubeconfig entry. The key includes the process ID, so a forked child runs
 /// the plugin again.
-static PLUGINS: Mutex<Vec<(String, Arc<Credentials>)>> = Mutex::new(Vec::new());
+static PLUGINS: Mutex<Vec<(String, Arc<Mutex<State>>)>> = Mutex::new(Vec::new());
 
 impl Credentials {
     /// Returns the credentials of `user`. Users with the same plugin entry share them.
-    pub(super) fn of(user: &AuthInfo) -> Arc<Self> {
+    pub(crate) fn of(user: &AuthInfo) -> Self {
         let Some(exec) = static_credentials::plugin(user) else {
-            return Self::new(Source::Static(Box::new(user.clone())));
+            return Self::new(Source::Static(Arc::new(user.clone())));
         };
 
-        let cluster = &exec.cluster;
-        let key = json!([std::process::id(), exec, cluster, exec.drop_env]).to_string();
+        let mut credentials = Self::new(Source::Plugin(Arc::new(exec.clone())));
+        let key = json!([std::process::id(), exec, exec.cluster, exec.drop_env]).to_string();
         let mut plugins = locked(&PLUGINS);
-        if let Some((_, known)) = plugins.iter().find(|(of, _)| *of == key) {
-            return Arc::clone(known);
+        match plugins.iter().find(|(known, _)| *known == key) {
+            Some((_, state)) => credentials.state = Arc::clone(state),
+            None => plugins.insert(0, (key, Arc::clone(&credentials.state))),
         }
-
-        if plugins.len() >= PLUGINS_MAX {
-            plugins.remove(0);
-        }
-        let new = Self::new(Source::Plugin(Arc::new(exec.clone())));
-        plugins.push((key, Arc::clone(&new)));
-        new
+        plugins.truncate(PLUGINS_MAX);
+        credentials
     }
 
-    pub(super) fn new(source: Source) -> Arc<Self> {
-        Arc::new(Self {
+    pub(super) fn new(source: Source) -> Self {
+        Self {
             source,
-            inner: Mutex::default(),
-            refresh_lock: Arc::default(),
-        })
+            state: Arc::default(),
+            closed: CancellationToken::new(),
+        }
+    }
+
+    /// Reads credentials that need no plugin, so that an invalid file fails the connection.
+    pub(super) fn read_static(&self) -> Result<(), CredentialsError> {
+        if matches!(self.source, Source::Static(_)) {
+            let read = pollster::block_on(self.fetch(false)).map_err(CredentialsError::new)?;
+            self.state().cached = Some(Arc::new(read));
+        }
+        Ok(())
     }
 
     /// Registers a listener that is notified before refreshed credentials are used.
     pub(crate) fn subscribe(&self, listener: Weak<dyn BeforeRenewal>) {
-        let listeners = &mut self.inner().listeners;
+        let listeners = &mut self.state().listeners;
         listeners.retain(|listener| listener.strong_count() > 0);
         listeners.push(listener);
     }
 
-    /// Returns valid credentials, and starts a background refresh if one is due.
-    pub(crate) async fn current(
-        self: &Arc<Self>,
-    ) -> Result<Arc<CachedCredentials>, CredentialsError> {
-        if let Some(cached) = self.valid() {
-            if self.due_in().is_some_and(|due| due.is_zero())
-                && let Ok(refresh_lock) = Arc::clone(&self.refresh_lock).try_lock_owned()
-            {
-                let this = Arc::clone(self);
-                tokio::spawn(async move {
-                    if let Err(error) = this.refresh(refresh_lock, Trigger::Expiry).await {
-                        warn!(target: "sluice::client", %error, "failed to refresh credentials");
-                    }
-                });
-            }
-            return Ok(cached);
+    /// Returns valid credentials for a request, and starts a background refresh if one is due.
+    pub(crate) async fn current(&self) -> Refreshed {
+        let Some(cached) = self.valid() else {
+            return self.refresh(false).await;
+        };
+        if cached.is_rejected.load(Relaxed) || self.due_in() == Some(Duration::ZERO) {
+            let _ = self.join(false);
         }
-        self.obtain(Trigger::Expiry).await
-    }
-
-    /// Obtains valid credentials, without a timeout. Dropping the future kills the plugin.
-    pub(crate) async fn log_in(&self) -> Result<(), CredentialsError> {
-        self.obtain(Trigger::Caller).await.map(drop)
-    }
-
-    async fn obtain(&self, trigger: Trigger) -> Result<Arc<CachedCredentials>, CredentialsError> {
-        let refresh_lock = Arc::clone(&self.refresh_lock).lock_owned().await;
-        match self.valid() {
-            Some(cached) => Ok(cached),
-            None => self.refresh(refresh_lock, trigger).await,
-        }
+        Ok(cached)
     }
 
     /// Returns the time until the next refresh, if one is scheduled.
     pub(crate) fn due_in(&self) -> Option<Duration> {
-        let inner = self.inner();
-        let due = inner.cached.as_ref()?.refresh_at?;
+        let due = self.last()?.refresh_at?;
         let left = Duration::try_from(due.duration_since(self.now())).unwrap_or_default();
-        let failed = inner.failed.as_ref().map(|(at, _)| at.elapsed());
-        let backoff = failed.map_or(Duration::ZERO, |ago| RETRY_INTERVAL.saturating_sub(ago));
-        Some(left.max(backoff))
+        let failed_ago = self.state().failed.as_ref().map(|it| it.at.elapsed());
+        Some(left.max(RETRY_INTERVAL.saturating_sub(failed_ago.unwrap_or(RETRY_INTERVAL))))
     }
 
-    /// Returns the plugin's command if there are no valid credentials.
+    /// Returns the plugin's command if the credentials are missing, expired or rejected.
     pub(crate) fn pending_plugin(&self) -> Option<&str> {
-        let Source::Plugin(exec) = &self.source else {
+        let Source::Plugin(plugin) = &self.source else {
             return None;
         };
-        if self.valid().is_some() {
-            return None;
-        }
-        Some(exec.command())
+        let is_pending = self.valid().is_none_or(|it| it.is_rejected.load(Relaxed));
+        is_pending.then(|| plugin.command())
     }
 
-    /// Blocks until valid credentials are available, on behalf of a caller with this timeout.
-    pub(super) fn ready(
-        self: &Arc<Self>,
-        timeout: Option<Duration>,
-    ) -> Result<(), CredentialsError> {
-        if self.valid().is_some() {
-            return Ok(());
-        }
-
-        let (thread, mut receiver) = self.refresh_on_thread(timeout)?;
-        let _ = thread.join();
-        receiver.try_recv().unwrap_or_else(|_| Err(thread_exited()))
+    /// Returns how the plugin has failed, unless it has succeeded since.
+    pub(crate) fn failure(&self) -> Option<LoginFailure> {
+        Some(self.state().failed.as_ref()?.kind)
     }
 
-    /// Like [`Credentials::ready`], but asynchronous. Unlike `current`, does not require a runtime.
-    pub(super) async fn wait_ready(
-        self: &Arc<Self>,
-        timeout: Option<Duration>,
-    ) -> Result<(), CredentialsError> {
-        if self.valid().is_some() {
-            return Ok(());
-        }
-
-        let (_, receiver) = self.refresh_on_thread(timeout)?;
-        receiver.await.unwrap_or_else(|_| Err(thread_exited()))
-    }
-
-    /// Obtains valid credentials on a dedicated thread. Dropping the receiver cancels the refresh.
-    fn refresh_on_thread(
-        self: &Arc<Self>,
-        timeout: Option<Duration>,
-    ) -> Result<(JoinHandle<()>, RefreshReceiver), CredentialsError> {
-        let this = Arc::clone(self);
-        let (mut sender, receiver) = oneshot::channel();
-        let thread = std::thread::Builder::new().name("sluice-login".to_owned());
-
-        let spawned = thread.spawn(move || {
-            let runtime = tokio::runtime::Builder::new_current_thread()
-                .enable_all()
-                .build();
-            let done = match runtime {
-                Ok(runtime) => runtime.block_on(async {
-                    tokio::select! {
-                        biased;
-                        done = this.log_in_within(timeout) => done,
-                        () = sender.closed() => Ok(()),
-                    }
-                }),
-                Err(error) => Err(RefreshError::NoThread(error).into()),
-            };
-            let _ = sender.send(done);
-        });
-        Ok((spawned.map_err(RefreshError::NoThread)?, receiver))
-    }
-
-    async fn log_in_within(
-        self: &Arc<Self>,
-        timeout: Option<Duration>,
-    ) -> Result<(), CredentialsError> {
-        let (Source::Plugin(exec), Some(timeout)) = (&self.source, timeout) else {
-            return self.log_in().await;
-        };
-
-        let allowed = login_timeout(timeout);
-        let Ok(result) = tokio::time::timeout(allowed, self.log_in()).await else {
-            let plugin = exec.command().to_owned();
-            return Err(RefreshError::LoginTimeout { plugin, allowed }.into());
-        };
-        result
-    }
-
-    /// Returns credentials to replace those that the server rejected, or `None` if there are no
-    /// others.
+    /// Returns credentials to replace those that the server rejected, if there are others.
     pub(super) async fn replace_rejected(
-        self: &Arc<Self>,
+        &self,
         rejected: &Arc<CachedCredentials>,
     ) -> Option<Arc<CachedCredentials>> {
-        if matches!(&self.source, Source::Static(user) if !static_credentials::uses_files(user)) {
-            return None;
-        }
-
-        let refresh_lock = Arc::clone(&self.refresh_lock).lock_owned().await;
-        let held = self.inner().cached.clone();
-        if let Some(newer) = held.filter(|held| !Arc::ptr_eq(held, rejected)) {
+        if let Some(newer) = self.last().filter(|last| !Arc::ptr_eq(last, rejected)) {
             return Some(newer);
         }
-        if rejected.after_rejection && rejected.obtained_at.elapsed() < REFRESH_COOLDOWN {
+        let age = rejected.replaced_at.map(|at| at.elapsed());
+        if age.is_some_and(|age| age < REFRESH_COOLDOWN) || self.recent_error().is_some() {
             return None;
         }
 
-        match self.refresh(refresh_lock, Trigger::Rejection).await {
-            Ok(next) => Some(next).filter(|next| next.material != rejected.material),
-            Err(error) => {
-                warn!(target: "sluice::client", %error, "the server rejected the credentials, \
-                     and refreshing them failed");
-                None
-            }
-        }
+        rejected.is_rejected.store(true, Relaxed);
+        let next = self.refresh(false).await.ok()?;
+        (!next.is_same(rejected)).then_some(next)
     }
 
     /// Returns the latest credentials, even if they have expired.
     pub(crate) fn last(&self) -> Option<Arc<CachedCredentials>> {
-        self.inner().cached.clone()
+        self.state().cached.clone()
+    }
+
+    /// Kills a plugin that this client has started, and starts no other.
+    pub(crate) async fn close(&self) {
+        self.closed.cancel();
+        let run = self.state().run.clone();
+        if let Some(run) = run.filter(|run| run.closed.is_cancelled()) {
+            run.result.await;
+        }
+    }
+
+    /// Waits for the result of a run. Unlike a request, a caller keeps a slow plugin alive.
+    pub(crate) async fn refresh(&self, is_caller: bool) -> Refreshed {
+        loop {
+            let run = self.join(is_caller)?;
+            let _keep_alive = run.keep_alive.filter(|_| is_caller);
+            if let Some(result) = run.result.await {
+                return result;
+            }
+        }
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        locked(&self.state)
     }
 
     fn now(&self) -> Timestamp {
@@ -330,142 +254,136 @@ impl Credentials {
         }
     }
 
-    fn inner(&self) -> MutexGuard<'_, CredentialsState> {
-        locked(&self.inner)
+    pub(super) fn valid(&self) -> Option<Arc<CachedCredentials>> {
+        self.last()
+            .filter(|cached| cached.expires_at.is_none_or(|at| at > self.now()))
     }
 
-    fn valid(&self) -> Option<Arc<CachedCredentials>> {
-        let held = self.inner().cached.clone();
-        held.filter(|cached| {
-            cached
-                .expires_at
-                .is_none_or(|expires_at| expires_at > self.now())
-        })
+    fn recent_error(&self) -> Option<CredentialsError> {
+        let state = self.state();
+        let failed = state.failed.as_ref()?;
+        (failed.at.elapsed() < REFRESH_COOLDOWN).then(|| failed.error.clone())
     }
 
-    /// Refreshes the credentials. On failure, the requests that were waiting for the lock get the
-    /// same error.
-    async fn refresh(
-        &self,
-        refresh_lock: OwnedMutexGuard<()>,
-        trigger: Trigger,
-    ) -> Result<Arc<CachedCredentials>, CredentialsError> {
-        let rejected = trigger == Trigger::Rejection;
-        let (before, failed) = {
-            let inner = self.inner();
-            (inner.cached.clone(), inner.failed.clone())
-        };
-        if let Some((at, error)) = failed
-            && at.elapsed() < REFRESH_COOLDOWN
-        {
+    /// Returns the run in progress, or starts one on the current runtime.
+    fn join(&self, is_caller: bool) -> Result<Run, CredentialsError> {
+        if self.closed.is_cancelled() {
+            return Err(CredentialsError::new(RefreshError::Closed));
+        }
+        if let Some(error) = self.recent_error() {
             return Err(error);
         }
 
-        let fetched = match &self.source {
-            Source::Static(user) => static_credentials::read(user)
-                .map(|material| (material, None))
-                .map_err(RefreshError::from),
-            Source::Plugin(exec) => run_plugin(exec.as_ref(), trigger, before.is_none()).await,
-        };
-        let (material, until) = match fetched {
-            Ok(fetched) => fetched,
-            // The previous credentials may still work: some applications delete the token file
-            // after startup.
-            Err(_) if matches!(self.source, Source::Static(_)) && before.is_some() => {
-                let last = before.as_ref().map(|it| it.material.clone());
-                (last.unwrap_or_default(), None)
-            }
-            Err(reason) => {
-                let error = CredentialsError::from(reason);
-                self.inner().failed = Some((Instant::now(), error.clone()));
-                return Err(error);
+        let mut state = self.state();
+        state
+            .run
+            .take_if(|run| run.result.clone().now_or_never().is_some());
+        // After the first login, a command can own the terminal.
+        let may_prompt = is_caller && state.cached.is_none();
+        let start = || {
+            let (keep_alive, callers) = mpsc::channel(1);
+            let task = tokio::spawn(self.clone().run(may_prompt, callers));
+            Run {
+                result: task.map(Result::unwrap_or_default).boxed().shared(),
+                keep_alive: Some(keep_alive),
+                closed: self.closed.clone(),
             }
         };
+        Ok(state.run.get_or_insert_with(start).clone())
+    }
 
-        let (refresh_at, expires_at) = match &self.source {
-            Source::Static(user) if static_credentials::uses_files(user) => {
-                (None, self.now().checked_add(FILE_REREAD_INTERVAL).ok())
-            }
-            Source::Static(_) => (None, None),
-            Source::Plugin(_) => refresh_schedule(self.now(), until),
+    async fn run(
+        self,
+        may_prompt: bool,
+        mut callers: mpsc::Receiver<Infallible>,
+    ) -> Option<Refreshed> {
+        let hung = async {
+            sleep(PLUGIN_TIMEOUT).await;
+            self.state().run.as_mut()?.keep_alive = None;
+            callers.recv().await
         };
-        let next = Arc::new(CachedCredentials {
-            material,
-            obtained_at: Instant::now(),
-            refresh_at,
-            expires_at,
-            after_rejection: rejected,
-        });
-
-        if let Some(before) = before.filter(|before| !rejected && before.material != next.material)
-        {
-            self.notify_listeners(&before, &next).await;
+        let fetched = tokio::select! {
+            biased;
+            () = self.closed.cancelled() => return None,
+            fetched = self.fetch(may_prompt) => fetched,
+            _ = hung => return None,
+        };
+        match fetched {
+            Ok(next) => self
+                .closed
+                .run_until_cancelled(self.store(next))
+                .await
+                .map(Ok),
+            Err(cause) => Some(Err(self.record_failure(cause))),
         }
+    }
 
-        let mut inner = self.inner();
-        inner.cached = Some(Arc::clone(&next));
-        inner.failed = None;
-        drop(refresh_lock);
+    async fn fetch(&self, may_prompt: bool) -> Result<CachedCredentials, RefreshError> {
+        let mut next = CachedCredentials::default();
+        match &self.source {
+            Source::Static(user) => {
+                next.material = match static_credentials::read(user) {
+                    Ok(material) => material,
+                    // Some applications delete the token file after startup.
+                    Err(error) => self.last().ok_or(error)?.material.clone(),
+                };
+                if static_credentials::uses_files(user) {
+                    next.expires_at = self.now().checked_add(FILE_REREAD_INTERVAL).ok();
+                }
+            }
+            Source::Plugin(plugin) => {
+                let output = plugin.run(may_prompt).await?;
+                next.material = static_credentials::from_plugin(
+                    output.token.as_deref(),
+                    output.client_certificate_data,
+                    output.client_key_data,
+                )?;
+                // An expiry in the past indicates clock skew, so only the server can reject them.
+                if let Some(until) = output.expiration_timestamp.filter(|it| it.0 > self.now()) {
+                    let lifetime = until.0.duration_since(self.now()).unsigned_abs();
+                    next.refresh_at = until.0.checked_sub(REFRESH_LEAD_MAX.min(lifetime / 3)).ok();
+                    next.expires_at = Some(until.0);
+                }
+            }
+        }
         Ok(next)
     }
 
-    async fn notify_listeners(
-        &self,
-        before: &Arc<CachedCredentials>,
-        next: &Arc<CachedCredentials>,
-    ) {
-        let listeners: Vec<_> = self
-            .inner()
-            .listeners
-            .iter()
-            .filter_map(Weak::upgrade)
-            .collect();
+    /// Notifies the listeners while the previous credentials still work, then replaces those.
+    async fn store(&self, mut next: CachedCredentials) -> Arc<CachedCredentials> {
+        let was_rejected = self.last().is_some_and(|it| it.is_rejected.load(Relaxed));
+        next.replaced_at = was_rejected.then(Instant::now);
+        let next = Arc::new(next);
 
-        let listeners = listeners
-            .into_iter()
-            .map(|listener| listener.renewed(Arc::clone(before), Arc::clone(next)));
-        futures::future::join_all(listeners).await;
+        if let Some(before) = self.last().filter(|it| !was_rejected && !it.is_same(&next)) {
+            let listeners = self.state().listeners.clone();
+            let alive = listeners.iter().filter_map(Weak::upgrade);
+            join_all(alive.map(|it| it.renewed(Arc::clone(&before), Arc::clone(&next)))).await;
+        }
+
+        let mut state = self.state();
+        state.cached = Some(Arc::clone(&next));
+        state.failed = None;
+        next
     }
-}
 
-/// Runs a plugin. Only a caller's first login may prompt, because a command can own the terminal later.
-async fn run_plugin(
-    exec: &dyn Plugin,
-    trigger: Trigger,
-    is_first: bool,
-) -> Result<(AuthMaterial, Option<Timestamp>), RefreshError> {
-    debug!(target: "sluice::client", plugin = exec.command(), "running credential plugin");
-    let output = if trigger == Trigger::Caller {
-        exec.run(is_first).await?
-    } else {
-        let result = tokio::time::timeout(PLUGIN_TIMEOUT, exec.run(false)).await;
-        result.map_err(|_| RefreshError::LoginTimeout {
-            plugin: exec.command().to_owned(),
-            allowed: PLUGIN_TIMEOUT,
-        })??
-    };
+    fn record_failure(&self, cause: RefreshError) -> CredentialsError {
+        let kind = match &cause {
+            RefreshError::Plugin(error) if error.is_transient() => LoginFailure::Transient,
+            _ => LoginFailure::Permanent,
+        };
+        let error = CredentialsError::new(cause);
+        self.state().failed = Some(Failed {
+            at: Instant::now(),
+            error: error.clone(),
+            kind,
+        });
 
-    let material = static_credentials::from_plugin(
-        output.token.as_deref(),
-        output.client_certificate_data,
-        output.client_key_data,
-    )?;
-    Ok((material, output.expiration_timestamp.map(|until| until.0)))
-}
-
-/// Returns when to refresh plugin credentials and when they expire. Credentials that have already
-/// expired indicate clock skew, and are used until the server rejects them.
-fn refresh_schedule(
-    now: Timestamp,
-    until: Option<Timestamp>,
-) -> (Option<Timestamp>, Option<Timestamp>) {
-    let lifetime = until.and_then(|until| Duration::try_from(until.duration_since(now)).ok());
-    match lifetime.filter(|lifetime| !lifetime.is_zero()) {
-        Some(lifetime) => (
-            now.checked_add(lifetime - REFRESH_LEAD_MAX.min(lifetime / 3))
-                .ok(),
-            until,
-        ),
-        None => (None, None),
+        // Requests continue with these credentials, so none of them returns the error.
+        if let Some(cached) = self.valid() {
+            cached.is_rejected.store(false, Relaxed);
+            warn!(target: "sluice::client", %error, "failed to refresh credentials");
+        }
+        error
     }
 }

@@ -2,6 +2,7 @@
 //!
 //! `credentials` decides when to run it.
 
+use std::io::ErrorKind::{NotFound, PermissionDenied};
 use std::io::{self, IsTerminal as _};
 use std::process::{ExitStatus, Stdio};
 use std::time::Duration;
@@ -44,6 +45,17 @@ pub(super) enum PluginError {
     NoTerminal(String),
 }
 
+impl PluginError {
+    /// Returns whether another run may succeed without the user.
+    pub(super) fn is_transient(&self) -> bool {
+        match self {
+            Self::Start { source, .. } => !matches!(source.kind(), NotFound | PermissionDenied),
+            Self::Failed { .. } => true,
+            Self::InvalidOutput { .. } | Self::NoTerminal(_) => false,
+        }
+    }
+}
+
 /// The credentials that a plugin returns.
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
@@ -84,6 +96,7 @@ impl Plugin for ExecConfig {
     }
 
     async fn run(&self, may_prompt: bool) -> Result<PluginCredentials, PluginError> {
+        tracing::debug!(target: "sluice::client", plugin = self.command, "running credential plugin");
         run(self, may_prompt).await
     }
 }

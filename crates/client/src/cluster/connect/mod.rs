@@ -23,17 +23,19 @@ mod static_credentials;
 #[cfg(test)]
 mod tests;
 
+use std::io;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::FutureExt as _;
 use http::StatusCode;
 use http::header::RETRY_AFTER;
 use http_body_util::BodyExt as _;
 use kube::{Client, Config};
 
 use super::{ServerClock, apiserver};
-use crate::data::ConnectError;
+use crate::data::{ConnectError, CredentialsError, login_timed_out, login_timeout};
 pub(crate) use auth_client::AuthClient;
 use auth_client::HttpResponse;
 pub(crate) use credentials::{BeforeRenewal, CachedCredentials, Credentials};
@@ -86,8 +88,8 @@ pub async fn connect() -> Result<(Client, ServerClock), ConnectError> {
 /// Credentials are refreshed before they expire and when the server rejects them. Blocks if a
 /// credential plugin has not run yet.
 pub fn connect_with(config: Config) -> Result<(Client, ServerClock), ConnectError> {
-    block_for_credentials(&config, None)?;
-    let (client, clock, _) = open(config, None)?;
+    pollster::block_on(wait_for_credentials(&config, None))?;
+    let (client, clock, _) = open(Credentials::of(&config.auth_info), config, None)?;
     Ok((client, clock))
 }
 
@@ -108,7 +110,8 @@ pub fn connect_before_login(
     config: Config,
     response_timeout: Duration,
 ) -> Result<(Client, ServerClock), ConnectError> {
-    let (client, clock, _) = open(config, Some(response_timeout))?;
+    let credentials = Credentials::of(&config.auth_info);
+    let (client, clock, _) = open(credentials, config, Some(response_timeout))?;
     Ok((object_check::wrap(client), clock))
 }
 
@@ -121,38 +124,46 @@ pub fn plugin_of(config: &Config) -> Option<&str> {
 }
 
 /// Runs the configuration's credential plugin if necessary, on behalf of a caller with this timeout.
+///
+/// Needs no runtime. No client could use a late result yet, so a timeout or a cancellation kills the plugin.
 pub(crate) async fn wait_for_credentials(
     config: &Config,
     timeout: Option<Duration>,
 ) -> Result<(), ConnectError> {
-    if plugin_of(config).is_some() {
-        let credentials = Credentials::of(&config.auth_info);
-        credentials.wait_ready(timeout).await?;
-    }
-    Ok(())
-}
+    let credentials = Credentials::of(&config.auth_info);
+    let Some(plugin) = plugin_of(config).filter(|_| credentials.valid().is_none()) else {
+        return Ok(());
+    };
 
-/// Blocking version of [`wait_for_credentials`].
-pub(crate) fn block_for_credentials(
-    config: &Config,
-    timeout: Option<Duration>,
-) -> Result<(), ConnectError> {
-    if plugin_of(config).is_some() {
-        Credentials::of(&config.auth_info).ready(timeout)?;
+    let allowed = timeout.map_or(Duration::MAX, login_timeout);
+    let (login, result) = async move {
+        let result = tokio::time::timeout(allowed, credentials.refresh(true)).await;
+        credentials.close().await;
+        result
     }
+    .remote_handle();
+    let mut runtime = tokio::runtime::Builder::new_current_thread();
+    let runtime = runtime
+        .enable_all()
+        .build()
+        .map_err(ConnectError::NoThread)?;
+    let thread = std::thread::Builder::new().name("sluice-login".to_owned());
+    thread
+        .spawn(move || runtime.block_on(login))
+        .map_err(ConnectError::NoThread)?;
+
+    let timed_out = |_| CredentialsError::new(io::Error::other(login_timed_out(plugin, allowed)));
+    result.await.map_err(timed_out)??;
     Ok(())
 }
 
 /// Connects, with an optional timeout for receiving response headers. Runs no credential plugin.
 pub(crate) fn open(
+    credentials: Credentials,
     config: Config,
     response_timeout: Option<Duration>,
 ) -> Result<(Client, ServerClock, Arc<AuthClient>), ConnectError> {
-    let credentials = Credentials::of(&config.auth_info);
-    if plugin_of(&config).is_none() {
-        credentials.ready(None)?;
-    }
-
+    credentials.read_static()?;
     let namespace = config.default_namespace.clone();
     let auth = AuthClient::open(config, credentials, response_timeout)?;
     let (client, clock) = kube_client(&auth, namespace);

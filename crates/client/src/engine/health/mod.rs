@@ -15,10 +15,11 @@ use tokio::time::{Instant, sleep, timeout};
 use tracing::warn;
 
 use super::Engine;
+use super::login::{REFRESH_OVERDUE_AFTER, is_logging_in};
 use crate::data::{AcquireError, Health, locked};
 use crate::store::explain::NO_CLAIM;
 use crate::store::{ControllerProbe, Store, StoreError, with_timeout};
-use state::{HealthState, Observation};
+use state::{HealthState, Observation, QUEUED_OUTAGE_FOR};
 
 /// How often the monitor checks its deadlines, and polls a new probe.
 const TICK: Duration = Duration::from_millis(100);
@@ -45,6 +46,8 @@ struct Probes {
     count: u64,
     /// Why the last one could not read claims.
     denial: Option<String>,
+    /// Since when the running probe has been waiting for a login.
+    login_since: Option<Instant>,
 }
 
 /// Keeps the monitor running for one waiting call.
@@ -58,9 +61,9 @@ impl HealthMonitor {
         locked(&self.state)
     }
 
-    /// Returns the current health.
-    pub(crate) fn current(&self) -> Health {
-        self.state().health()
+    /// Returns whether an outage of the API server or the controller is proven.
+    pub(crate) fn is_outage(&self) -> bool {
+        self.state().health() != Health::Healthy
     }
 
     /// Returns true once per outage, so that the caller may log a warning about it.
@@ -70,6 +73,14 @@ impl HealthMonitor {
 }
 
 impl Engine {
+    /// Returns why calls are proceeding without slots, which includes an overdue login.
+    pub(crate) fn reported_health(&self) -> Health {
+        match self.overdue_login_age() {
+            Some(_) => Health::ServerUnreachable,
+            None => self.health.state().health(),
+        }
+    }
+
     /// Records the outcome of a request to the API server.
     pub(crate) fn record_request<T>(&self, result: &Result<T, StoreError>) {
         let has_response = !result.as_ref().is_err_and(StoreError::is_outage);
@@ -126,7 +137,19 @@ impl HealthWatch {
                 return Err(AcquireError::Closed);
             }
 
+            let allowed = if self.is_queued() {
+                QUEUED_OUTAGE_FOR
+            } else {
+                REFRESH_OVERDUE_AFTER
+            };
             let probes = probes.borrow();
+            if let Some(since) = probes.login_since
+                && since.elapsed() >= allowed
+                && is_logging_in(&*self.engine.store)
+            {
+                self.engine.mark_login_overdue(since);
+                return Ok(true);
+            }
             if probes.count != before {
                 return probes
                     .denial
@@ -222,15 +245,29 @@ async fn run_probe(
 
         let engine = open(weak)?;
         let observation = std::mem::replace(&mut *locked(&observed), Observation::Nothing);
+        // A request that is waiting for a login is no evidence about the API server.
+        if is_logging_in(store) {
+            engine.health.probes.send_modify(|probes| {
+                probes.login_since.get_or_insert_with(Instant::now);
+            });
+            continue;
+        }
+        if let Some(plugin) = store.pending_login() {
+            break Err(StoreError::NoCredentials(format!("{plugin} has failed")));
+        }
+
         let begins = (engine.health.state()).observe(observation, engine.now().monotonic);
-        let health = engine.health.current();
+        let health = engine.health.state().health();
         if begins {
             warn!(
                 target: "sluice::client", outage = "began",
                 "{health}; proceeding without slots until it responds (a queued request waits for 30 s first)"
             );
         }
-        (engine.health.probes).send_if_modified(|_| health != Health::Healthy);
+        engine.health.probes.send_if_modified(|probes| {
+            probes.login_since = None;
+            health != Health::Healthy
+        });
     };
 
     let engine = open(weak)?;
@@ -249,6 +286,7 @@ async fn run_probe(
     engine.health.probes.send_modify(|probes| {
         probes.count += 1;
         probes.denial = denial;
+        probes.login_since = None;
     });
     Some(retry_after)
 }

@@ -17,7 +17,7 @@ const SILENT_FOR: Duration = Duration::from_secs(5);
 /// How long a probe must stay pending, which outlasts a failover.
 const PENDING_FOR: Duration = Duration::from_secs(10);
 /// How long an outage must last for queued calls, because a whole queue proceeds together.
-const QUEUED_OUTAGE_FOR: Duration = Duration::from_secs(30);
+pub(super) const QUEUED_OUTAGE_FOR: Duration = Duration::from_secs(30);
 /// A gap between observations that means that this process was not running.
 const SUSPENDED_AFTER: Duration = Duration::from_secs(2);
 
