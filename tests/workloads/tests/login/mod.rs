@@ -1,5 +1,7 @@
 //! Tests the rules of "Logins" in docs/client-reference.md, for a first login and for a refresh.
 
+mod table;
+
 use std::sync::Arc;
 use std::time::Duration;
 
