@@ -1,9 +1,11 @@
 //! The health state of a client, and the task that probes the controller while calls depend on it.
 //!
 //! A waiting call cannot tell a full limit from a missing controller, so the monitor sends a claim
-//! that any controller grants (`store/probe_controller.rs`). `state` decides when.
+//! that any controller grants (`store/probe_controller.rs`). `waiters` decides when, and
+//! `state` what its result proves.
 
 mod state;
+mod waiters;
 
 use std::convert::Infallible;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -105,7 +107,7 @@ impl HealthWatch {
     pub(crate) fn start(engine: &Arc<Engine>) -> Self {
         let mut state = engine.health.state();
         let started = engine.now().monotonic;
-        state.add_waiter(started);
+        state.waiters.add(started);
 
         if !engine.health.is_running.swap(true, Ordering::Relaxed) {
             engine.spawn(monitor(Arc::downgrade(engine), Arc::clone(engine.store())));
@@ -123,7 +125,7 @@ impl HealthWatch {
     /// Requests a probe, and returns whether the call may proceed without slots.
     pub(crate) async fn confirms_outage(&self) -> Result<bool, AcquireError> {
         let now = self.engine.now().monotonic;
-        self.engine.health.state().require_probe(now);
+        self.engine.health.state().waiters.require_probe(now);
         self.next_result().await
     }
 
@@ -163,19 +165,23 @@ impl HealthWatch {
 
     /// Returns whether a controller has queued the call.
     pub(crate) fn is_queued(&self) -> bool {
-        self.engine.health.state().is_queued(self.started)
+        self.engine.health.state().waiters.is_queued(self.started)
     }
 
     /// Records that the call was granted.
     pub(crate) fn record_grant(&self) {
         let now = self.engine.now().monotonic;
-        self.engine.health.state().on_grant(self.started, now);
+        self.engine
+            .health
+            .state()
+            .waiters
+            .on_grant(self.started, now);
     }
 }
 
 impl Drop for HealthWatch {
     fn drop(&mut self) {
-        self.engine.health.state().remove_waiter();
+        self.engine.health.state().waiters.remove();
     }
 }
 
@@ -200,10 +206,10 @@ async fn monitor(weak: Weak<Engine>, store: Arc<dyn Store>) {
 
         let is_due = {
             let state = engine.health.state();
-            if state.is_idle() {
+            if state.waiters.is_idle() {
                 return engine.health.is_running.store(false, Ordering::Relaxed);
             }
-            state.is_probe_due(engine.now().monotonic)
+            state.waiters.is_probe_due(engine.now().monotonic)
         };
         drop(engine);
 
@@ -273,7 +279,7 @@ async fn run_probe(
     let engine = open(weak)?;
     let now = engine.now().monotonic;
     if result.is_ok() {
-        engine.health.state().on_grant(started, now);
+        engine.health.state().waiters.on_grant(started, now);
     }
     if engine.health.state().on_no_outage(now) {
         tracing::info!(target: "sluice::client", outage = "ended", "the outage has ended; limits apply again");

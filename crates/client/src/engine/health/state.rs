@@ -1,15 +1,18 @@
-//! Decides when to probe the controller, and which observations prove an outage. No I/O.
+//! Decides which observations of a probe prove an outage. No I/O.
 //!
 //! docs/outages.md has the rules. Times are readings of the monotonic clock.
+//!
+//! Invariants:
+//! - Only a symptom that lasts for its threshold, while this process is running, starts an outage.
+//! - A response to any request resets the symptoms of an unreachable server, but only a finished probe
+//!   ends an outage.
+//! - One warning is logged between two visits to [`Phase::Healthy`], besides the one that starts an outage.
 
 use std::time::Duration;
 
+use super::waiters::Waiters;
 use crate::data::Health;
 
-/// How long a call waits, while no other call succeeds, before the controller is probed.
-const PROBE_AFTER: Duration = Duration::from_millis(300);
-/// The interval between probes while all waiting calls are queued.
-const QUEUED_PROBE_INTERVAL: Duration = Duration::from_secs(5);
 /// How long every request must fail, which fits into two seconds after the start of a call.
 const FAILING_FOR: Duration = Duration::from_millis(1_200);
 /// How long no request may get a response. The transport tries two new connections in that time.
@@ -44,96 +47,43 @@ struct Symptoms {
     pending: Option<Duration>,
 }
 
-/// A proven outage.
-#[derive(Clone, Copy, Debug)]
-struct Outage {
-    kind: Health,
-    /// The time of its first symptom.
-    since: Duration,
-}
-
-/// The start times of the calls that are not known to be queued.
-#[derive(Clone, Copy, Debug)]
-struct Unconfirmed {
-    first: Duration,
-    last: Duration,
+/// What the client knows about the API server and the controller.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Phase {
+    #[default]
+    Healthy,
+    /// A warning has reported a failed request, and none has succeeded since. Limits still apply.
+    Suspected,
+    /// An outage is proven, and calls proceed. `since` is the time of its first symptom.
+    Outage { kind: Health, since: Duration },
 }
 
 /// The health of one client.
 #[derive(Debug, Default)]
 pub(super) struct HealthState {
-    outage: Option<Outage>,
+    pub(super) waiters: Waiters,
+    phase: Phase,
     symptoms: Symptoms,
     observed_at: Duration,
-    /// The number of waiting calls that proceed in an outage.
-    waiters: usize,
-    unconfirmed: Option<Unconfirmed>,
-    /// A call that started before this time and is still waiting is queued.
-    queued_before: Duration,
-    /// When a probe last finished, or the first call started waiting.
-    probed_at: Duration,
     /// When a request last got no response.
     failed_at: Option<Duration>,
-    /// Whether a warning has reported the current outage.
-    has_warned: bool,
 }
 
 impl HealthState {
     pub(super) fn health(&self) -> Health {
-        self.outage.map(|it| it.kind).unwrap_or_default()
-    }
-
-    /// Returns whether a controller was running while the call was waiting, so its limit was full.
-    pub(super) fn is_queued(&self, started: Duration) -> bool {
-        started < self.queued_before
+        match self.phase {
+            Phase::Healthy | Phase::Suspected => Health::Healthy,
+            Phase::Outage { kind, .. } => kind,
+        }
     }
 
     /// Returns whether the call may proceed without slots.
     pub(super) fn may_proceed(&self, started: Duration) -> bool {
-        self.outage.is_some_and(|outage| {
-            !self.is_queued(started) || self.observed_at >= outage.since + QUEUED_OUTAGE_FOR
-        })
-    }
-
-    /// Records that a call has started waiting.
-    pub(super) fn add_waiter(&mut self, now: Duration) {
-        if self.waiters == 0 {
-            self.probed_at = now;
-        }
-        self.waiters += 1;
-        self.require_probe(now);
-    }
-
-    /// Requests a probe, unless a later call succeeds first.
-    pub(super) fn require_probe(&mut self, now: Duration) {
-        let first = self.unconfirmed.map_or(now, |it| it.first);
-        self.unconfirmed = Some(Unconfirmed { first, last: now });
-    }
-
-    pub(super) fn remove_waiter(&mut self) {
-        self.waiters = self.waiters.saturating_sub(1);
-    }
-
-    /// Records that a call or probe was granted. Older calls would have been granted too, if they fit.
-    pub(super) fn on_grant(&mut self, started: Duration, now: Duration) {
-        let before = started.max(now.saturating_sub(PROBE_AFTER));
-        self.queued_before = self.queued_before.max(before);
-        match &mut self.unconfirmed {
-            Some(calls) if calls.last > before => calls.first = calls.last,
-            _ => self.unconfirmed = None,
-        }
-    }
-
-    /// Returns whether nothing is left to monitor. Calls that gave up still get their probe, because
-    /// the next ones may give up just as early.
-    pub(super) fn is_idle(&self) -> bool {
-        self.waiters == 0 && self.unconfirmed.is_none()
-    }
-
-    pub(super) fn is_probe_due(&self, now: Duration) -> bool {
-        self.unconfirmed
-            .is_some_and(|it| now >= it.first + PROBE_AFTER)
-            || now >= self.probed_at + QUEUED_PROBE_INTERVAL
+        let Phase::Outage { since, .. } = self.phase else {
+            return false;
+        };
+        let is_long_outage = self.observed_at >= since + QUEUED_OUTAGE_FOR;
+        is_long_outage || !self.waiters.is_queued(started)
     }
 
     /// Handles an observation of the running probe. Returns whether an outage begins.
@@ -164,42 +114,50 @@ impl HealthState {
         let since = *since.get_or_insert(now);
         let is_proven = now >= since + threshold;
 
-        if let Some(outage) = &mut self.outage {
-            if is_proven || observation != Observation::Nothing {
-                outage.kind = kind;
+        if let Phase::Outage { kind: reported, .. } = &mut self.phase {
+            // The gap between two polls is no evidence of another kind of outage.
+            let is_evidence = is_proven || observation != Observation::Nothing;
+            if is_evidence {
+                *reported = kind;
             }
             return false;
         }
         if is_proven {
-            self.outage = Some(Outage { kind, since });
-            self.has_warned = true;
+            self.phase = Phase::Outage { kind, since };
         }
         is_proven
     }
 
     /// Handles a probe that was granted, throttled or rejected. Returns whether an outage ends.
     pub(super) fn on_no_outage(&mut self, now: Duration) -> bool {
+        let was_outage = matches!(self.phase, Phase::Outage { .. });
+        self.phase = Phase::Healthy;
         self.symptoms = Symptoms::default();
-        self.probed_at = now;
-        self.has_warned = false;
-        self.unconfirmed.take_if(|it| now >= it.last + PROBE_AFTER);
-        self.outage.take().is_some()
+        self.waiters.on_probe_finished(now);
+        was_outage
     }
 
     /// Records whether a request of any call got a response.
     pub(super) fn on_request(&mut self, has_response: bool, now: Duration) {
-        if has_response {
-            self.symptoms.silent = None;
-            self.symptoms.failing = None;
-            self.has_warned &= self.outage.is_some();
-        } else {
+        if !has_response {
             self.failed_at = Some(now);
+            return;
+        }
+
+        self.symptoms.silent = None;
+        self.symptoms.failing = None;
+        if self.phase == Phase::Suspected {
+            self.phase = Phase::Healthy;
         }
     }
 
     /// Returns true once per outage.
     pub(super) fn take_warning(&mut self) -> bool {
-        !std::mem::replace(&mut self.has_warned, true)
+        let is_first = self.phase == Phase::Healthy;
+        if is_first {
+            self.phase = Phase::Suspected;
+        }
+        is_first
     }
 
     /// Returns the end of a wait of this length during which the API server responded.
@@ -239,8 +197,8 @@ mod tests {
             (Pending, 10_300, Health::NoController),
         ] {
             let mut state = HealthState::default();
-            state.add_waiter(at(0));
-            assert!(!state.is_probe_due(at(200)) && state.is_probe_due(at(300)));
+            state.waiters.add(at(0));
+            assert!(!state.waiters.is_probe_due(at(200)) && state.waiters.is_probe_due(at(300)));
             assert_eq!(proceeds_at(&mut state, observed, 300, 0), Some(expected));
             assert_eq!(state.health(), health);
             assert!(!state.observe(observed, at(expected + 100)) && !state.take_warning());
@@ -252,11 +210,11 @@ mod tests {
     #[test]
     fn queued_call_waits_for_thirty_seconds_while_new_calls_proceed() {
         let mut state = HealthState::default();
-        state.add_waiter(at(0));
-        state.on_grant(at(300), at(400));
+        state.waiters.add(at(0));
+        state.waiters.on_grant(at(300), at(400));
         assert!(!state.on_no_outage(at(400)));
-        assert!(!state.is_probe_due(at(5_300)) && state.is_probe_due(at(5_400)));
-        state.add_waiter(at(1_000));
+        assert!(!state.waiters.is_probe_due(at(5_300)) && state.waiters.is_probe_due(at(5_400)));
+        state.waiters.add(at(1_000));
         assert_eq!(proceeds_at(&mut state, Failed, 1_300, 1_000), Some(2_500));
         assert_eq!(proceeds_at(&mut state, Failed, 2_600, 0), Some(31_300));
     }
