@@ -10,6 +10,7 @@ pub(in crate::cli) mod owner;
 mod parent;
 mod programs;
 pub(in crate::cli) mod release_notice;
+mod stderr_relay;
 pub(in crate::cli) mod watcher;
 
 use std::collections::BTreeMap;
@@ -19,6 +20,7 @@ use std::process::{Child, Command, Stdio};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use self::stderr_relay::StderrRelay;
 use crate::cli::acquisition::name_variables::NameVariables;
 use crate::cli::acquisition::progress::interrupted;
 use crate::cli::acquisition::request_args::{self, CommonOptions, RequestArgs};
@@ -197,6 +199,7 @@ fn warn_if_unsignallable(arguments: &Arguments) {
 struct KeeperProcess {
     child: Child,
     receiver: tokio::sync::mpsc::Receiver<KeeperMessage>,
+    stderr: StderrRelay,
 }
 
 /// Capacity of the channel for keeper messages.
@@ -217,15 +220,14 @@ impl KeeperProcess {
         // Skip `acquire`.
         let arguments = flags.iter().chain(rest.iter().skip(1));
 
+        let (stderr, keeper_stderr) = StderrRelay::open().map_err(failed)?;
         let mut child = command
             .arg(NAME)
             .args(arguments)
             .env(owner::VARIABLE, owner::caller())
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
-            // The keeper outlives this command. If it inherited stderr, a reader would not see EOF
-            // until the keeper exits.
-            .stderr(Stdio::null())
+            .stderr(keeper_stderr)
             .spawn()
             .map_err(failed)?;
 
@@ -233,7 +235,11 @@ impl KeeperProcess {
         let output = output.ok_or_else(|| failed(std::io::Error::other("stdout is not piped")))?;
         let (sender, receiver) = tokio::sync::mpsc::channel(CHANNEL_CAPACITY);
         std::thread::spawn(move || messages(output).all(|it| sender.blocking_send(it).is_ok()));
-        Ok(Self { child, receiver })
+        Ok(Self {
+            child,
+            receiver,
+            stderr,
+        })
     }
 
     /// Waits for the grant, printing why the request is still waiting.
@@ -246,7 +252,9 @@ impl KeeperProcess {
             let line = tokio::select! {
                 line = self.receiver.recv() => line,
                 signal = signals.next_terminating() => return Err(interrupted(signal, "")),
+                never = self.stderr.run() => match never {},
             };
+            self.stderr.flush();
             match line {
                 Some(KeeperMessage::Waiting(_)) if quiet => {}
                 Some(KeeperMessage::Waiting(reason)) => output::print_stderr(reason),

@@ -18,6 +18,7 @@ mod kubeconfig;
 mod live;
 mod lock_names;
 mod log;
+mod login;
 mod lost;
 mod named_slots;
 mod no_controller;

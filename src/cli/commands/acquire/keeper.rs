@@ -98,6 +98,11 @@ async fn keep(
         Err(error) => return send_error(&error),
     };
 
+    if let Err(error) = super::stderr_relay::disconnect() {
+        let warning = format!("failed to redirect stderr, so a later login may fail: {error}");
+        let _ = send(&KeeperMessage::Warning(warning));
+    }
+
     let lease = held.slots.lease().map(|(_, lease)| lease);
     let programs = Programs::track(parent.pid(), &held.claim(), lease.unwrap_or_default());
     let listener = ReleaseListener::bind(backend.namespace(), &held.claim());

@@ -53,6 +53,7 @@ kubeconfig is an error, as is one that refers to an undefined context, cluster o
 `KUBECONFIG` is unset and `~/.kube/config` does not exist. `no API server is configured` means that none of these sources exists.
 
 A credential plugin (`exec`) runs again before its credentials expire, so a command under `sluice run` can outlast a login.
+`sluice acquire` displays its output, but gives it no terminal, so log in first if it needs a password.
 If your `~/.kube/kuberc` restricts or disables plugins, `sluice` honours it as kubectl does. No plugin runs if `KUBERC` names a
 missing file. `--timeout` includes logging in and
 connecting. Commands without `--timeout` fail if a response takes longer than 10 seconds.
