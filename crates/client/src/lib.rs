@@ -97,10 +97,12 @@ pub use cluster::apiserver;
 #[doc(hidden)]
 pub use cluster::connect::scripted::{ScriptedPlugin, ScriptedRun};
 #[cfg(feature = "cluster")]
-pub use cluster::connect::{configuration, connect, connect_with};
-#[cfg(feature = "cluster")]
 #[doc(hidden)]
-pub use cluster::connect::{configuration_of, connect_before_login, connect_within, plugin_of};
+pub use cluster::connect::{
+    check_yaml_nesting, configuration_of, connect_before_login, connect_within, plugin_of,
+};
+#[cfg(feature = "cluster")]
+pub use cluster::connect::{configuration, connect, connect_with};
 #[cfg(feature = "cluster")]
 pub use cluster::{Cluster, ServerClock};
 pub use data::{

@@ -95,6 +95,7 @@ fn read(file: &Path) -> io::Result<String> {
 /// Evaluates the policy in `text` for `plugin`, returning the reason on denial. `path` is the
 /// executable search path.
 fn evaluate(text: &str, plugin: &str, path: &OsStr) -> Result<(), String> {
+    crate::client::check_yaml_nesting(text)?;
     for document in serde_yaml::Deserializer::from_str(text) {
         let preference =
             Option::<Preference>::deserialize(document).map_err(|it| it.to_string())?;

@@ -64,3 +64,21 @@ async fn hung_plugin_does_not_outlive_a_command_that_proceeds() {
     );
     assert!(!printed.contains("API server"), "{printed}");
 }
+
+#[tokio::test]
+async fn deep_nesting_is_rejected_within_ten_cpu_seconds() {
+    let fixture = Fixture::builder("cli-nesting").controllers(0).start().await;
+    for file in ["config", "kuberc", "credential"] {
+        let home = home_with_plugin(&fixture, "");
+        fs::write(home.path().join(file), "[".repeat(200_000)).unwrap();
+        let output = shell(
+            &home,
+            r#"touch kuberc; ulimit -t 10; KUBERC=kuberc "$0" limits"#,
+        );
+        assert!(
+            output.stderr.contains("recursion limit"),
+            "{file}: {}",
+            output.stderr
+        );
+    }
+}

@@ -184,6 +184,7 @@ fn command(exec: &ExecConfig, interactive: bool) -> Command {
 
 /// Parses and validates a plugin's output.
 fn parse_output(stdout: &[u8], version: &str) -> Result<PluginCredentials, String> {
+    super::check_yaml_nesting(&String::from_utf8_lossy(stdout))?;
     // JSON is valid YAML, and some plugins write YAML.
     let output: PluginOutput = serde_yaml::from_slice(stdout).map_err(|error| error.to_string())?;
     if output.api_version != version {

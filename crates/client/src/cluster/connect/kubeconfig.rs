@@ -138,6 +138,7 @@ impl Kubeconfig {
 
     /// Parses the first YAML document, resolving its paths against `folder`.
     fn parse(text: &str, folder: &Path) -> Result<Self, String> {
+        super::check_yaml_nesting(text)?;
         let Some(document) = serde_yaml::Deserializer::from_str(text).next() else {
             return Ok(Self::default());
         };

@@ -22,6 +22,7 @@ pub(crate) mod scripted;
 mod static_credentials;
 #[cfg(test)]
 mod tests;
+mod yaml_nesting;
 
 use std::io;
 use std::path::Path;
@@ -39,6 +40,7 @@ use crate::data::{ConnectError, CredentialsError, login_timed_out, login_timeout
 pub(crate) use auth_client::AuthClient;
 use auth_client::HttpResponse;
 pub(crate) use credentials::{BeforeRenewal, CachedCredentials, Credentials};
+pub use yaml_nesting::check_yaml_nesting;
 
 /// Loads the client configuration as kubectl does: from the kubeconfig if there is one, otherwise
 /// from the pod that this process runs in.
