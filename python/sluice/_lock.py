@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, TypeVar, cast
 from . import _sluice
 from ._decorator import decorate
 from ._errors import AcquireError, AcquireTimeout, NotFree, Unavailable
-from ._options import Holding, Options
+from ._options import Holding, Options, Time
 from ._sluice import LockBase, Request, _warn
 
 if TYPE_CHECKING:
@@ -50,7 +50,7 @@ class Lock(LockBase):
             lock["create_lock"] = True
         return build(None, **lock, **options)  # type: ignore[misc]
 
-    def _request_for(self, blocking: bool, timeout: float) -> Request:
+    def _request_for(self, blocking: bool, timeout: Time) -> Request:
         if not blocking:
             if timeout != -1:
                 raise ValueError("can't specify a timeout for a non-blocking call")
@@ -61,7 +61,7 @@ class Lock(LockBase):
             raise OverflowError(f"cannot acquire lock {self.key}: timeout {timeout} is too large; use -1 or math.inf")
         return self._build_request({**self._options, "wait": True, "timeout": timeout})
 
-    def acquire(self, blocking: bool = True, timeout: float = -1) -> bool:
+    def acquire(self, blocking: bool = True, timeout: Time = -1) -> bool:
         """Like `threading.Lock.acquire`: returns False if the lock is busy, and raises if that is unknown."""
         try:
             self._retain(self._request_for(blocking, timeout).acquire())
@@ -70,7 +70,7 @@ class Lock(LockBase):
             return False
         return True
 
-    async def aacquire(self, blocking: bool = True, timeout: float = -1) -> bool:
+    async def aacquire(self, blocking: bool = True, timeout: Time = -1) -> bool:
         """Like `acquire()`, for asyncio."""
         try:
             self._retain(await self._request_for(blocking, timeout).aacquire())

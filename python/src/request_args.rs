@@ -65,10 +65,17 @@ fn strings(value: &Bound<'_, PyAny>) -> PyResult<Vec<String>> {
              @sluice.concurrency(\"KEY\") or @sluice.lock(\"KEY\")",
         )),
         Err(_) => value
-            .try_iter()?
+            .try_iter()
+            .map_err(|_| not_a_key(value))?
             .map(|text| text?.extract::<String>())
             .collect(),
     }
+}
+
+fn not_a_key(value: &Bound<'_, PyAny>) -> PyErr {
+    PyTypeError::new_err(format!(
+        "invalid key {value:?}: expected a string; convert it with str()"
+    ))
 }
 
 fn count(slots: i64) -> PyResult<u32> {

@@ -120,3 +120,9 @@ def test_many_waits_share_one_thread_and_survive_a_failing_report(
     thread.join(TIMEOUT)
     assert not thread.is_alive()
     assert "failed to report why the request for ['db'] is waiting" in caplog.text
+
+
+@pytest.mark.parametrize("key", [42, Path("reports")])
+def test_key_that_is_not_a_string_is_named(key: object) -> None:
+    with pytest.raises(TypeError, match=f"invalid key .*{key}.*: expected a string"):
+        api.lock(key, create=True)
