@@ -4,7 +4,7 @@
 //! A claim is revoked when its lease expires, its hold ends (`hold.rs`), its maximum hold time is
 //! reached, its pod terminates or an operator releases it. The revocation is conditional on the
 //! latest observed renewal, so a concurrent renewal makes it fail. The slots are freed only after
-//! that write succeeds (`release.rs`), with one exception: if the API server rejects it repeatedly,
+//! that write succeeds (`release.rs`), with one exception: if the claim cannot be revoked or read,
 //! an operator can free them anyway. See `claim.rs` for the tests.
 
 use super::claim::Renewal;
@@ -45,7 +45,7 @@ impl Request {
             return;
         };
 
-        if self.claim.rejected_revocations >= REVOKES_REFUSED_MAX {
+        if self.cannot_be_revoked() {
             self.free_if_released(context, actions);
         }
         if !self.side_patch && self.side_patch_after <= now {
@@ -59,6 +59,12 @@ impl Request {
             message: revocation.message.into(),
         });
         self.side_patch(action, context, actions);
+    }
+
+    /// Returns `true` if revocations of this claim, or the reads that they need, fail repeatedly.
+    pub(super) fn cannot_be_revoked(&self) -> bool {
+        self.claim.rejected_revocations >= REVOKES_REFUSED_MAX
+            || self.live_read.failures() >= REVOKES_REFUSED_MAX
     }
 
     /// Handles the response to a revocation. After a rejection, reads the claim so that the next

@@ -1,8 +1,12 @@
 //! Paces the live reads of one object: at most one in flight, with backoff after failures.
 
 use super::{Action, Actions};
-use crate::data::backoff::back_off_after_timeout;
+use crate::data::backoff::{back_off, back_off_after_timeout};
 use crate::data::{Tick, Uid};
+
+/// The number of consecutive failures that are retried within a second. A leader does not last that
+/// long without its API server, so further failures are specific to the object, such as a 403.
+const FAST_RETRIES_MAX: u32 = 10;
 
 /// The schedule of a repeated read from the API server.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -10,7 +14,7 @@ pub(super) struct LiveRead {
     in_flight: bool,
     /// The earliest time for the next read.
     not_before: Tick,
-    /// The number of consecutive reads that got no response.
+    /// The number of consecutive reads that failed.
     failures: u32,
 }
 
@@ -50,11 +54,18 @@ impl LiveRead {
         };
     }
 
-    /// Completes a read that got no response, and backs off. `uid` seeds the jitter.
+    /// Completes a read that failed, and backs off. `uid` seeds the jitter.
     pub(super) fn fail(&mut self, uid: &Uid, now: Tick) {
         self.in_flight = false;
         self.failures = self.failures.saturating_add(1);
-        self.not_before = now.after(back_off_after_timeout(self.failures, uid.as_str()));
+        let fast = back_off_after_timeout(self.failures, uid.as_str());
+        let slow = back_off(self.failures.saturating_sub(FAST_RETRIES_MAX), uid.as_str());
+        self.not_before = now.after(fast.max(slow));
+    }
+
+    /// Returns the number of consecutive reads that failed.
+    pub(super) fn failures(&self) -> u32 {
+        self.failures
     }
 
     /// Discards the schedule and the backoff. A read in flight remains in flight.

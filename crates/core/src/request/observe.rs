@@ -136,7 +136,7 @@ impl Request {
         })
     }
 
-    /// Handles a live read that got no response.
+    /// Handles a live read that timed out or was rejected.
     pub(crate) fn on_read_failed(&mut self, now: Tick) {
         self.live_read.fail(&self.view.uid, now);
     }

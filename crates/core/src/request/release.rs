@@ -292,7 +292,7 @@ impl Request {
     /// Reads an unresolved holder live, to find out whether its pod or claim still exists.
     pub(super) fn read_holder(&self, context: &Context, actions: &mut Actions) {
         // A claim is revoked before its slots are freed, so first find out whether it still exists.
-        if !self.is_claim() {
+        if !self.is_claim() || self.cannot_be_revoked() {
             self.free_if_released(context, actions);
         }
         self.request_read(context, actions);

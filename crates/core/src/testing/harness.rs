@@ -69,6 +69,8 @@ pub struct Harness {
     pub(crate) denied: Vec<PatchKind>,
     /// Pods that no account has permission to patch.
     pub unpatchable: Vec<Uid>,
+    /// Requests that no account has permission to read.
+    pub(crate) forbidden: Vec<Uid>,
     /// Whether a policy rejects every creation, update and deletion of a worker limit.
     pub rejects_workers: bool,
     /// Whether a webhook changes the order in each update of a worker limit.
@@ -398,6 +400,11 @@ impl Harness {
                     let rule = WriteOutcome::Invalid("a rule of this cluster".to_owned());
                     return response_with(effect, rule, PatchOutcome::Unknown);
                 }
+            }
+            Effect::ReadRequest { uid, .. } | Effect::ReadJobPods { job: uid, .. }
+                if self.forbidden.contains(uid) =>
+            {
+                return lost_response(effect);
             }
             Effect::Patch(patch) => {
                 let is_denied = self.denied.contains(&patch.kind());

@@ -10,6 +10,7 @@ mod downtime;
 mod fair_sharing;
 mod family_authority;
 mod fault_isolation;
+mod forced_release;
 mod foreign_leases;
 mod history;
 mod holds;
