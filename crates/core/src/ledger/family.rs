@@ -143,7 +143,7 @@ impl Ledger {
         let has_family = matches!(standing, Standing::Current | Standing::Outdated);
         let is_needed = has_family && self.is_needed(key);
 
-        let now = self.context.now.tick;
+        let now = self.context.now;
         if let Some(limit) = self.context.limits.get_mut(key) {
             let was_idle = limit.idle_since().is_some();
             let action = limit.delete_if_idle(is_needed, idle_timeout, now);

@@ -76,7 +76,7 @@ impl Ledger {
 
         let max = limits.workers_max(family)?;
         let exempt = limits.workers(family).filter(|(key, limit)| {
-            limit.has_only_releases(self.context.now.tick)
+            limit.has_only_releases(self.context.now)
                 && !self.context.queues.is_wanted(key)
                 && self.is_busy_worker(key)
                 && !self.has_running_holder(key, |uid| !limit.is_released(uid))
@@ -142,7 +142,7 @@ impl Ledger {
         };
         for key in evictions.workers {
             if let Some(limit) = self.context.limits.get_mut(&key) {
-                let action = limit.evict(self.context.now.tick);
+                let action = limit.evict(self.context.now);
                 self.apply_child_action(&key, action);
             }
         }

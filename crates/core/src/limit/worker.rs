@@ -9,7 +9,9 @@ use std::sync::Arc;
 use super::observed::Ticket;
 use super::{ChildAction, DesiredWorker, Limit, Observation, StaleReason, Standing};
 use crate::data::backoff::back_off;
-use crate::data::{ChildOutcome, ChildWrite, Name, Owner, Span, Tick, Version};
+use crate::data::bounds::REPORT_OLD_AFTER;
+use crate::data::{ChildOutcome, ChildWrite, Name, Now, Owner, Span, Tick, Version};
+use crate::messages::RetainedState;
 
 /// The cause that is reported if an update of a worker limit is applied with another spec.
 const UPDATE_ALTERED: &str = "the stored spec differs from the family's; exclude worker limits from \
@@ -82,20 +84,36 @@ impl Limit {
         self.worker.update.message.as_ref()
     }
 
-    /// Returns `true` if deleting this worker limit would lose a manual slot count, a quarantine or
-    /// a usage report. Even a report of 0 counts, because the next report needs the object.
-    fn has_user_state(&self, owner: &Owner) -> bool {
-        self.manual_units(owner.units).is_some()
-            || self.object().is_some_and(|it| it.set_aside.is_some())
-            || self.object().is_some_and(|it| it.outside.is_some())
+    /// Returns the state that deleting this worker limit would lose, apart from its leases.
+    pub(crate) fn retained_state(&self, now: Now) -> Option<RetainedState> {
+        let object = self.object()?;
+        let owner = object.owner.as_ref()?;
+        let has_outside_usage = object.outside.is_some_and(|report| report.units > 0);
+
+        if self.manual_units(owner.units).is_some() {
+            Some(RetainedState::ManualSize)
+        } else if object.set_aside.is_some() {
+            Some(RetainedState::Quarantine)
+        } else if has_outside_usage || self.report_fresh_until(now).is_some() {
+            // Even after a report of 0, a running reporter needs the object for its next one.
+            Some(RetainedState::UsageReport)
+        } else {
+            (self.unrefilled(now.tick) > 0).then_some(RetainedState::UnrefilledRate)
+        }
+    }
+
+    /// Returns when the usage report becomes stale, or `None` if there is no fresh one.
+    fn report_fresh_until(&self, now: Now) -> Option<Tick> {
+        let stale_at = self.object()?.outside?.counted_at.after(REPORT_OLD_AFTER);
+        let remaining = stale_at.since(now.server);
+        (remaining > Span(0)).then(|| now.tick.after(remaining))
     }
 
     /// Returns `true` if the limit stores nothing but the annotation that releases a holder.
-    pub(crate) fn has_only_releases(&self, now: Tick) -> bool {
+    pub(crate) fn has_only_releases(&self, now: Now) -> bool {
         self.object().is_some_and(|it| !it.released.is_empty())
             && self.held.is_empty()
-            && self.unrefilled(now) == 0
-            && !self.owner().is_some_and(|owner| self.has_user_state(owner))
+            && self.retained_state(now).is_none()
     }
 
     /// Returns `true` if the worker can be evicted although requests are waiting for it.
@@ -130,7 +148,7 @@ impl Limit {
     }
 
     /// Deletes an idle worker limit before its timeout, so that another worker can be admitted.
-    pub(crate) fn evict(&mut self, now: Tick) -> ChildAction {
+    pub(crate) fn evict(&mut self, now: Now) -> ChildAction {
         // The deletion would conflict. The response enqueues the family again.
         if self.write.in_flight().is_some() || self.read.is_in_flight() || self.read.is_needed() {
             return ChildAction::Nothing;
@@ -248,12 +266,7 @@ impl Limit {
     /// after the idle timeout in its spec.
     ///
     /// The deletion is conditional on the cached version.
-    pub(crate) fn delete_if_idle(
-        &mut self,
-        is_needed: bool,
-        after: Span,
-        now: Tick,
-    ) -> ChildAction {
+    pub(crate) fn delete_if_idle(&mut self, is_needed: bool, after: Span, now: Now) -> ChildAction {
         let Some(cached) = self.observed.object() else {
             return ChildAction::Nothing;
         };
@@ -268,28 +281,31 @@ impl Limit {
             || !self.adds.is_empty()
             || self.worker.is_being_written
             // A new object would lose track of the slots that await refill.
-            || self.unrefilled(now) > 0
+            || self.unrefilled(now.tick) > 0
             || cached.deleting;
 
         let idle = cached.spec.read().and_then(|spec| spec.idle);
         let after = match &cached.owner {
             _ if busy => None,
-            Some(owner) if owner.is_orphaned() || self.has_user_state(owner) => None,
+            Some(owner) if owner.is_orphaned() || self.retained_state(now).is_some() => None,
             Some(_) => Some(after),
             // An operator may want to inspect a paused or quarantined lock.
             None if !self.still_grants() => None,
             None => idle,
         };
-        let since = self.worker.active_until.take().unwrap_or(now);
+        let since = self.worker.active_until.take().unwrap_or(now.tick);
         let Some(after) = after else {
             self.worker.idle_since = None;
-            let empty_at = self.empty_at().filter(|at| *at > now);
-            return empty_at.map_or(ChildAction::Nothing, ChildAction::Wait);
+            let empty_at = self.empty_at().filter(|at| *at > now.tick);
+            let stale_at = cached.owner.as_ref().and(self.report_fresh_until(now));
+            return empty_at
+                .max(stale_at)
+                .map_or(ChildAction::Nothing, ChildAction::Wait);
         };
 
         let at = self.worker.idle_since.get_or_insert(since).after(after);
         let at = at.max(self.worker.deletion.retry_at);
-        if at > now {
+        if at > now.tick {
             return ChildAction::Wait(at);
         }
 

@@ -12,6 +12,7 @@ mod named_slots;
 mod overtaking;
 mod reason;
 mod request_status;
+mod retained_workers;
 mod stall;
 mod text;
 mod waiting;
@@ -31,6 +32,7 @@ pub use reason::{Reason, RequestPhase};
 pub use request_status::{
     NO_PODS, RequestStatus, is_met_by_controllers, is_missing, lacks_room, unread,
 };
+pub(crate) use retained_workers::{RetainedState, retained_workers};
 pub use stall::StallLocation;
 pub use waiting::ahead_in;
 pub(crate) use waiting::{

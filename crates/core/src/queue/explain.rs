@@ -10,7 +10,7 @@ use crate::data::{Amount, LimitKey, LimitKind, Mode, Name, Uid, Units, is_misspe
 use crate::limit::{Limit, Standing};
 use crate::messages::{
     Cause, Holders, WaitContext, WaitMessage, explain, how_to_resume, in_namespace, misspelt,
-    names_suffix, not_per_worker, other_kind, too_large,
+    names_suffix, not_per_worker, other_kind, retained_workers, too_large,
 };
 
 /// The maximum number of names compared with a missing name. Bounded, because requests can
@@ -395,11 +395,19 @@ impl Context {
         similar.find(|key| is_usable(key)).map(misspelt)
     }
 
-    /// Returns the message for a missing or paused limit, if other limits determine the fix.
+    /// Returns the message for a missing or paused limit or a full family, if other limits determine the fix.
     fn with_hint(&self, cause: &Cause, namespace: &Name) -> Option<String> {
         if let Cause::NotFound(key) = cause {
             let suggestion = self.suggestion(key, namespace)?;
             return Some(format!("{key} does not exist; {suggestion}"));
+        }
+        if let Cause::TooManyWorkers(family) = cause {
+            let workers = self.limits.workers(family);
+            let unused = workers.filter(|(_, worker)| worker.holders().len() == 0);
+            let retained =
+                unused.filter_map(|(key, worker)| Some((key, worker.retained_state(self.now)?)));
+            let retained = retained_workers(retained, namespace)?;
+            return Some(format!("{}; {retained}", cause.sentence()));
         }
         let Cause::Paused(key) = cause else {
             return None;

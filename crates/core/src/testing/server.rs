@@ -174,7 +174,7 @@ impl Server {
 
     /// Sets or clears the reported usage outside Sluice.
     pub fn report(&mut self, key: &LimitKey, units: Option<Units>) {
-        let counted_at = Micros(0);
+        let counted_at = self.clock;
         self.change_limit(key, |it| {
             it.outside = units.map(|units| ExternalUsage { units, counted_at });
         });

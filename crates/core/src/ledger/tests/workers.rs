@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use super::overtakers::message;
 use crate::testing::harness::Harness;
 use crate::testing::helpers::{create, edit, harness_with_specs, is_gate_open, status, terminate};
 use crate::testing::rng::Rng;
@@ -104,10 +105,16 @@ fn single_attempt_waits_for_an_eviction_but_not_for_an_active_worker() {
 
 #[test]
 fn worker_with_state_is_not_deleted() {
+    let names = [
+        "a manual size",
+        "a quarantine",
+        "a usage report",
+        "a rate that has not refilled",
+    ];
     let states: [fn(&mut Harness, bool); 4] = [
         |it, is_set| edit(it, "gpu--w", |spec| spec.capacity = 3 - u64::from(is_set)),
         |it, is_set| it.server.set_quarantine(&limit("gpu--w"), is_set),
-        |it, is_set| it.server.report(&limit("gpu--w"), is_set.then_some(0)),
+        |it, is_set| it.server.report(&limit("gpu--w"), is_set.then_some(1)),
         |it, is_set| {
             let period = Span::seconds(if is_set { 86_400 } else { 1 });
             edit(it, "gpu", |spec| {
@@ -123,10 +130,34 @@ fn worker_with_state_is_not_deleted() {
         finish(&mut harness, &holder);
         harness.settle_seconds(700);
         assert_eq!(workers(&harness), ["w"], "state {index}");
+        let why = message(&harness, &waiter);
+        assert!(
+            why.ends_with(&format!("{} (such as gpu:w)", names[index])),
+            "{why}"
+        );
         set(&mut harness, false);
         harness.settle_seconds(10);
         assert!(is_gate_open(&harness, &waiter), "state {index}");
     }
+}
+
+#[test]
+fn report_of_zero_retains_a_worker_for_ten_minutes() {
+    let mut harness = family(1);
+    let holder = submit(&mut harness, "w", 0);
+    let waiter = submit(&mut harness, "new", 0);
+    harness.server.report(&limit("gpu--w"), Some(0));
+    harness.settle_seconds(1);
+    assert!(message(&harness, &waiter).ends_with("or raise the maximum"));
+    finish(&mut harness, &holder);
+
+    for _ in 0..2 {
+        harness.server.report(&limit("gpu--w"), Some(0));
+        harness.settle_seconds(595);
+        assert_eq!(workers(&harness), ["w"]);
+    }
+    harness.settle_seconds(10);
+    assert!(is_gate_open(&harness, &waiter));
 }
 
 #[test]
