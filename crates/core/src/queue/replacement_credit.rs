@@ -7,15 +7,19 @@
 //! the first replacement is ready. A replacement therefore bypasses reservations as long as its
 //! workload holds no more slots than before. Job pods run to completion, and get no credit.
 //!
+//! Credit that no pod has requested within [`REPLACED_WITHIN`] is suspended, because the workload
+//! was probably scaled down. Only a rollout resumes it. It ends with the workload's last holder.
+//!
 //! Credit is not persisted. For a while after a leader change, any pod of such a workload that was
 //! already waiting counts as a replacement. Tested in `ledger/tests/long_running.rs`.
 
 use std::collections::BTreeMap;
+use std::mem;
 
 use crate::data::bounds::{RECHECK_EVERY, REPLACED_WITHIN};
 use crate::data::{LimitKey, Name, Now, RequestView, Tick, Units};
 
-use super::{SortKey, workload_of};
+use super::{Queues, SortKey, workload_of};
 
 /// A workload in a limit.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -26,6 +30,22 @@ pub(crate) struct CreditKey {
 }
 
 impl CreditKey {
+    /// Returns the key of a pod's workload, if that is long-running.
+    pub(crate) fn of(limit: &LimitKey, pod: &RequestView) -> Option<Self> {
+        Some(Self {
+            workload: workload_of(pod)?,
+            limit: limit.clone(),
+            namespace: pod.namespace.clone(),
+        })
+    }
+
+    fn has_waiting_pod(&self, queues: &Queues) -> bool {
+        let shapes = queues.by_limit.get(&self.limit).into_iter().flatten();
+        shapes.filter_map(|id| queues.shape(*id)).any(|shape| {
+            shape.namespace == self.namespace && shape.workload.as_ref() == Some(&self.workload)
+        })
+    }
+
     pub(crate) fn limit(&self) -> &LimitKey {
         &self.limit
     }
@@ -37,9 +57,12 @@ impl CreditKey {
 }
 
 /// The credit of one workload in one limit.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 struct Credit {
+    /// The units for which pods may bypass reservations.
     units: Units,
+    /// The units that only a rollout can use.
+    suspended: Units,
     expires_at: Tick,
 }
 
@@ -61,49 +84,61 @@ impl ReplacementCredits {
 
     /// Credits a pod's workload with the units that the pod released.
     pub(crate) fn credit(&mut self, limit: &LimitKey, pod: &RequestView, units: Units, now: Tick) {
-        let Some(workload) = workload_of(pod) else {
+        let Some(key) = CreditKey::of(limit, pod) else {
             return;
         };
-        let key = CreditKey {
-            limit: limit.clone(),
-            namespace: pod.namespace.clone(),
-            workload,
-        };
-        let credit = self.units.entry(key).or_insert(Credit {
-            units: 0,
-            expires_at: now,
-        });
+        let credit = self.units.entry(key).or_default();
         credit.units = credit.units.saturating_add(units);
         credit.expires_at = now.after(REPLACED_WITHIN);
     }
 
-    /// Drops expired credit, unless its workload still holds the limit and so could deadlock.
-    pub(crate) fn expire(&mut self, now: Tick, is_holding: impl Fn(&CreditKey) -> bool) {
+    /// Drops expired credit whose workload holds nothing, and suspends it if no pod is waiting.
+    pub(crate) fn expire(
+        &mut self,
+        now: Tick,
+        queues: &Queues,
+        is_holding: impl Fn(&CreditKey) -> bool,
+    ) {
         if now < self.next_sweep_at {
             return;
         }
         self.next_sweep_at = now.after(RECHECK_EVERY);
         self.units.retain(|key, credit| {
-            if credit.expires_at <= now && is_holding(key) {
-                credit.expires_at = now.after(REPLACED_WITHIN);
+            if credit.expires_at > now {
+                return true;
             }
-            credit.expires_at > now
+            if !key.has_waiting_pod(queues) {
+                credit.suspended = credit
+                    .suspended
+                    .saturating_add(mem::take(&mut credit.units));
+            }
+            credit.expires_at = now.after(REPLACED_WITHIN);
+            is_holding(key)
         });
+    }
+
+    /// Resumes suspended credit if `is_rollout` returns `true`.
+    pub(crate) fn resume_if(&mut self, key: &CreditKey, is_rollout: impl FnOnce() -> bool) {
+        if let Some(credit) = self.units.get_mut(key)
+            && credit.suspended > 0
+            && is_rollout()
+        {
+            credit.units = credit
+                .units
+                .saturating_add(mem::take(&mut credit.suspended));
+        }
     }
 
     /// Deducts the units granted to a pod from its workload's credit.
     pub(crate) fn debit(&mut self, limit: &LimitKey, pod: &RequestView, units: Units) {
-        let Some(workload) = workload_of(pod) else {
+        let Some(key) = CreditKey::of(limit, pod) else {
             return;
         };
-        let key = CreditKey {
-            limit: limit.clone(),
-            namespace: pod.namespace.clone(),
-            workload,
-        };
         if let Some(credit) = self.units.get_mut(&key) {
+            let remainder = units.saturating_sub(credit.units);
             credit.units = credit.units.saturating_sub(units);
-            if credit.units == 0 {
+            credit.suspended = credit.suspended.saturating_sub(remainder);
+            if credit.units == 0 && credit.suspended == 0 {
                 self.units.remove(&key);
             }
         }

@@ -77,6 +77,30 @@ fn late_replacement_bypasses_a_reservation_only_while_its_workload_holds_the_lim
 }
 
 #[test]
+fn pod_of_the_same_template_bypasses_a_reservation_only_if_created_within_five_minutes() {
+    for (delay_seconds, is_replacement) in [(280, true), (335, false)] {
+        let mut harness = harness(&[("gpu", 2)]);
+        edit(&mut harness, "gpu", |spec| spec.order = Order::Strict);
+        let [removed, _] = ["web-1-a", "web-1-b"].map(|it| deployment_pod(&mut harness, it));
+        let batch = create(&mut harness, pod("batch", "gpu"));
+        harness.settle_seconds(1);
+        terminate(&mut harness, &removed);
+        harness.settle_seconds(delay_seconds);
+
+        create(&mut harness, pod("large", "gpu=2"));
+        let added = deployment_pod(&mut harness, "web-1-c");
+        harness.settle_seconds(400);
+        terminate(&mut harness, &batch);
+        harness.settle_seconds(2);
+        assert_eq!(
+            is_gate_open(&harness, &added),
+            is_replacement,
+            "{delay_seconds}"
+        );
+    }
+}
+
+#[test]
 fn replacement_is_granted_across_a_failover() {
     let (mut harness, web, _) = reserved();
     terminate(&mut harness, &web[0]);
