@@ -95,8 +95,7 @@ fn row_names_the_blocking_limit() {
     assert_eq!(
         rows[0].message,
         "limit team/db is full; 1 of 1 slots are held, 0 ahead; held in this namespace by \
-         holder; requests of any priority can overtake it in limit team/gpu, because another \
-         limit blocks it"
+         holder"
     );
     assert_eq!(rows[0].brief, "limit team/db is full");
     assert_eq!(
@@ -263,7 +262,6 @@ fn overtakable_request_shows_overtakers_and_deadline() {
             [&by, &until],
             "{row}"
         );
-        assert_eq!(rows[0].message.contains("overtake"), !by.is_null(), "{row}");
         let text = table(found.now, &key, &rows, &waiters);
         assert_eq!(text.contains("priority until "), !until.is_null(), "{text}");
         assert_eq!(

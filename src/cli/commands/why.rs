@@ -141,6 +141,9 @@ fn text(explanation: &Explanation, snapshot: &Snapshot, request: &RequestInfo) -
     for line in explanation.requester_and_holds(snapshot.now) {
         let _ = writeln!(out, "{line}");
     }
+    if let Some(rule) = &explanation.overtaking_rule {
+        let _ = writeln!(out, "{}", printable(&snapshot.lock_names.substitute(rule)));
+    }
 
     if !explanation.limits.is_empty() {
         let _ = write!(out, "\n{}", limit_table(explanation));

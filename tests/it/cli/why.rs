@@ -128,7 +128,9 @@ async fn why_and_queue_agree_on_overtaking() {
     }
     let text = fixture.run_sluice("why large");
     assert!(
-        text.contains(&format!("overtake it until {until}")),
+        text.contains(&format!(
+            "\nsmaller requests of the same priority can start before it until {until}"
+        )),
         "{text}"
     );
     fixture.finish().await;

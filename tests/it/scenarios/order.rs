@@ -75,7 +75,7 @@ async fn blocked_pod_reserves_immediately_against_lower_priority() {
     low.annotation("sluice.dev/priority", "-10").create().await;
     fixture.wait_for_queue_length("gpu", 2).await;
     let why = fixture.run_sluice("why large");
-    let overtaking = "smaller requests of the same priority can overtake it until";
+    let overtaking = "smaller requests of the same priority can start before it until";
     assert!(why.contains(overtaking), "{why}");
     fixture.create_granted_pod("equal", "gpu").await;
     assert_eq!(

@@ -338,8 +338,7 @@ impl Ledger {
     }
 
     /// Returns the user-facing status of a request, or `None` if it is not tracked. Events and
-    /// claim statuses report the same text, except for [`overtaking`](Self::overtaking) and
-    /// [`blocking_services`](Self::blocking_services).
+    /// claim statuses report the same text, except for [`blocking_services`](Self::blocking_services).
     ///
     /// `knows_all` returns whether this ledger tracks all requests for a limit. The message
     /// includes the queue position only if it does.
@@ -360,13 +359,12 @@ impl Ledger {
                 let holders = context.holders(&cause, namespace);
                 let mut message =
                     context.explain_among(state, namespace, &cause, &holders, knows_all, reserver);
-                let protection = context.protection(state).map(|it| it.to_string());
-                let workloads = self.blocking_services(uid);
-                let workloads =
-                    workloads.map(|it| format!("it cannot start while {it}: {}", it.remedy()));
-                for clause in workloads.into_iter().chain(protection) {
+                if let Some(workloads) = self.blocking_services(uid) {
                     message.summary.get_or_insert_with(|| message.text.clone());
-                    message.text.push_str(&format!("; {clause}"));
+                    let remedy = workloads.remedy();
+                    message
+                        .text
+                        .push_str(&format!("; it cannot start while {workloads}: {remedy}"));
                 }
                 RequestStatus::waiting(&cause, message)
             }
@@ -389,6 +387,12 @@ impl Ledger {
     pub fn overtaking(&self, uid: &Uid) -> Option<Overtaking> {
         let request = self.requests.get(uid)?;
         self.context.protection(request.queue_state())?.overtaking()
+    }
+
+    /// Describes whether later requests can start before a waiting one, if that is notable.
+    pub fn overtaking_rule(&self, uid: &Uid) -> Option<String> {
+        let request = self.requests.get(uid)?;
+        Some(self.context.protection(request.queue_state())?.to_string())
     }
 
     /// Like [`Self::overtaking`], but for one of the request's limits.

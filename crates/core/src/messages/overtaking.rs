@@ -41,32 +41,25 @@ impl Overtakers {
 
 impl fmt::Display for Overtaking {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let limit = &self.limit;
         match self.by {
             Overtakers::SamePriority => {
-                formatter.write_str("smaller requests of the same priority can overtake it")
+                formatter.write_str("smaller requests of the same priority can start before it")
             }
-            Overtakers::OtherNamespaces => {
-                formatter.write_str("requests from other namespaces can overtake it")
-            }
+            Overtakers::OtherNamespaces => formatter.write_str(
+                "while its namespace has no free slots, other namespaces can start before it",
+            ),
             Overtakers::AnyPriority => {
                 write!(
                     formatter,
-                    "requests of any priority can overtake it in {limit}"
+                    "while it waits, others can still use {}",
+                    self.limit
                 )
             }
         }?;
-
-        if let Some(until) = self.until {
-            write!(formatter, " until {}", timestamp(until))?;
+        match self.until {
+            Some(until) => write!(formatter, " until {}", timestamp(until)),
+            None => Ok(()),
         }
-
-        formatter.write_str(match (self.by, self.until) {
-            (Overtakers::SamePriority, _) => "",
-            (Overtakers::OtherNamespaces, _) => " for as long as its namespace's share blocks it",
-            (Overtakers::AnyPriority, Some(_)) => ", because another limit blocks it",
-            (Overtakers::AnyPriority, None) => " for as long as another limit blocks it",
-        })
     }
 }
 
@@ -96,20 +89,13 @@ impl Protection {
 impl fmt::Display for Protection {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Partial(overtaking) => overtaking.fmt(formatter),
+            Self::Partial(overtaking) | Self::NotOvertaken(overtaking) => overtaking.fmt(formatter),
             Self::BesideLongRunning(_) => formatter.write_str(
-                "requests of any priority can overtake it while long-running workloads \
-                 hold the \
-                     slots that it needs",
+                "while long-running workloads hold its slots, later requests can start before it",
             ),
-            Self::NotOvertaken(Overtaking { limit, .. }) => write!(
-                formatter,
-                "requests of any priority can overtake it in {limit}, because another limit \
-                 blocks it"
+            Self::AfterOvertaking => formatter.write_str(
+                "later requests started before it, so all its limits now reserve slots for it",
             ),
-            Self::AfterOvertaking => {
-                formatter.write_str("it was overtaken, so it reserves capacity in all its limits")
-            }
         }
     }
 }

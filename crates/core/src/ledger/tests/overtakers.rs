@@ -29,8 +29,8 @@ fn blocked_by_a() -> (Harness, Uid, Uid) {
 #[test]
 fn reservation_starts_after_overtaking_and_survives_a_failover() {
     let (mut harness, holder, both) = blocked_by_a();
-    let rule = "can overtake it in limit ns/b, because another limit blocks it";
-    assert!(message(&harness, &both).ends_with(rule));
+    let rule = "while it waits, others can still use limit ns/b";
+    assert_eq!(harness.ledger().overtaking_rule(&both).unwrap(), rule);
     let overtaker = start(&mut harness, "overtaker", "b");
     let late = start(&mut harness, "late", "a");
     terminate(&mut harness, &holder);
@@ -38,8 +38,8 @@ fn reservation_starts_after_overtaking_and_survives_a_failover() {
     harness.crash(0);
     harness.settle_seconds(30);
     assert!(message(&harness, &late).contains("is reserved for pod both"));
-    let rule = "it was overtaken, so it reserves capacity in all its limits";
-    assert!(message(&harness, &both).ends_with(rule));
+    let rule = "later requests started before it, so all its limits now reserve slots for it";
+    assert_eq!(harness.ledger().overtaking_rule(&both).unwrap(), rule);
     terminate(&mut harness, &overtaker);
     harness.settle_seconds(1);
     assert!(is_gate_open(&harness, &both));

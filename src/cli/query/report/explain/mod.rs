@@ -70,6 +70,9 @@ pub(in crate::cli) struct Explanation {
     priority: i32,
     #[serde(flatten)]
     overtakable: Overtakable,
+    /// Whether later requests can start first, as a sentence.
+    #[serde(skip)]
+    pub(in crate::cli) overtaking_rule: Option<String>,
     /// Limits and locks that the object requests or holds.
     pub(in crate::cli) limits: Vec<LimitDetail>,
     /// Holds on the limit or lock that the request is waiting for, the first to end first. Absent
@@ -186,6 +189,9 @@ pub(in crate::cli) fn explain(pod: &RequestInfo, snapshot: &Snapshot) -> Explana
         state,
         command: suggest::command(Reason::parse(&reason), &view.uid, snapshot),
         overtakable: Overtakable::of(snapshot, &view.uid, Reason::parse(&reason)),
+        overtaking_rule: is_blocked_by_holders(Reason::parse(&reason))
+            .then(|| snapshot.ledger.overtaking_rule(&view.uid))
+            .flatten(),
         reason,
         message,
         phase: pod.phase.clone(),
