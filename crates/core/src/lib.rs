@@ -114,7 +114,7 @@ pub use data::{LimitGroup, Timing, TimingKind};
 pub use deprecated::*;
 pub use ledger::{
     BlockedRequests, Ledger, LimitSummary, ModeSummary, RequestState, StuckHolders, Wait, Waiter,
-    audit,
+    WorkloadCapacity, audit,
 };
 pub use messages::StallLocation;
 pub use messages::{

@@ -34,6 +34,7 @@ mod release;
 mod report;
 mod report_scripts;
 mod request_status;
+mod rollouts;
 mod run;
 mod server;
 mod spellings;

@@ -17,6 +17,7 @@ use crate::data::{
 use crate::messages::{Cause, Overtaking, Reason, RequestPhase, RequestStatus, request_name};
 use crate::queue::{QueueState, ShapeId, SortKey};
 use crate::request::{PhaseKind, Request, Uncounted};
+pub use long_running::WorkloadCapacity;
 pub use results::{
     BlockedRequests, LimitSummary, ModeSummary, RequestState, StuckHolders, Wait, Waiter,
 };

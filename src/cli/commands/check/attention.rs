@@ -63,8 +63,8 @@ async fn deadlocked_rollouts(server: &Server, snapshot: &Snapshot) -> Vec<Findin
             && workloads.insert((&view.namespace, &owner.name))
             && snapshot
                 .ledger
-                .held_beside_own_workload(&view.uid, &limit)
-                .is_some()
+                .workload_capacity(&view.uid, &limit)
+                .is_some_and(|capacity| capacity.is_exhausted())
         {
             candidates.extend(snapshot.requests.get(&view.uid));
         }

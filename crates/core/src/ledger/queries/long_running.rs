@@ -7,6 +7,33 @@ use crate::ledger::Ledger;
 use crate::messages::{BlockingServices, LongRunningWorkload};
 use crate::queue::{Shape, long_running_owner};
 
+/// The units of a limit that a long-running workload can use once all other work has finished.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct WorkloadCapacity {
+    /// The units that its waiting pod would hold.
+    pub requested: Units,
+    /// The units that its pods hold.
+    pub held: Units,
+    /// The capacity that other long-running workloads, outside usage and paused names leave.
+    pub in_limit: Units,
+    /// The part of `maxSlotsPerNamespace` that other long-running workloads leave.
+    pub in_namespace: Units,
+    /// The holders that belong to any long-running workload.
+    pub holders: Vec<Uid>,
+}
+
+impl WorkloadCapacity {
+    /// Returns the most units that the workload can hold.
+    pub fn available(&self) -> Units {
+        self.in_limit.min(self.in_namespace)
+    }
+
+    /// Returns `true` if the waiting pod does not fit beside the other pods of its workload.
+    pub fn is_exhausted(&self) -> bool {
+        self.held > 0 && self.held.saturating_add(self.requested) > self.available()
+    }
+}
+
 impl Ledger {
     /// Returns the long-running workloads beside which a waiting request cannot fit, if there are any.
     ///
@@ -28,25 +55,55 @@ impl Ledger {
         })
     }
 
-    /// Returns the units of a limit that other long-running workloads hold, if a waiting pod fits beside
-    /// those, but only after a pod of its own workload has terminated.
-    pub fn held_beside_own_workload(&self, uid: &Uid, key: &LimitKey) -> Option<Units> {
+    /// Returns how much of a limit the long-running workload of a waiting pod can use.
+    pub fn workload_capacity(&self, uid: &Uid, key: &LimitKey) -> Option<WorkloadCapacity> {
         let state = self.requests.get(uid)?.queue_state();
         let shape = self.context.queues.shape(state.queued_in()?)?;
         let own = shape.workload.as_ref()?;
-        if !self.context.is_held_by_long_running(shape, key) {
+        let limit = self.context.limits.get(key)?;
+        // Ready pods hold no slots of a startup limit, so every replica gets its turn.
+        if limit.is_startup_limit() {
             return None;
         }
 
-        let limit = self.context.limits.get(key)?;
-        let others = limit.status()?.entries().filter_map(|lease| {
-            let owner = long_running_owner(self.requests.get(&lease.uid)?.view())?;
-            let is_own = lease.namespace == shape.namespace && owner.name == *own;
-            (!is_own).then(|| lease.amount.units())
-        });
-        let others = others.fold(0, Units::saturating_add);
-        let needed = others.saturating_add(shape.demand.get(key)?.units());
-        (needed <= limit.capacity()).then_some(others)
+        let outside = limit.outside().map_or(0, |outside| outside.units);
+        let unusable = outside.saturating_add(limit.blocked_by_names());
+        let mut capacity = WorkloadCapacity {
+            requested: shape.demand.get(key)?.held(),
+            held: 0,
+            in_limit: limit.capacity().saturating_sub(unusable),
+            in_namespace: limit.share().unwrap_or(Units::MAX),
+            holders: Vec::new(),
+        };
+        for lease in limit.status()?.entries() {
+            let holder = self.requests.get(&lease.uid);
+            let Some(owner) = holder.and_then(|it| long_running_owner(it.view())) else {
+                continue;
+            };
+            capacity.holders.push(lease.uid.clone());
+
+            let units = lease.amount.held();
+            let is_local = lease.namespace == shape.namespace;
+            if is_local && owner.name == *own {
+                capacity.held = capacity.held.saturating_add(units);
+                continue;
+            }
+            capacity.in_limit = capacity.in_limit.saturating_sub(units);
+            if is_local {
+                capacity.in_namespace = capacity.in_namespace.saturating_sub(units);
+            }
+        }
+        Some(capacity)
+    }
+
+    /// Returns the units of a limit that a waiting pod's workload cannot use, if the pod fits beside
+    /// those, but only after a pod of its own workload has terminated.
+    #[deprecated(note = "use `workload_capacity`")]
+    pub fn held_beside_own_workload(&self, uid: &Uid, key: &LimitKey) -> Option<Units> {
+        let own = self.workload_capacity(uid, key)?;
+        let total = self.context.limits.get(key)?.capacity();
+        (own.is_exhausted() && own.requested <= own.in_limit)
+            .then(|| total.saturating_sub(own.in_limit))
     }
 
     /// Returns the long-running workloads that hold a limit. If the namespace's share blocks the shape, returns

@@ -5,6 +5,7 @@ mod classify;
 mod engine_run;
 pub(in crate::cli) mod holders;
 pub(in crate::cli) mod rollout;
+mod rollout_remedy;
 mod state;
 pub(in crate::cli) mod template;
 
