@@ -310,7 +310,7 @@ fn stuck_holder(snapshot: &LiveSnapshot, unhealthy: &Unhealthy) -> Option<Proble
         },
     };
 
-    let (_, command) = stall.steps(key, lease, &unhealthy.problem.location);
+    let (_, command) = unhealthy.steps()?;
     Some(ProblemRow {
         kind: ProblemKind::Holder,
         who: format!("{} {}/{}", first.kind, first.namespace, first.name),

@@ -71,6 +71,56 @@ mod long {
     use super::*;
 
     #[tokio::test]
+    async fn advised_commands_free_the_holders_of_a_removed_namespace() {
+        let mut release = RunningRelease::for_namespaces(2, async |_| {}).await;
+        let shell = Shell::open(release.fixture.plane(), "default").await;
+        let [guest, owner] = [0, 1].map(|index| release.fixture.nth_namespace(index));
+        let [guest_name, owner_name] = [guest, owner].map(|it| it.namespace().to_owned());
+        let shared = json!({"slots": 2, "allowedNamespaces": {"from": "All"}});
+        owner.create_ready_limit_with("shared", shared).await;
+        let key = format!("{owner_name}/shared");
+        guest.pod("guest").ungated().slots(&key).create().await;
+        guest.wait_for_running("guest").await;
+        shell
+            .run(&format!(
+                "sluice hold -n {guest_name} --slots {key} --for 1h --reason test"
+            ))
+            .await;
+        owner.pod("next").ungated().slots("shared=2").create().await;
+        owner.wait_for_queue_length("shared", 1).await;
+        let why = format!("sluice why next -n {owner_name}");
+        assert!(!shell.run(&why).await.contains("sluice release"));
+
+        let served = format!("--set=controller.namespaces={{{owner_name}}}");
+        let upgrade = [
+            "upgrade",
+            RELEASE,
+            &chart(),
+            "-n",
+            NAMESPACE,
+            "--reset-then-reuse-values",
+            &served,
+        ];
+        release.helm.run(&upgrade).await.unwrap();
+        release.restart_controller().await;
+
+        let explanation = shell.run(&why).await;
+        let findings = shell.run("sluice check || true").await;
+        let commands = explanation
+            .split('`')
+            .filter(|it| it.starts_with("sluice release"));
+        for command in commands {
+            assert!(findings.contains(command), "{findings}");
+            shell.run(command).await;
+        }
+        release
+            .fixture
+            .nth_namespace(1)
+            .wait_for_granted("next")
+            .await;
+    }
+
+    #[tokio::test]
     async fn upgrade_repairs_a_recreated_namespace_without_a_restart() {
         let release = RunningRelease::for_namespaces(2, async |_| {}).await;
         let shell = Shell::open(release.fixture.plane(), "default").await;

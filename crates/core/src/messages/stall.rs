@@ -46,14 +46,6 @@ impl Stall {
         let name = &lease.name;
         let namespace = &lease.namespace;
         let target = format!("{} -n {}", limit.short(), limit.namespace);
-        // A StatefulSet reuses pod names, so a name could select the successor by the time the
-        // command runs.
-        let release = |reason| {
-            format!(
-                "sluice release {target} --holder {} --force --reason '{reason}'",
-                lease.uid
-            )
-        };
 
         if let Some(node) = &at.lost_node {
             let taint = "node.kubernetes.io/out-of-service=nodeshutdown:NoExecute";
@@ -65,11 +57,11 @@ impl Stall {
 
         let is_unconfirmed = self.is_unreachable() && self != Self::NodeLost;
         match (lease.kind, &at.pod) {
-            _ if self == Self::ClaimDeleted => (
-                "make sure that its work has stopped, then",
-                release("claim was deleted"),
+            _ if self == Self::ClaimDeleted => lease.release_steps(limit, "claim was deleted"),
+            (HolderKind::Pod, _) if is_unconfirmed => (
+                STOPPED,
+                lease.release_command(limit, "containers have stopped"),
             ),
-            (HolderKind::Pod, _) if is_unconfirmed => (STOPPED, release("containers have stopped")),
             (_, Some(pod)) if is_unconfirmed => (
                 STOPPED,
                 format!("kubectl delete pod {pod} -n {namespace} --force"),
@@ -112,6 +104,25 @@ impl Stall {
 }
 
 impl Lease {
+    /// Returns the precondition of a forced release, and its command.
+    pub fn release_steps(&self, limit: &LimitKey, reason: &str) -> (&'static str, String) {
+        (
+            "make sure that its work has stopped, then",
+            self.release_command(limit, reason),
+        )
+    }
+
+    fn release_command(&self, limit: &LimitKey, reason: &str) -> String {
+        // A StatefulSet reuses pod names, so a name could select the successor by the time the
+        // command runs.
+        format!(
+            "sluice release {} -n {} --holder {} --force --reason '{reason}'",
+            limit.short(),
+            limit.namespace,
+            self.uid
+        )
+    }
+
     /// Returns the longest time for which a deleted claim retains this lease, such as
     /// `expires within 3h 59m`.
     pub fn describe_expiry(&self) -> Option<String> {

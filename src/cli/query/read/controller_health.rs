@@ -251,6 +251,12 @@ impl Release {
         names.map(str::to_owned).collect()
     }
 
+    /// Returns whether the release serves a namespace.
+    pub(in crate::cli) fn serves(&self, namespace: &str) -> bool {
+        let served = self.namespaces();
+        served.is_empty() || served.iter().any(|it| it == namespace)
+    }
+
     /// Returns the namespace and name of the election Lease.
     pub(in crate::cli) fn lease(&self) -> (&str, &str) {
         let argument = |flag| self.argument(flag).unwrap_or_default();

@@ -13,7 +13,7 @@ use kube::api::{Api, ApiResource, DynamicObject};
 
 use super::lookup::{self, ReadFailure};
 use super::requests::READS_MAX;
-use super::{job_health, limits, pods};
+use super::{controller_health, job_health, limits, pods};
 use crate::apiserver;
 use crate::cli::query::model::health::{self, Problem, Severity};
 use crate::cli::query::model::leases;
@@ -50,6 +50,8 @@ pub(in crate::cli) struct Unhealthy {
     /// Whether the slots stay held until there is proof of termination or an administrator releases
     /// them.
     pub(in crate::cli) needs_proof: bool,
+    /// Whether no controller serves the holder's namespace.
+    is_unserved: bool,
 }
 
 impl Unhealthy {
@@ -87,15 +89,27 @@ impl Unhealthy {
     pub(in crate::cli) fn stall(&self) -> Option<Stall> {
         let stall = self.problem.stall;
         // Without a need for proof, the slots are freed after the settling time.
-        stall.filter(|it| *it != Stall::Unconfirmed || self.needs_proof)
+        stall.filter(|it| *it != Stall::Unconfirmed || self.needs_proof || self.is_unserved)
     }
 
-    /// Returns how to free the slots of a stuck holder.
-    pub(in crate::cli) fn fix(&self) -> Option<String> {
+    /// Returns what to do first, and the command that frees the slots of a stuck holder.
+    pub(in crate::cli) fn steps(&self) -> Option<(&'static str, String)> {
+        if self.is_unserved {
+            return Some(
+                self.lease
+                    .release_steps(&self.limit, "namespace is not served"),
+            );
+        }
         Some(
             self.stall()?
-                .remedy_at(&self.limit, &self.lease, &self.problem.location),
+                .steps(&self.limit, &self.lease, &self.problem.location),
         )
+    }
+
+    /// Formats [`Self::steps`] as one instruction.
+    pub(in crate::cli) fn fix(&self) -> Option<String> {
+        let (advice, command) = self.steps()?;
+        Some(format!("{advice} run `{command}`"))
     }
 
     /// Returns the summary, followed by the fix if there is one.
@@ -122,6 +136,21 @@ impl Unhealthy {
             pod_ref: None,
             needs_proof: requires_proof(limit) && problem.severity != Severity::Informational,
             problem,
+            is_unserved: false,
+        }
+    }
+
+    /// Creates the report of a holder in a namespace that no controller serves.
+    fn unserved(limit: &LimitObject, lease: &Lease) -> Self {
+        let description = "is in a namespace that no controller serves, so its end is not observed";
+        Self {
+            is_unserved: true,
+            needs_proof: false,
+            ..Self::new(
+                limit,
+                lease,
+                Problem::stuck(Stall::Unconfirmed, description),
+            )
         }
     }
 }
@@ -186,6 +215,7 @@ pub(in crate::cli) async fn inspect_where(
         leases.extend(held.map(|lease| (*limit, lease)));
     }
 
+    let mut unhealthy = take_unserved(client, &mut leases).await;
     let of_kind = |kind| request::keys(leases.iter().map(|it| it.1).filter(|it| it.kind == kind));
     let mut keys = of_kind(HolderKind::Pod);
     let claims = of_kind(HolderKind::Claim);
@@ -228,7 +258,7 @@ pub(in crate::cli) async fn inspect_where(
             ..Unhealthy::new(limit, lease, problem)
         })
     });
-    let mut unhealthy: Vec<Unhealthy> = diagnosed.collect();
+    unhealthy.extend(diagnosed);
 
     remove_released(client, &holder_info, &mut unhealthy).await;
     unhealthy.sort_by_key(|it| (!it.needs_proof, it.problem.severity, it.lease.granted_at));
@@ -238,6 +268,29 @@ pub(in crate::cli) async fn inspect_where(
         unread: (unread > 0)
             .then(|| (unread, failure.unwrap_or(ReadFailure::TooMany(LOOKUPS_MAX)))),
     }
+}
+
+/// Removes and reports the holders of shared limits whose namespace has left `controller.namespaces`.
+async fn take_unserved(
+    client: &Client,
+    leases: &mut Vec<(&LimitObject, &Lease)>,
+) -> Vec<Unhealthy> {
+    if leases
+        .iter()
+        .all(|(limit, lease)| lease.namespace == limit.key.namespace)
+    {
+        return Vec::new();
+    }
+    let releases = controller_health::releases(client, None)
+        .await
+        .unwrap_or_default();
+    let is_served = |namespace: &Name| releases.iter().any(|it| it.serves(namespace.as_str()));
+    let unserved = leases.extract_if(.., |(limit, lease)| {
+        is_served(&limit.key.namespace) && !is_served(&lease.namespace)
+    });
+    unserved
+        .map(|(limit, lease)| Unhealthy::unserved(limit, lease))
+        .collect()
 }
 
 async fn read_pods(client: &Client, keys: &ObjectKeys) -> (HolderInfo, Option<ReadFailure>) {
