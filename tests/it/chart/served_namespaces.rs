@@ -44,8 +44,37 @@ async fn deleted_namespace_does_not_stop_the_others() {
         assert!(report.contains("--reset-then-reuse-values"), "{report}");
     }
 
+    let why = shell
+        .run(&format!("sluice why first -n {}", owner.namespace()))
+        .await;
+    assert!(
+        why.contains("LimitQuarantined") && why.contains(&guest_name),
+        "{why}"
+    );
+
+    // A finalizer keeps the namespace terminating, and no upgrade can restore a Role in it.
+    let patch = format!("kubectl patch namespace {guest_name} --type=merge -p");
     shell
-        .run(&format!("kubectl delete namespace {guest_name}"))
+        .run(&format!(
+            "{patch} 'metadata: {{finalizers: [example.com/keep]}}'"
+        ))
+        .await;
+    shell
+        .run(&format!(
+            "kubectl delete namespace {guest_name} --wait=false"
+        ))
+        .await;
+    let findings = shell.run("! sluice check").await;
+    assert!(
+        findings.contains(&format!("{guest_name} is terminating")),
+        "{findings}"
+    );
+    assert!(
+        !findings.contains("--reset-then-reuse-values"),
+        "{findings}"
+    );
+    shell
+        .run(&format!("{patch} 'metadata: {{finalizers: null}}'"))
         .await;
     owner.wait_for_holders("shared", ["first"]).await;
     let findings = shell.run("sluice check").await;
@@ -83,7 +112,7 @@ mod long {
         guest.wait_for_running("guest").await;
         shell
             .run(&format!(
-                "sluice hold -n {guest_name} --slots {key} --for 1h --reason test"
+                "sluice hold -n {guest_name} {key} --for 1h --reason test"
             ))
             .await;
         owner.pod("next").ungated().slots("shared=2").create().await;
@@ -91,18 +120,10 @@ mod long {
         let why = format!("sluice why next -n {owner_name}");
         assert!(!shell.run(&why).await.contains("sluice release"));
 
-        let served = format!("--set=controller.namespaces={{{owner_name}}}");
-        let upgrade = [
-            "upgrade",
-            RELEASE,
-            &chart(),
-            "-n",
-            NAMESPACE,
-            "--reset-then-reuse-values",
-            &served,
-        ];
-        release.helm.run(&upgrade).await.unwrap();
-        release.restart_controller().await;
+        let served = format!("controller.namespaces={}", json!([owner_name]));
+        release
+            .upgrade(&[&served, "crds.install=false"], async |_| {})
+            .await;
 
         let explanation = shell.run(&why).await;
         let findings = shell.run("sluice check || true").await;

@@ -83,7 +83,7 @@ impl Quarantine {
             .into(),
             Self::NamespaceDenied(namespace) => format!(
                 "the controller does not have permission to count the holders in namespace \
-                 {namespace}; run `sluice check` for the command that restores its Role"
+                 {namespace}; run `sluice check` for the fix"
             )
             .into(),
             Self::Invalid(why) => (&**why).into(),

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use k8s_openapi::api::authorization::v1::{
     ResourceAttributes, SubjectAccessReview, SubjectAccessReviewSpec,
 };
+use k8s_openapi::api::core::v1::Namespace;
 use k8s_openapi::api::rbac::v1::PolicyRule;
 use kube::api::{Api, PostParams};
 use kube::{Client, Error, ResourceExt as _};
@@ -54,8 +55,20 @@ pub(super) async fn check_controller(context: &CheckContext, release: &Release) 
         }
     }
 
+    denied.dedup();
+    for name in &denied {
+        // Nothing can be created in such a namespace, so an upgrade cannot restore its Role.
+        if is_terminating(&context.client, name).await {
+            return Finding::failed(
+                "rights",
+                format!(
+                    "served namespace {name} is terminating, so limits with `from: All` grant nothing"
+                ),
+                "wait until it is gone, or remove it from the chart's controller.namespaces",
+            );
+        }
+    }
     if !missing.is_empty() {
-        denied.dedup();
         let missing = Vec::from_iter(missing);
         let missing = match denied.join(", ").as_str() {
             "" => missing.join(", "),
@@ -78,6 +91,14 @@ pub(super) async fn check_controller(context: &CheckContext, release: &Release) 
         );
     }
     Finding::ok("rights", format!("{user} has the required permissions"))
+}
+
+/// Returns `true` if a namespace is being deleted, and `false` if it cannot be read.
+pub(super) async fn is_terminating(client: &Client, name: &str) -> bool {
+    let found = Api::<Namespace>::all(client.clone())
+        .get_metadata(name)
+        .await;
+    found.is_ok_and(|namespace| namespace.metadata.deletion_timestamp.is_some())
 }
 
 /// Returns the rules that the chart grants regardless of its values: those outside any template

@@ -6,6 +6,7 @@
 
 use super::mode::Inactive;
 use super::overdue;
+use crate::api::ConditionType;
 use crate::cli::query::read::controller_health::{
     ControllerHealth, is_controller_absent, no_leader_message, unserved_message,
 };
@@ -105,6 +106,10 @@ fn observed_status(
         });
     }
 
+    if let Some(quarantined) = quarantined(snapshot, uid, &status) {
+        return Some(quarantined);
+    }
+
     // No limit counts a request whose updates the API server rejects, so this must precede the
     // check for an unresponsive controller.
     if let Some((reason, message)) = reported
@@ -151,6 +156,29 @@ fn observed_status(
     }
 
     Some(with_pause_time(snapshot, status))
+}
+
+/// Returns the status of a request for a limit whose conditions report a quarantine. Only the
+/// controller knows some of the causes, such as a namespace that it cannot read.
+fn quarantined(snapshot: &Snapshot, uid: &Uid, inferred: &RequestStatus) -> Option<RequestStatus> {
+    if inferred.phase() == RequestPhase::Held || inferred.needs_attention {
+        return None;
+    }
+
+    let demand = snapshot.ledger.demand(uid).into_iter().map(|(key, _)| key);
+    demand.chain(snapshot.ledger.names(uid)).find_map(|key| {
+        let conditions = &snapshot.limits.get(&key)?.status.read()?.conditions;
+        let condition = conditions.get(ConditionType::Quarantined.as_str());
+        let cause = &condition.filter(|it| it.holds)?.message;
+        let brief = format!("{key} is quarantined");
+        let message = format!("{brief}: {cause}");
+        Some(RequestStatus {
+            brief,
+            needs_attention: true,
+            limit: Some(key),
+            ..with_reason(inferred, Reason::LimitQuarantined.as_str(), &message)
+        })
+    })
 }
 
 /// Returns the limit that appears not to serve a request's namespace, if the user cannot read the

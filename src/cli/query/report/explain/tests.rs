@@ -492,3 +492,22 @@ fn failed_and_unschedulable_pods_report_the_cause() {
             .ends_with("the pod is unschedulable: 0/3 nodes are available")
     );
 }
+
+#[test]
+fn quarantine_in_the_conditions_outranks_the_inferred_reason() {
+    for (holds, reason, part) in [
+        (
+            "True",
+            "LimitQuarantined",
+            "is quarantined: cannot read team-b",
+        ),
+        ("False", "LimitNotCounted", "is new"),
+    ] {
+        let mut gpu = limit("gpu", json!({"slots": 1}), &[]);
+        gpu.data["status"]["fenced"] = false.into();
+        gpu.data["status"]["conditions"] = json!([{"type": "Quarantined", "status": holds, "reason": "WritesRefused",
+            "message": "cannot read team-b", "lastTransitionTime": "2026-11-21T09:00:00Z"}]);
+        let explanation = explain_first(&[gpu], &[waiting("a", 1, slots("gpu"))]);
+        explanation.assert_status(State::Waiting, reason, part);
+    }
+}
