@@ -3,12 +3,15 @@
 
 use serde_json::json;
 
-use super::cluster::{PolicyCluster, annotated, assert_denied, labelled, pod, workload};
+use super::cluster::{
+    PolicyCluster, annotated, assert_denied, labelled, pod, requesting_pod, workload,
+};
 use crate::chart::helm::wait_for;
 use crate::support::run_to_exit;
 
 by_policy_and_webhook! {
     late_annotations_are_reported,
+    removing_our_gate_with_another_is_reported,
 }
 
 const LATE: &str =
@@ -82,4 +85,39 @@ async fn late_annotations_are_reported(cluster: PolicyCluster) {
     ] {
         assert_denied("guard", cluster.edit(&dev, "waiting", &edit).await, cause);
     }
+}
+
+async fn removing_our_gate_with_another_is_reported(cluster: PolicyCluster) {
+    let mut gated = requesting_pod("gated");
+    gated["spec"]["schedulingGates"] = json!([{"name": "example.com/approval"}]);
+    cluster.create(&cluster.dev(), &gated).await.unwrap();
+    let retain = |user: &str, gates: &str| {
+        let patch = format!("spec: {{schedulingGates: {gates}}}");
+        let arguments = [
+            "patch",
+            "pod/gated",
+            "--type=merge",
+            "-p",
+            &patch,
+            "--as",
+            user,
+        ];
+        let mut kubectl = cluster.plane.kubectl(&arguments).unwrap();
+        run_to_exit(kubectl.args(["--dry-run=server", "-n", &cluster.namespace])).stderr
+    };
+
+    let warning = "also removed the scheduling gate sluice.dev/slots";
+    wait_for(warning, async || {
+        let stderr = retain("operator", "null");
+        stderr.contains(warning).then_some(()).ok_or(stderr)
+    })
+    .await;
+    for gate in ["sluice.dev/slots", "example.com/approval"] {
+        assert_eq!(retain("operator", &format!("[{{name: {gate}}}]")), "");
+    }
+    let denied = retain("dev", "null");
+    assert!(
+        denied.contains("Forbidden") && !denied.contains(warning),
+        "{denied}"
+    );
 }

@@ -1,7 +1,7 @@
 {{- if .Values.admission.guards }}
-# Warns when an annotation is added to an existing pod or changed, and cannot make that pod wait. The "guard" policy denies
-# these edits, so this policy concerns users with the "bypass" verb, such as cluster administrators. It does not match
-# pods/status, which kubelets update constantly.
+# Warns when an annotation is added to an existing pod or changed, and cannot make that pod wait, and when one write removes our
+# gate together with another. The "guard" policy denies these edits, so this policy concerns users with the "bypass" verb, such as
+# cluster administrators. It does not match pods/status, which kubelets update constantly.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -23,7 +23,8 @@ spec:
       {{ include "sluice.hasSimilar" "object.metadata.annotations" }}
       && !({{ include "sluice.ourAccounts" . }})
       && {{ include "sluice.serves" . }}
-      && object.metadata.annotations != oldObject.metadata.?annotations.orValue({})
+      && (object.metadata.annotations != oldObject.metadata.?annotations.orValue({})
+        || oldObject.spec.?schedulingGates.orValue([]).size() > 1)
   variables:
   - name: before
     expression: oldObject.metadata.?annotations.orValue({})
@@ -47,11 +48,20 @@ spec:
       || ![{{ include "sluice.keys.resources" . }}].exists(k, k in object.metadata.annotations) ? ''
       : '. To count this pod now instead of at the next sweep, run: kubectl label pod ' + request.name
         + ' -n ' + request.namespace + ' sluice.dev/managed=true --overwrite'
+  - name: removedGates
+    expression: >-
+      oldObject.spec.?schedulingGates.orValue([]).map(g, g.name)
+        .filter(name, !object.spec.?schedulingGates.orValue([]).exists(g, g.name == name))
   # The denial of the "guard" policy already gives the cause to other users.
   - name: isDenied
     expression: >-
       variables.changed.exists(k, k.startsWith('sluice.dev/')) && !{{ include "sluice.bypasses" . }}
   validations:
+  - expression: >-
+      variables.removedGates.size() < 2 || !('sluice.dev/slots' in variables.removedGates) || !{{ include "sluice.bypasses" . }}
+    message: >-
+      this write also removed the scheduling gate sluice.dev/slots, so the pod starts without its slots and can exceed the limit;
+      to remove only your own gates, apply the manifest with "schedulingGates: []"
   - expression: variables.late.size() == 0 || variables.isDenied
     messageExpression: >-
       'annotation ' + variables.late[0] + ('sluice.dev/granted' in variables.before
