@@ -7,7 +7,7 @@ use kube::ResourceExt as _;
 use kube::api::{Api, ListParams};
 
 use super::finding::{join_truncated, read_failure};
-use super::{CheckContext, Finding};
+use super::{CheckContext, Finding, ignored_limits};
 use crate::api::{self, names, served};
 use crate::apiserver;
 use crate::cli::objects::list_as;
@@ -179,6 +179,7 @@ async fn pods(
     let controllers = Controllers::read(&context.client, &context.clock).await;
 
     let mut uncounted = Vec::new();
+    let mut optional = Vec::new();
     let mut unserved = BTreeSet::new();
     let api = requests::api(&context.client, HolderKind::Pod, None);
     let listed = list_as(&api, "pods", live, |pod: PodWire| {
@@ -191,29 +192,32 @@ async fn pods(
             }
         } else if is_uncounted(&pod, holders) {
             uncounted.push(translate::pod(pod, None));
+        } else if pod.gate_index().is_none()
+            && pod.metadata.annotations.contains_key(names::IF_MISSING)
+        {
+            optional.push(translate::pod(pod, None));
         }
     });
+    let listed = listed.await;
 
-    let counted = match listed.await {
-        Err(error) => read_failure("pods", &error),
-        Ok(()) if uncounted.is_empty() && !unserved.is_empty() => {
-            return vec![gated_in_unserved(&unserved)];
-        }
-        Ok(()) if uncounted.is_empty() => Finding::ok("pods", COUNTED),
-        Ok(()) => {
-            // Without the labels, namespace selectors match nothing.
-            let labels = snapshot::labels(&context.client).await.unwrap_or_default();
-            let now = Micros(context.clock.micros());
-            let snapshot = Snapshot::of(found, uncounted.clone(), labels, now);
-            bypassed_admission(&snapshot, &uncounted)
-        }
-    };
-
-    if unserved.is_empty() {
-        vec![counted]
-    } else {
-        vec![gated_in_unserved(&unserved), counted]
+    let mut findings = Vec::new();
+    if !unserved.is_empty() {
+        findings.push(gated_in_unserved(&unserved));
     }
+    findings.extend(ignored_limits::finding(&found, &optional));
+    if let Err(error) = listed {
+        findings.push(read_failure("pods", &error));
+    } else if !uncounted.is_empty() {
+        // Without the labels, namespace selectors match nothing.
+        let labels = snapshot::labels(&context.client).await.unwrap_or_default();
+        let now = Micros(context.clock.micros());
+        let snapshot = Snapshot::of(found, uncounted.clone(), labels, now);
+        findings.extend(bypassed_admission(&snapshot, &uncounted));
+    }
+    if findings.is_empty() {
+        findings.push(Finding::ok("pods", COUNTED));
+    }
+    findings
 }
 
 /// Reports gated pods in namespaces that no controller serves.
@@ -234,7 +238,7 @@ fn gated_in_unserved(namespaces: &BTreeSet<String>) -> Finding {
 
 /// Reports pods that bypassed admission, separating those that a controller will count from those
 /// that it cannot.
-fn bypassed_admission(snapshot: &Snapshot, pods: &[RequestView]) -> Finding {
+fn bypassed_admission(snapshot: &Snapshot, pods: &[RequestView]) -> Option<Finding> {
     const CAUSE: &str = "they were annotated after their creation, they were created while the \
          admission policies were missing, or their gates were removed";
 
@@ -252,19 +256,19 @@ fn bypassed_admission(snapshot: &Snapshot, pods: &[RequestView]) -> Finding {
     }
 
     if soon.is_empty() && never.is_empty() {
-        return Finding::ok("pods", COUNTED);
+        return None;
     }
 
     let more = "run `sluice why POD -n NAMESPACE` for details";
     if never.is_empty() {
-        return Finding::warning(
+        return Some(Finding::warning(
             "pods",
             format!("running without being counted: {}", join_truncated(&soon)),
             format!(
                 "{CAUSE}; a controller will count them within ten minutes, or later on a large \
                  cluster; {more}"
             ),
-        );
+        ));
     }
 
     let mut found = format!(
@@ -278,7 +282,7 @@ fn bypassed_admission(snapshot: &Snapshot, pods: &[RequestView]) -> Finding {
         ));
     }
     let remedy = format!("{CAUSE}; delete them or change their requests; {more}");
-    Finding::warning("pods", found, remedy)
+    Some(Finding::warning("pods", found, remedy))
 }
 
 /// Returns whether a pod requests slots or locks and is ungated, although no grant is recorded in a
@@ -358,10 +362,10 @@ mod tests {
         let (own, other) = (pod("a", "team"), pod("b", "other"));
         let snapshot = fixtures::snapshot(&[gpu], &[own.clone(), other.clone()]);
         let views = [own, other].map(|it| fixtures::pod(&it).view);
-        let finding = bypassed_admission(&snapshot, &views[..1]);
+        let finding = bypassed_admission(&snapshot, &views[..1]).unwrap();
         let remedy = finding.remedy.unwrap();
         assert!(remedy.contains("within ten minutes"), "{remedy}");
-        let finding = bypassed_admission(&snapshot, &views);
+        let finding = bypassed_admission(&snapshot, &views).unwrap();
         assert_eq!(
             finding.found,
             "running without slots and cannot be counted as configured: other/b \

@@ -13,6 +13,7 @@ mod deployment;
 mod families;
 mod finding;
 mod holders;
+mod ignored_limits;
 mod placement;
 mod pod_rules;
 mod preflight;
