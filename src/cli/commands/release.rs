@@ -268,7 +268,8 @@ fn find(limit: &LimitObject, target: &LimitKey, input: &str) -> Result<ReleaseTa
             holds: None,
         }),
         [] => Err(CliError::Missing(format!(
-            "{input} is not a holder of {target}; use `sluice holders {}` to list the holders",
+            "{input} is not a holder of {target}; pass a uid, or a name from the NAME column of \
+             `sluice holders {}` (the HOLDER column is only a description)",
             qualified_args(target)
         ))),
         several => Err(CliError::Usage(format!(

@@ -304,6 +304,7 @@ fn release(cli: &Cli<'_>, shape: Shape) {
     let is_holder = shape.holders().contains(&holder);
     output.mentions("add --force", is_holder);
     output.mentions("is not a holder", !is_holder);
+    output.mentions("from the NAME column", !is_holder);
 }
 
 fn create(cli: &Cli<'_>, shape: Shape) {
