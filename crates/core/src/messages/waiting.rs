@@ -164,9 +164,14 @@ pub(crate) fn how_to_resume(paused: &LimitKey) -> String {
 
 /// Returns the hint for a limit or lock of the same name in another namespace that the request may
 /// use. Creating a second one would count its holders separately.
-pub(crate) fn in_namespace(existing: &LimitKey) -> String {
+pub(crate) fn in_namespace(existing: &LimitKey, requester: &Name) -> String {
     let namespace = &existing.namespace;
     let name = existing.text();
+    // The namespace of an embedded ledger exists in no cluster, so it must not be advised.
+    if namespace == requester {
+        let kind = existing.kind.word();
+        return format!("{name}, without a namespace, is another {kind} that exists");
+    }
     format!("{existing} exists and serves this namespace: write {namespace}/{name} to use it")
 }
 

@@ -372,7 +372,7 @@ impl Context {
 
         let mut elsewhere = self.limits.namesakes(missing, SEARCHED_MAX);
         if let Some(found) = elsewhere.find(|key| is_usable(key)) {
-            return Some(in_namespace(found));
+            return Some(in_namespace(found, namespace));
         }
 
         if missing.kind == LimitKind::Lock
@@ -562,6 +562,22 @@ mod tests {
         assert!(
             message.ends_with("write schema:shared or schema:exclusive"),
             "{message}"
+        );
+    }
+
+    #[test]
+    fn own_namespace_is_not_advised_as_a_prefix() {
+        let mut harness = crate::testing::helpers::harness(&[("matlab", 1)]);
+        let mut view = pod("a", "");
+        if let Ask::Wants(wants) = &mut view.ask {
+            let key = LimitKey::new(LimitKind::Limit, "licences".into(), "matlab".into());
+            add_mention(wants, key, Amount::Slots(1));
+        }
+        let uid = harness.server.put_pod(view).uid;
+        harness.settle_seconds(1);
+        assert_eq!(
+            harness.ledger().told(&uid, |_| true).unwrap().message,
+            "limit licences/matlab does not exist; matlab, without a namespace, is another limit that exists"
         );
     }
 
