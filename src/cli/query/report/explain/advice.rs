@@ -22,7 +22,7 @@ impl Advice {
         snapshot: &Snapshot,
     ) -> Self {
         let (outdated, rollout, blocking) = tokio::join!(
-            template::outdated(server, request),
+            template::outdated(server, request, snapshot),
             rollout::diagnose(server, request, snapshot),
             holders::blocking(server, request, snapshot),
         );

@@ -13,6 +13,7 @@ use crate::api::{self, names};
 use crate::cli::args::Server;
 use crate::cli::query::model::request::RequestInfo;
 use crate::cli::query::model::workload::{CRON_JOB, Workload};
+use crate::cli::query::read::snapshot::Snapshot;
 use crate::cli::query::read::{jobs, requests};
 use crate::cli::query::report::holds::quoted;
 use crate::ledger::HolderKind;
@@ -48,28 +49,38 @@ impl Owner {
 }
 
 /// Returns advice if a waiting pod or Job requests something other than its current template.
-pub(super) async fn outdated(server: &Server, waiting: &RequestInfo) -> Option<Outdated> {
+pub(super) async fn outdated(
+    server: &Server,
+    waiting: &RequestInfo,
+    snapshot: &Snapshot,
+) -> Option<Outdated> {
     waiting.owner.as_ref()?;
     let view = &waiting.view;
     let api = requests::api(&server.client, view.kind(), Some(view.namespace.as_str()));
     let object = api.get(view.name.as_str()).await.ok()?;
     let owner = Owner::of(server, &object).await?;
 
+    let keys = snapshot.ledger.names(&view.uid);
+    let families = keys
+        .iter()
+        .filter_map(|key| snapshot.limits.get(key)?.spec.read()?.family.as_ref());
+    let labels: Vec<&str> = families.map(|family| family.label.as_str()).collect();
+
     if view.kind() == HolderKind::Job {
-        return of_run(&object, &object, &owner, "/spec/jobTemplate");
+        return of_run(&object, &object, &owner, "/spec/jobTemplate", &labels);
     }
     if owner.workload.kind != "Job" {
-        return of_pod(&object, &owner);
+        return of_pod(&object, &owner, &labels);
     }
 
     let cron = Owner::of(server, &owner.object).await?;
     let template = "/spec/jobTemplate/spec/template";
-    of_run(&object, &owner.object, &cron, template)
+    of_run(&object, &owner.object, &cron, template, &labels)
 }
 
 /// Compares a pod with the template of its Deployment, StatefulSet, DaemonSet or ReplicaSet.
-fn of_pod(pod: &DynamicObject, owner: &Owner) -> Option<Outdated> {
-    let difference = difference(pod, owner, "/spec/template")?;
+fn of_pod(pod: &DynamicObject, owner: &Owner, labels: &[&str]) -> Option<Outdated> {
+    let difference = difference(pod, owner, "/spec/template", labels)?;
     let workload = &owner.workload;
     let spec = &owner.object.data["spec"];
     let name = pod.name_any();
@@ -113,13 +124,14 @@ fn of_run(
     job: &DynamicObject,
     cron: &Owner,
     template: &str,
+    labels: &[&str],
 ) -> Option<Outdated> {
     let workload = &cron.workload;
     if workload.kind != CRON_JOB {
         return None;
     }
 
-    let difference = difference(waiting, cron, template)?;
+    let difference = difference(waiting, cron, template, labels)?;
     let name = job.name_any();
     let namespace = job.namespace()?;
 
@@ -133,7 +145,13 @@ fn of_run(
 }
 
 /// Describes the first part of a request that differs from the template at the pointer `template`.
-fn difference(waiting: &DynamicObject, owner: &Owner, template: &str) -> Option<String> {
+/// `labels` are the `podLabel`s of the request's families.
+fn difference(
+    waiting: &DynamicObject,
+    owner: &Owner,
+    template: &str,
+    labels: &[&str],
+) -> Option<String> {
     // If the template has never changed, a user or a mutating webhook edited the request.
     if owner.object.metadata.generation? <= 1 {
         return None;
@@ -142,7 +160,15 @@ fn difference(waiting: &DynamicObject, owner: &Owner, template: &str) -> Option<
 
     let annotations = names::REQUEST_ANNOTATIONS.into_iter();
     let annotations = annotations.map(|key| (key, waiting.annotations(), "annotations"));
-    let mut parts = annotations.chain([(names::WORKER, waiting.labels(), "labels")]);
+    // Kubernetes adds labels of its own, such as the Job's name, which no template has.
+    let labels = labels
+        .iter()
+        .copied()
+        .filter(|key| metadata["labels"][*key].is_string());
+    let labels = labels
+        .chain([names::WORKER])
+        .map(|key| (key, waiting.labels(), "labels"));
+    let mut parts = annotations.chain(labels);
     parts.find_map(|(key, own, field)| {
         let own = own.get(key).map(String::as_str);
         let current = metadata[field][key].as_str();
@@ -197,7 +223,31 @@ pub(in crate::cli) async fn misplaced(server: &Server, request: &RequestInfo) ->
     if is_part_of_job {
         return None;
     }
-    without_effect(&owner, is_whole_job)
+    match without_effect(&owner, is_whole_job) {
+        None if owner.workload.kind == "Job" => {
+            on_cron_job(&Owner::of(server, &owner.object).await?)
+        }
+        advice => advice,
+    }
+}
+
+/// Returns advice if a CronJob has an annotation in its own metadata, and in neither template.
+fn on_cron_job(cron: &Owner) -> Option<String> {
+    let job = cron.object.data.pointer("/spec/jobTemplate")?;
+    let templates = [job, &job["spec"]["template"]];
+    let is_in_template = |key: &str| {
+        templates
+            .iter()
+            .any(|it| it["metadata"]["annotations"][key].is_string())
+    };
+    let mut keys = names::REQUEST_ANNOTATIONS.into_iter();
+    let key =
+        keys.find(|key| cron.object.annotations().contains_key(*key) && !is_in_template(key))?;
+    Some(format!(
+        "{} has the annotation {key} in its own metadata, where it has no effect: move it to \
+         spec.jobTemplate.spec.template.metadata.annotations",
+        cron.workload
+    ))
 }
 
 /// Compares the annotations of a workload with those of its pod template.
@@ -263,9 +313,9 @@ mod tests {
             ("deploy/db", json!({}), None),
         ] {
             let owner = owner(workload, spec);
-            let command = of_pod(&pod("gpx"), &owner).map(|it| it.command);
+            let command = of_pod(&pod("gpx"), &owner, &[]).map(|it| it.command);
             assert_eq!(command.as_deref(), expected, "{workload}");
-            assert!(of_pod(&pod("gpu"), &owner).is_none(), "{workload}");
+            assert!(of_pod(&pod("gpu"), &owner, &[]).is_none(), "{workload}");
         }
     }
 
@@ -276,7 +326,11 @@ mod tests {
         let mut scaled = owner("sts/db", json!({}));
         scaled.object.data["status"]["updateRevision"] = "old".into();
         for owner in [unchanged, scaled] {
-            assert!(of_pod(&pod("gpx"), &owner).is_none(), "{}", owner.workload);
+            assert!(
+                of_pod(&pod("gpx"), &owner, &[]).is_none(),
+                "{}",
+                owner.workload
+            );
         }
     }
 
@@ -286,7 +340,7 @@ mod tests {
             let mut pod = pod(slots);
             let record = (names::RULES.to_owned(), "tenants=shared/batch".to_owned());
             pod.annotations_mut().extend([record]);
-            let outdated = of_pod(&pod, &owner("rs/db", json!({})));
+            let outdated = of_pod(&pod, &owner("rs/db", json!({})), &[]);
             assert_eq!(outdated.is_some(), is_outdated, "{slots}");
         }
     }
@@ -297,10 +351,32 @@ mod tests {
         set.object.data["spec"]["template"]["metadata"]["labels"] =
             json!({"sluice.dev/worker": "a"});
         assert_eq!(
-            of_pod(&pod("gpu"), &set).unwrap().message,
+            of_pod(&pod("gpu"), &set, &[]).unwrap().message,
             "the pod has no sluice.dev/worker, but there is sluice.dev/worker (\"a\") in the \
              current template of StatefulSet db, which does not replace a waiting pod: delete \
              the pod"
         );
+    }
+
+    #[test]
+    fn custom_pod_label_counts_only_if_the_template_sets_it() {
+        let mut set = owner("sts/db", json!({}));
+        set.object.data["spec"]["template"]["metadata"]["labels"] = json!({"customer": "a"});
+        for (label, is_outdated) in [("customer", true), ("controller-revision-hash", false)] {
+            assert_eq!(of_pod(&pod("gpu"), &set, &[label]).is_some(), is_outdated);
+        }
+    }
+
+    #[test]
+    fn request_on_a_cron_job_is_named_unless_a_template_has_one() {
+        let in_pod = json!({"spec": {"template": template()}});
+        for (job, is_named) in [(json!({}), true), (template(), false), (in_pod, false)] {
+            let mut cron = owner("cronjob/load", json!({"jobTemplate": job}));
+            assert_eq!(on_cron_job(&cron), None);
+            cron.object
+                .annotations_mut()
+                .insert(names::SLOTS.to_owned(), "gpu".to_owned());
+            assert_eq!(on_cron_job(&cron).is_some(), is_named, "{job}");
+        }
     }
 }
