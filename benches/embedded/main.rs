@@ -42,7 +42,7 @@ fn main() -> Result<(), EmbeddedError> {
     }
     let mut report = Report::default();
     for ((threads, slots, _, goal), rates) in KINDS.into_iter().zip(rates) {
-        let what = format!("(f) embedded: cycles, {threads} threads on {slots} slots");
+        let what = format!("embedded: cycles, {threads} threads on {slots} slots");
         report.add(what, median(rates), "/s", goal);
     }
     report.print();

@@ -1,7 +1,6 @@
 //! The baseline: a bare loop that opens gates with the same patch as the controller, with no logic.
 
 use std::sync::Arc;
-use std::time::Instant;
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use sluice::controller::translate::request_patch;
@@ -12,28 +11,6 @@ use sluice::ledger::{
 
 use super::Result;
 use super::cluster::{BenchCluster, BenchPod, LIMIT};
-use super::observer::{Observer, SilentWatch};
-use super::report::rate;
-
-/// Opens the gates of new pods over this many connections. Returns gates per second, until the last was observed open.
-pub(super) async fn run(cluster: &BenchCluster, pods: usize, connections: usize) -> Result<f64> {
-    let namespace = cluster.plane.namespace("floor").await?;
-    let pods = cluster.create_pods(&namespace, pods).await?;
-    let mut observer = Observer::start(cluster, &namespace).await?;
-    let _simulated_controller_watch = SilentWatch::start(cluster, &namespace).await?;
-    let bare = BareLoop::warm(cluster, &namespace, connections).await?;
-    let start = Instant::now();
-    let patches = stream::iter(&pods).map(|pod| bare.open(pod));
-    let (done, opened) = tokio::join!(
-        patches.buffer_unordered(connections).try_collect::<()>(),
-        observer.next_many(pods.len()),
-    );
-    done?;
-    let last = opened?.last().map_or(start, |it| it.at);
-    let rate = rate(pods.len(), last - start);
-    cluster.delete_pods(&namespace, pods).await?;
-    Ok(rate)
-}
 
 /// Opens gates, one request each.
 pub(super) struct BareLoop {

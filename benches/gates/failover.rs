@@ -69,17 +69,17 @@ pub(super) async fn run(cluster: &BenchCluster, report: &mut Report) -> Result<(
             tokio::time::sleep(Duration::from_secs(3)).await;
             reads.push((pod_reads(cluster).await? - before) as f64);
         }
-        let what = format!("(g) {WAITING} waiting, {HOLDING} holding: {signal} to first grant");
+        let what = format!("{WAITING} waiting, {HOLDING} holding: {signal} to first grant");
         let most = took.iter().copied().fold(0.0, f64::max);
         report.add(format!("{what}, p50"), median(took), "s", Goal::None);
         report.add(format!("{what}, max"), most, "s", Goal::AtMost(goal));
         if signal == "SIGKILL" {
             let goal = Goal::AtMost(AFTER_LEASE_SECONDS);
-            let what = format!("(g) {signal}: Lease expiry to first grant, p50");
+            let what = format!("{signal}: Lease expiry to first grant, p50");
             report.add(what, median(after_lease), "s", goal);
         }
         let most = reads.iter().copied().fold(0.0, f64::max);
-        let what = format!("(g) {signal}: live reads of pods by the next leader, max");
+        let what = format!("{signal}: live reads of pods by the next leader, max");
         report.add(what, most, "", Goal::AtMost(READS_MAX));
     }
     follower.kill().await?;

@@ -25,7 +25,7 @@ pub(super) async fn run(cluster: &BenchCluster, report: &mut Report) -> Result<(
     one_at_a_time(cluster, report).await?;
     for slots in [SLOTS, 1] {
         let (rate, gap) = continuously(cluster, slots).await?;
-        let mut report = report.about(format!("(c) {slots} slots, holders terminate immediately"));
+        let mut report = report.about(format!("{slots} slots, holders terminate immediately"));
         report.note("", rate, "/s");
         report.note(": gap p50", gap, "ms");
     }
@@ -45,7 +45,7 @@ async fn one_at_a_time(cluster: &BenchCluster, report: &mut Report) -> Result<()
         gaps.push(milliseconds(queue.hand_off(cluster).await?));
     }
     let sum = [puts, patches, deliveries].map(median);
-    let mut report = report.about("(c) ");
+    let mut report = report.about("");
     for (what, value) in ["status PUT", "gate patch", "watch delivery"]
         .into_iter()
         .zip(sum)

@@ -33,7 +33,7 @@ pub(super) async fn run(cluster: &BenchCluster, report: &mut Report) -> Result<(
     }
     let [baseline, ..] = measure(cluster, None, SHORT).await?;
     report
-        .about("(r) no controller: ")
+        .about("no controller: ")
         .note("API server CPU", baseline * 100.0, "%");
     // A cluster-wide controller has as many watches as one that serves a single namespace.
     for (count, window) in [(1, SHORT), (namespaces.len(), LONG)] {
@@ -41,7 +41,7 @@ pub(super) async fn run(cluster: &BenchCluster, report: &mut Report) -> Result<(
         let controller = Controller::launch(cluster, &namespaces[..count].join(","), &flags)?;
         controller.ready().await?;
         let [server, own, watches] = measure(cluster, Some(&controller), window).await?;
-        let mut report = report.about(format!("(r) {count} namespaces: "));
+        let mut report = report.about(format!("{count} namespaces: "));
         report.note("API server CPU", server * 100.0, "%");
         report.note(
             "API server CPU / without a controller",

@@ -42,7 +42,7 @@ pub(super) async fn run(report: &mut Report) -> Result<()> {
         let ratio = cpu / *baseline.get_or_insert(cpu);
         let slowest = latencies.iter().copied().fold(0.0, f64::max);
 
-        let mut report = report.about(format!("(t) {holders} holders: "));
+        let mut report = report.about(format!("{holders} holders: "));
         report.note("server CPU time per handover", cpu, "ms");
         report.add("the same / 10 holders", ratio, "", Goal::AtMost(2.0));
         report.note("handover, p50", median(latencies), "ms");

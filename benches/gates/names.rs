@@ -39,7 +39,7 @@ pub(super) async fn against_earlier_version(
         Load::start(&current, &binaries[1]).await?,
     ];
     let goals = [Goal::AtLeast(1.0), Goal::AtMost(1.05), Goal::AtMost(1.1)];
-    compare(report, "(m) ", ["earlier", "current"], &loads, goals).await
+    compare(report, "", ["earlier", "current"], &loads, goals).await
 }
 
 /// Part (n): a limit with 200 names, against an unnamed one with 200 slots.
@@ -51,7 +51,7 @@ pub(super) async fn against_unnamed(cluster: &BenchCluster, report: &mut Report)
         [unnamed, named],
         [Goal::AtLeast(0.7), Goal::None, Goal::None],
     );
-    compare(report, "(n) ", ["unnamed", "named"], &loads, goals).await
+    compare(report, "", ["unnamed", "named"], &loads, goals).await
 }
 
 /// Returns the CRDs that a binary generates.

@@ -1,4 +1,4 @@
-//! Runs the parts of a benchmark. Each part has a name and a letter, and either selects it on the command line.
+//! Runs the parts of a benchmark that the command line names.
 
 use std::process::ExitCode;
 
@@ -7,9 +7,9 @@ use super::cluster::BenchCluster;
 use super::report::Report;
 
 /// Whether a part was chosen; without arguments all are.
-pub(super) fn is_chosen((name, letter): (&str, &str)) -> bool {
+fn is_chosen(name: &str) -> bool {
     let mut chosen = arguments().peekable();
-    chosen.peek().is_none() || chosen.any(|it| it == name || it == letter)
+    chosen.peek().is_none() || chosen.any(|it| it == name)
 }
 
 fn arguments() -> impl Iterator<Item = String> {
@@ -20,15 +20,11 @@ fn arguments() -> impl Iterator<Item = String> {
 /// Runs the chosen parts on one control plane, and prints all figures. `run` is called for each part in turn.
 pub(super) async fn run(
     benchmark: &str,
-    parts: &[(&str, &str)],
+    parts: &[&str],
     run: impl AsyncFn(&str, &BenchCluster, &mut Report) -> Result<()>,
 ) -> ExitCode {
-    if let Some(unknown) = arguments().find(|it| {
-        !parts
-            .iter()
-            .any(|(name, letter)| it == name || it == letter)
-    }) {
-        let parts = Vec::from_iter(parts.iter().map(|it| it.0)).join(", ");
+    if let Some(unknown) = arguments().find(|it| !parts.contains(&it.as_str())) {
+        let parts = parts.join(", ");
         eprintln!("{benchmark}: unknown part {unknown}; the parts are {parts}");
         return ExitCode::FAILURE;
     }
@@ -36,7 +32,7 @@ pub(super) async fn run(
         let cluster = BenchCluster::start().await?;
         println!("logs: {}", cluster.directory().display());
         let mut report = Report::default();
-        for (part, _) in parts.iter().filter(|it| is_chosen(**it)) {
+        for part in parts.iter().filter(|it| is_chosen(it)) {
             run(part, &cluster, &mut report).await?;
         }
         report.print();

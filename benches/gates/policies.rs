@@ -60,7 +60,7 @@ pub(super) async fn run_floor(cluster: &BenchCluster, report: &mut Report) -> Re
     }
     let [without, with] = compare(cluster, &policies.to_string()).await?;
     for (((what, _), without), with) in REQUESTS.into_iter().zip(without).zip(with) {
-        let line = format!("(q) {what}: time without / with trivial conditions");
+        let line = format!("{what}: time without / with trivial conditions");
         report.add(
             line,
             median(without.times) / median(with.times),
@@ -89,7 +89,7 @@ pub(super) async fn run_with_rules(cluster: &BenchCluster, report: &mut Report) 
         let [without, with] = compare(cluster, &render(&rules).await?)
             .await?
             .map(|[create, ..]| median(create.times));
-        let line = format!("(p) create a pod, {what}: time without / with policies");
+        let line = format!("create a pod, {what}: time without / with policies");
         report.add(line, without / with, "", Goal::None);
     }
     Ok(())
@@ -126,16 +126,16 @@ fn report_costs([without, with]: &Costs, report: &mut Report) {
         let time = |cost: &Cost| median(cost.times.iter().copied());
         let cpu = |cost: &Cost| cost.cpu / cost.times.len() as f64;
         for (side, cost) in [("without", without), ("with", with)] {
-            let line = format!("(f) {what}, {side} policies");
+            let line = format!("{what}, {side} policies");
             report.add(&line, time(cost), "ms", Goal::None);
             let line = format!("{line}: server CPU time");
             report.add(line, cpu(cost), "ms", Goal::None);
         }
         let goal = Goal::AtLeast(goal);
-        let line = format!("(f) {what}: time without / with policies");
+        let line = format!("{what}: time without / with policies");
         report.add(line, time(without) / time(with), "", goal);
         let ratio = cpu(without) / cpu(with);
-        let line = format!("(f) {what}: CPU time without / with policies");
+        let line = format!("{what}: CPU time without / with policies");
         report.add(line, ratio, "", goal);
     }
 }

@@ -47,7 +47,7 @@ async fn restart(
         controller.waits_for(pods - restart).await?;
         most = most.max(controller.memory()?.1);
     }
-    let mut report = report.about(format!("(d) {pods} waiting: "));
+    let mut report = report.about(format!("{pods} waiting: "));
     let goal = Goal::AtMost(FIRST_GRANT_SECONDS);
     report.add("start to first grant, p50", median(first_grants), "s", goal);
     report.note("idle memory", controller.memory()?.0, "MiB");

@@ -49,7 +49,7 @@ pub(super) async fn run(cluster: &BenchCluster, report: &mut Report) -> Result<(
             costs.push(cost);
         }
         let (sluice_rate, baseline, cost) = (median(rates), median(baselines), median(costs));
-        let mut report = report.about(format!("(h) {limits} limits: "));
+        let mut report = report.about(format!("{limits} limits: "));
         report.note("gates opened", sluice_rate, "/s");
         let part = "Sluice / baseline with the same writes";
         report.add(part, sluice_rate / baseline, "", Goal::AtLeast(0.8));
@@ -86,7 +86,7 @@ pub(super) async fn start(cluster: &BenchCluster, report: &mut Report) -> Result
     let start = Instant::now();
     let controller = Controller::launch(cluster, &namespace, &flags)?;
     let first = observer.next().await?.at - start;
-    let what = format!("(i) {MANY_LIMITS} limits, {MANY_PODS} waiting: ");
+    let what = format!("{MANY_LIMITS} limits, {MANY_PODS} waiting: ");
     let (mut report, first) = (report.about(what), first.as_secs_f64());
     report.add("start to first grant", first, "s", Goal::AtMost(10.0));
     // The controller writes the number of waiting pods of each limit, for twenty limits per second.

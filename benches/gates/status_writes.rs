@@ -56,11 +56,11 @@ pub(super) async fn run(cluster: &BenchCluster, report: &mut Report) -> Result<(
         }
         let costs = costs.map(median);
         for ((what, _), cost) in KINDS.into_iter().zip(costs) {
-            let what = format!("(l) {leases} leases: server CPU time per write, {what}");
+            let what = format!("{leases} leases: server CPU time per write, {what}");
             report.add(what, cost, "ms", Goal::None);
         }
         let [shipped, _, bare] = costs;
-        let what = format!("(l) {leases} leases: as shipped / without a schema");
+        let what = format!("{leases} leases: as shipped / without a schema");
         report.add(what, shipped / bare, "", Goal::AtMost(1.5));
     }
     Ok(())

@@ -73,11 +73,11 @@ fn measure(report: &mut Report, what: &str, slots: usize, decide: impl Fn(&mut S
     }
     let rates = rates.map(median);
     for (waiters, rate) in WAITERS.into_iter().zip(rates) {
-        let what = format!("(e) {what}: decisions, {waiters} waiters");
+        let what = format!("{what}: decisions, {waiters} waiters");
         report.add(what, rate, "/s", Goal::None);
     }
     let [fewest, .., most] = rates;
-    let what = format!("(e) {what}: 100,000 waiters / 100");
+    let what = format!("{what}: 100,000 waiters / 100");
     report.add(what, most / fewest, "", Goal::AtLeast(FLAT));
 }
 
@@ -96,9 +96,7 @@ fn named(report: &mut Report) {
         }
     }
     let [unnamed, named] = rates.map(median);
-    let mut report = report.about(format!(
-        "(e) one termination at a time, {NAMED_SLOTS} slots: "
-    ));
+    let mut report = report.about(format!("one termination at a time, {NAMED_SLOTS} slots: "));
     report.note("decisions, unnamed", unnamed, "/s");
     report.note("decisions, named", named, "/s");
     report.note("named / unnamed", named / unnamed, "");
@@ -121,7 +119,7 @@ fn edit(report: &mut Report) {
             server.resize(FEW_SLOTS + more);
             (server.time_in_ledger - before).as_secs_f64() * 1_000.0
         });
-        let what = format!("(e) limit edit: {waiters} waiters");
+        let what = format!("limit edit: {waiters} waiters");
         report.add(what, median(times), "ms", Goal::None);
     }
 }

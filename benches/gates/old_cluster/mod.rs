@@ -153,7 +153,7 @@ async fn measure_cold_start(cluster: &BenchCluster, report: &mut Report) -> Resu
         start_replica(cluster, &proxy, "cold-2"),
     )?;
 
-    let mut report = report.about("(s) cold start beside 150000 pods: ".to_owned());
+    let mut report = report.about("cold start beside 150000 pods: ".to_owned());
     report.add(
         "until both replicas are ready",
         started.elapsed().as_secs_f64(),
@@ -173,7 +173,7 @@ async fn measure(
 ) -> Result<()> {
     let Size { finished, waiting } = size;
     let mut report = report.about(format!(
-        "(s) {finished} finished, {finished} unrelated, {waiting} waiting: "
+        "{finished} finished, {finished} unrelated, {waiting} waiting: "
     ));
     // A large first sweep would postpone the first relist by hours, so `periodic` adds the copies.
     let unrelated = if size == LARGEST { 0 } else { finished };

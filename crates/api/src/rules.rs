@@ -12,7 +12,7 @@
 //! inputs: the root, the status or a single field. A rule that iterates over the leases reads one
 //! field per lease and hoists everything else out of the loop (`[value].all(name, …)` acts as a
 //! `let` binding). Bounds, formats and messages cost almost nothing.
-//! `cargo bench --bench gates -- l` measures the cost.
+//! `cargo bench --bench gates -- status-writes` measures the cost.
 //!
 //! The rules must fit the server's cost budget, which is estimated from the schema's bounds
 //! (`maxItems`, `maxLength`) rather than actual sizes. `tests/it/crds.rs` installs them on the
