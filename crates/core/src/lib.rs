@@ -60,6 +60,17 @@
     clippy::indexing_slicing,
     clippy::wildcard_enum_match_arm
 )]
+// Unlike `deny`, `forbid` also rejects an `allow` in product code. `.ci/run` lints this configuration.
+#![cfg_attr(
+    not(any(test, feature = "testing")),
+    forbid(
+        clippy::arithmetic_side_effects,
+        clippy::disallowed_macros,
+        clippy::disallowed_methods,
+        clippy::disallowed_types,
+        clippy::indexing_slicing
+    )
+)]
 #![cfg_attr(
     test,
     allow(

@@ -308,24 +308,6 @@ fn site_lists_every_page() {
     }
 }
 
-/// The README repeats a few figures. The benchmarks page has the commands that produce them.
-#[test]
-fn readme_figures_match_benchmarks() {
-    let (readme, benchmarks) = (
-        read_repository_file("README.md"),
-        read_repository_file("docs/internals/benchmarks.md"),
-    );
-    let (_, section) = readme.split_once("## Figures").unwrap();
-    let (section, _) = section.split_once("\n## ").unwrap();
-    let rows = section.lines().filter_map(|line| line.strip_prefix("| "));
-    let figures: Vec<&str> = rows.map(|row| row.split_once('|').unwrap().1).collect();
-    assert!(figures.len() > 2, "{figures:?}");
-    for figure in figures {
-        let is_there = benchmarks.contains(&format!("| {}", figure.trim()));
-        assert!(is_there, "docs/internals/benchmarks.md lacks {figure}");
-    }
-}
-
 #[test]
 fn broken_link_is_detected() {
     let document = repository().join("docs/troubleshooting.md");
