@@ -51,6 +51,8 @@ pub mod controller;
 pub mod election;
 #[cfg(feature = "controller")]
 mod listen;
+#[cfg(all(test, feature = "controller"))]
+mod mock;
 #[cfg(feature = "controller")]
 pub mod webhook;
 

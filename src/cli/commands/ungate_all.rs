@@ -231,12 +231,12 @@ async fn ensure_at_most(
 mod tests {
     use std::sync::{Arc, Mutex};
 
-    use http::{Method, Request, Response};
-    use kube::client::Body;
+    use http::Method;
     use serde_json::{Value, json};
 
     use super::*;
     use crate::api::names;
+    use crate::mock::slow_mock_client;
 
     /// Returns a mock server that lists the pods in `remaining` with Sluice's finalizer. A patch
     /// takes three seconds, and removes its pod from that set.
@@ -245,7 +245,7 @@ mod tests {
             json!({"metadata": {"namespace": "team", "name": name, "uid": name,
                 "resourceVersion": "1", "finalizers": [names::FINALIZER]}})
         };
-        let service = tower::service_fn(move |request: Request<Body>| {
+        slow_mock_client(move |request| {
             let remaining = Arc::clone(&remaining);
             let is_patch = request.method() == Method::PATCH;
             let name = request.uri().path().rsplit('/').next().unwrap().to_owned();
@@ -260,10 +260,9 @@ mod tests {
                 } else {
                     json!({"metadata": {}, "items": []})
                 };
-                Response::builder().body(Body::from(body.to_string().into_bytes()))
+                (200, body.to_string())
             }
-        });
-        Client::new(service, "team")
+        })
     }
 
     /// `cleanup.maxWaitingPods` does not bound the running pods that have the finalizer.

@@ -74,23 +74,18 @@ fn replacement_token(error: &kube::Error) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use http::{Request, Response, StatusCode};
-    use kube::client::Body;
     use serde_json::json;
 
     use super::*;
+    use crate::mock::mock_client;
 
     /// Returns a mock client whose responses depend on the continue token.
     fn pods(respond: fn(Option<&str>) -> (u16, String)) -> Client {
-        let service = tower::service_fn(move |request: Request<Body>| {
+        mock_client(move |request| {
             let query = request.uri().query().unwrap().to_owned();
             let value = |key| query.split('&').find_map(|it| it.strip_prefix(key));
-            let (code, body) = respond(value("continue="));
-            let mut response = Response::new(Body::from(body.into_bytes()));
-            *response.status_mut() = StatusCode::from_u16(code).unwrap();
-            std::future::ready(Ok::<_, std::convert::Infallible>(response))
-        });
-        Client::new(service, "default")
+            respond(value("continue="))
+        })
     }
 
     fn text(name: &str) -> String {

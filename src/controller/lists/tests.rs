@@ -5,15 +5,14 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures::TryStreamExt as _;
-use http::{Request, Response, StatusCode};
 use kube::api::DynamicObject;
-use kube::client::Body;
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
 use super::*;
 use crate::controller::kube_transport::wire::resource;
 use crate::controller::transport::Kind;
+use crate::mock::slow_mock_client;
 
 /// The request that the server expects, and its response.
 #[derive(Clone)]
@@ -92,18 +91,15 @@ fn describe(query: &str) -> String {
 /// Returns a mock API that expects exactly these requests.
 fn server(exchanges: &[Exchange]) -> Api<DynamicObject> {
     let exchanges = Arc::new(Mutex::new(VecDeque::from(exchanges.to_vec())));
-    let service = tower::service_fn(move |request: Request<Body>| {
+    let client = slow_mock_client(move |request| {
         let exchange = exchanges.lock().unwrap().pop_front().unwrap();
         let query = request.uri().query().unwrap_or_default();
         assert_eq!(describe(query), exchange.request);
         async move {
             tokio::time::sleep(exchange.delay).await;
-            let mut response = Response::new(Body::from(exchange.body.into_bytes()));
-            *response.status_mut() = StatusCode::from_u16(exchange.code).unwrap();
-            Ok::<_, std::convert::Infallible>(response)
+            (exchange.code, exchange.body)
         }
     });
-    let client = kube::Client::new(service, "default");
     Api::all_with(client, &resource(Kind::Claim))
 }
 

@@ -17,6 +17,8 @@ pub(crate) mod connect;
 mod host;
 mod identity;
 mod limits;
+#[cfg(test)]
+mod mock;
 mod requests;
 mod server_clock;
 mod warnings;
@@ -522,10 +524,9 @@ fn renewal(seq: i64) -> Value {
 
 #[cfg(test)]
 mod tests {
-    use http::{Request, Response};
-    use kube::client::Body;
 
     use super::*;
+    use crate::cluster::mock::mock_client;
     use crate::store::explain;
 
     /// Returns the queue position that the SDK reports for a claim with this status.
@@ -534,11 +535,7 @@ mod tests {
             "apiVersion": names::API_VERSION, "kind": "SlotClaim",
             "metadata": {"name": "c"}, "spec": {"holder": "h"}, "status": status,
         });
-        let server = tower::service_fn(move |_: Request<Body>| {
-            let body = Body::from(claim.to_string().into_bytes());
-            async { Ok::<_, tower::BoxError>(Response::new(body)) }
-        });
-        let store = Cluster::of(Client::new(server, "default"), None);
+        let store = Cluster::of(mock_client(move |_| (200, claim.clone())), None);
         let (_, obstacles) = explain::explain(&store, &[], Default::default(), Some("c")).await;
         obstacles.ahead
     }
@@ -550,13 +547,12 @@ mod tests {
         stored: Value,
     ) -> (Result<(), StoreError>, Vec<bool>) {
         let (sender, dry_runs) = std::sync::mpsc::channel();
-        let server = tower::service_fn(move |request: Request<Body>| {
+        let client = mock_client(move |request| {
             let query = request.uri().query().unwrap();
             sender.send(query.ends_with("&dryRun=All")).unwrap();
-            let body = Body::from(json!({"spec": stored}).to_string().into_bytes());
-            async { Ok::<_, tower::BoxError>(Response::new(body)) }
+            (200, json!({"spec": stored}))
         });
-        let store = Cluster::of(Client::new(server, "default"), None);
+        let store = Cluster::of(client, None);
         let created = store.create_limit("env", spec).await;
         (created, dry_runs.try_iter().collect())
     }

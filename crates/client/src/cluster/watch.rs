@@ -187,13 +187,11 @@ fn identity(claim: &SlotClaim) -> (String, String) {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::atomic::{AtomicUsize, Ordering};
 
-    use http::{Request, Response};
-    use kube::client::Body;
     use serde_json::{Value, json};
 
     use super::*;
+    use crate::cluster::mock::mock_client;
 
     fn claim(name: &str, version: u32) -> Value {
         json!({
@@ -217,18 +215,8 @@ mod tests {
             format!("{added}\n{}\n", json!({"type": "ERROR", "object": gone})),
             list(9, &[claim("b", 2)]),
         ];
-        let requests = AtomicUsize::new(0);
-        let server = tower::service_fn(move |_: Request<Body>| {
-            let response = responses
-                .get(requests.fetch_add(1, Ordering::Relaxed))
-                .cloned();
-            async {
-                Ok::<_, tower::BoxError>(Response::new(Body::from(
-                    response.unwrap_or_default().into_bytes(),
-                )))
-            }
-        });
-        let client = kube::Client::new(server, "default");
+        let mut responses = responses.into_iter();
+        let client = mock_client(move |_| (200, responses.next().unwrap_or_default()));
         let reports = watch(Api::default_namespaced(client), String::new()).take(9);
         let updates = reports.map(|update| match update {
             Watched::Version(claim) => claim.name,

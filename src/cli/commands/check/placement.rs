@@ -92,31 +92,28 @@ fn tolerates(toleration: &Toleration, taint: &Taint) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use http::{Request, Response};
-    use kube::client::Body;
     use serde_json::{Value, json};
 
     use super::super::CheckStatus;
     use super::*;
     use crate::client::ServerClock;
+    use crate::mock::mock_client;
 
     /// Checks replicas on these nodes. `others` are the remaining nodes, or null if listing them is denied.
     async fn check_status(replicas: &[&str], others: Value) -> Option<CheckStatus> {
         let pod = |node| json!({"spec": {"containers": [], "nodeName": node}});
         let pods: Vec<Value> = replicas.iter().map(pod).collect();
-        let service = tower::service_fn(move |request: Request<Body>| {
-            let (code, body) = if request.uri().path().ends_with("/pods") {
+        let client = mock_client(move |request| {
+            if request.uri().path().ends_with("/pods") {
                 (200, json!({"metadata": {}, "items": pods}))
             } else if others.is_null() {
                 (403, json!({"kind": "Status", "code": 403}))
             } else {
                 (200, json!({"metadata": {}, "items": others}))
-            };
-            let body = Body::from(body.to_string().into_bytes());
-            std::future::ready(Response::builder().status(code).body(body))
+            }
         });
         let context = CheckContext {
-            client: kube::Client::new(service, "default"),
+            client,
             clock: ServerClock::default(),
         };
         let tolerations = json!([{"key": "system", "operator": "Exists"}]);

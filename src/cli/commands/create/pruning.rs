@@ -75,14 +75,13 @@ fn has(object: &DynamicObject, field: &str) -> bool {
 mod tests {
     use std::sync::{Arc, Mutex};
 
-    use http::{Request, Response};
-    use kube::client::Body;
     use serde_json::{Value, json};
 
     use super::*;
     use crate::cli::args::target;
     use crate::cli::fixtures;
     use crate::cli::query::read::limits;
+    use crate::mock::mock_client;
 
     /// Creates a limit on a mock server that prunes the newer fields from request number `prunes_from`
     /// on. Returns the error, if any, and the requests.
@@ -94,7 +93,7 @@ mod tests {
         let plain = fixtures::limit("gpu", json!({"slots": 1}), &[]);
         let requests = Arc::new(Mutex::new(Vec::new()));
         let (log, stored) = (Arc::clone(&requests), named.clone());
-        let service = tower::service_fn(move |request: Request<Body>| {
+        let client = mock_client(move |request| {
             let mut log = log.lock().unwrap();
             let object = if log.len() < prunes_from {
                 &stored
@@ -112,11 +111,10 @@ mod tests {
                     request.method().to_string()
                 },
             );
-            let body = Body::from(serde_json::to_vec(object).unwrap());
-            std::future::ready(Response::builder().body(body))
+            (200, json!(object))
         });
         let target = target::parse("gpu", false, "team").unwrap();
-        let api = limits::api(&kube::Client::new(service, "team"), &target);
+        let api = limits::api(&client, &target);
         let error = create(&api, &target, &named).await.err();
         let requests = requests.lock().unwrap().clone();
         (error.map(|it| it.to_string()), requests)

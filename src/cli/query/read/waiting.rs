@@ -117,17 +117,16 @@ impl Reader<'_> {
 
 #[cfg(test)]
 mod tests {
-    use http::{Request, Response};
-    use kube::client::Body;
     use serde_json::json;
 
     use super::*;
     use crate::client::ServerClock;
+    use crate::mock::mock_client;
 
     /// Returns an empty mock server that responds with 404 for one kind.
     fn server(unknown: &'static str) -> Server {
-        let service = tower::service_fn(move |request: Request<Body>| {
-            let (code, response) = if request.uri().path().ends_with(unknown) {
+        let client = mock_client(move |request| {
+            if request.uri().path().ends_with(unknown) {
                 (
                     404,
                     json!({"kind": "Status", "code": 404, "message": "not found"}),
@@ -136,14 +135,10 @@ mod tests {
                 (200, json!({"kind": "APIResourceList", "resources": []}))
             } else {
                 (200, json!({"metadata": {}, "items": []}))
-            };
-            let response = Response::builder()
-                .status(code)
-                .body(Body::from(response.to_string().into_bytes()));
-            std::future::ready(response)
+            }
         });
         Server {
-            client: kube::Client::new(service, "team"),
+            client,
             clock: ServerClock::default(),
             namespace: "team".to_owned(),
         }

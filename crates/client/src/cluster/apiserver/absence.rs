@@ -203,12 +203,11 @@ where
 
 #[cfg(test)]
 mod tests {
-    use http::{Request, Response};
-    use kube::client::Body;
     use serde_json::json;
 
     use super::super::{Outcome, call, outcome};
     use super::*;
+    use crate::cluster::mock::mock_client;
 
     const CLAIMS: &str = "/apis/sluice.dev/v1alpha1/namespaces/team/slotclaims";
     const CLAIM: &str = "/apis/sluice.dev/v1alpha1/namespaces/team/slotclaims/a?fieldManager=m";
@@ -231,19 +230,14 @@ mod tests {
             let list = json!({"groups": [{"versions": [{"groupVersion": version}]}]});
             (200, list.to_string())
         };
-        let server = tower::service_fn(move |request: Request<Body>| {
-            let (code, body) = match (request.uri().path(), discovery) {
-                ("/apis/sluice.dev/v1alpha1", Discovery::Installed) => resources("slotclaims"),
-                ("/apis/sluice.dev/v1alpha1", Discovery::OnlyLocks) => resources("locks"),
-                ("/apis", Discovery::NoCrds) => groups("batch/v1"),
-                ("/apis", Discovery::NoRouteToGroup) => groups("sluice.dev/v1alpha1"),
-                ("/apis", Discovery::LoginPage) => (200, json!({"login": "/sso"}).to_string()),
-                _ => (404, body.clone()),
-            };
-            let body = Body::from(body.into_bytes());
-            std::future::ready(Response::builder().status(code).body(body))
-        });
-        Client::new(server, "team")
+        mock_client(move |request| match (request.uri().path(), discovery) {
+            ("/apis/sluice.dev/v1alpha1", Discovery::Installed) => resources("slotclaims"),
+            ("/apis/sluice.dev/v1alpha1", Discovery::OnlyLocks) => resources("locks"),
+            ("/apis", Discovery::NoCrds) => groups("batch/v1"),
+            ("/apis", Discovery::NoRouteToGroup) => groups("sluice.dev/v1alpha1"),
+            ("/apis", Discovery::LoginPage) => (200, json!({"login": "/sso"}).to_string()),
+            _ => (404, body.clone()),
+        })
     }
 
     fn status(details: Value) -> String {

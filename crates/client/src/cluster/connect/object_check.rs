@@ -55,20 +55,14 @@ fn is_small_json(response: &Response<Body>) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use std::convert::Infallible;
-
     use super::*;
+    use crate::cluster::mock::mock_client;
     use crate::store::Retryable as _;
 
     async fn get(path: &str, body: &'static str) -> kube::Result<String> {
-        let server = tower::service_fn(move |_| async move {
-            let response = Response::builder()
-                .header(CONTENT_TYPE, JSON)
-                .header(CONTENT_LENGTH, body.len());
-            Ok::<_, Infallible>(response.body(Body::from(Vec::from(body))).unwrap())
-        });
+        let client = mock_client(move |_| (200, body));
         let request = Request::get(path).body(Vec::new()).unwrap();
-        wrap(Client::new(server, "a")).request_text(request).await
+        wrap(client).request_text(request).await
     }
 
     #[tokio::test]
