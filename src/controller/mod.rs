@@ -35,6 +35,7 @@ pub mod translate;
 #[doc(hidden)]
 pub mod transport;
 mod watches;
+mod wire;
 
 pub use config::{Config, Election};
 #[doc(hidden)]

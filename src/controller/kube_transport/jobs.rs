@@ -18,11 +18,11 @@ use tokio::time::Instant;
 use tracing::{debug, warn};
 
 use super::listing::skip_invalid;
-use super::wire::watched;
 use super::{KubeTransport, managed_selector};
 use crate::controller::lists::{self, Method};
 use crate::controller::translate::{self, JobWire, ParseGuard, PodWire};
 use crate::controller::transport::{ByteCount, Failure, Kind, Object, ObjectStream, Watched};
+use crate::controller::wire::watched;
 use crate::ledger::{End, Name, RequestView, Uid};
 
 /// The label that Kubernetes sets on a Job's pods.

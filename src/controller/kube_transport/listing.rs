@@ -4,11 +4,11 @@ use futures::{StreamExt as _, TryStreamExt as _};
 use kube::runtime::watcher::Config;
 use tracing::warn;
 
-use super::wire::{self, limit_kind};
 use super::{KubeTransport, managed_selector};
 use crate::controller::lists::{self, Method};
 use crate::controller::translate::{self, ParseGuard, Wire};
 use crate::controller::transport::{ByteCount, Failure, Kind, Object, ObjectStream};
+use crate::controller::wire::{self, limit_kind};
 use crate::ledger::Name;
 
 /// The pods that a list includes.

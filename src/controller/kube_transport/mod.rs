@@ -3,10 +3,7 @@
 //! A failed request is never retried; `client::connect` only hedges one that has no response. Every
 //! call has a timeout, and status codes are mapped to [`Failure`] in one place.
 
-pub(super) mod short_watch;
-pub(super) mod watch_backoff;
 pub(super) mod watch_pacing;
-pub(super) mod wire;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,11 +21,6 @@ use serde::de::{DeserializeOwned, IgnoredAny};
 use serde_json::{Value, json};
 use tokio::sync::watch;
 
-use self::short_watch::WatchSeconds;
-use self::wire::{
-    collection, event_manifest, failure, is_out_of_service, lease, lease_events, limit_kind,
-    namespace, path, resource, wait_for_retry, watched, within,
-};
 use super::config::WATCH_SECONDS_MIN;
 use super::lists;
 use super::lists::metadata;
@@ -36,6 +28,11 @@ use super::translate::{self, JobWire, LimitWire, ParseGuard, PodWire};
 use super::transport::{
     Address, ByteCount, Failure, Kind, NewEvent, Object, ObjectStream, PatchOperation, PodMetadata,
     Subresource, Transport, Watched,
+};
+use super::wire::short_watch::WatchSeconds;
+use super::wire::{
+    self, collection, event_manifest, failure, is_out_of_service, lease, lease_events, limit_kind,
+    namespace, path, resource, wait_for_retry, watched, within,
 };
 use crate::api::{names, served};
 use crate::apiserver::{self, JSON, JSON_PATCH};

@@ -8,13 +8,13 @@ use kube::core::GroupVersionKind;
 use kube::runtime::watcher::{self, Config, Error, Event};
 use serde_json::Value;
 
-use super::short_watch::WatchSeconds;
-use super::wire::{Listable, after_retry_delay};
 use crate::apiserver;
 use crate::controller::config::IDLE_WATCH_SECONDS;
 use crate::controller::lists;
 use crate::controller::translate::{MetaOnly, ParseGuard};
 use crate::controller::transport::{Failure, Object, Policy};
+use crate::controller::wire::short_watch::WatchSeconds;
+use crate::controller::wire::{Listable, after_retry_delay};
 use crate::ledger::{Micros, Name};
 
 const VALIDATING: &str = "ValidatingAdmissionPolicy";

@@ -24,8 +24,8 @@ use super::page::{Body, PageItem, PageReader};
 use super::{Listable, watch_params};
 use crate::apiserver::retry_after;
 use crate::backoff::Backoff;
-use crate::controller::kube_transport::wire::responds_within;
 use crate::controller::transport::ByteCount;
+use crate::controller::wire::responds_within;
 
 /// Timeout for a page, or for the next object of one.
 pub(in crate::controller) const LIST_TIMEOUT: Duration = Duration::from_secs(60);

@@ -6,10 +6,10 @@ use kube::core::Request;
 
 use super::page;
 use crate::api::names;
-use crate::controller::kube_transport::wire::{after_retry_delay, failure, within};
 use crate::controller::lists::LIST_TIMEOUT;
 use crate::controller::translate::{self, MetaOnly};
 use crate::controller::transport::{ByteCount, Failure, PodMetadata};
+use crate::controller::wire::{after_retry_delay, failure, within};
 
 /// Objects per page.
 const PAGE_SIZE: u32 = 500;

@@ -16,11 +16,11 @@ use kube::Api;
 use kube::api::WatchParams;
 use kube::runtime::watcher::{self, Config, Error, Event};
 
-use super::kube_transport::short_watch::{self, WatchSeconds};
-use super::kube_transport::watch_backoff::with_backoff;
-pub(crate) use super::kube_transport::wire::Listable;
-use super::kube_transport::wire::after_retry_delay;
 use super::transport::{ByteCount, Failure};
+pub(crate) use super::wire::Listable;
+use super::wire::after_retry_delay;
+use super::wire::short_watch::{self, WatchSeconds};
+use super::wire::watch_backoff::with_backoff;
 pub(super) use lister::{LIST_TIMEOUT, Method};
 use lister::{Listed, Lister};
 

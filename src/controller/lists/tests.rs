@@ -10,8 +10,8 @@ use serde_json::{Value, json};
 use tokio::time::Instant;
 
 use super::*;
-use crate::controller::kube_transport::wire::resource;
 use crate::controller::transport::Kind;
+use crate::controller::wire::resource;
 use crate::mock::slow_mock_client;
 
 /// The request that the server expects, and its response.

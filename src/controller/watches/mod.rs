@@ -19,8 +19,8 @@ use tracing::warn;
 use self::audit::{Finding, WatchAudit};
 use self::context::{ReconcilerMessage, Scope, WatchContext};
 use self::relist::Relist;
-use super::kube_transport::wire::limit_kind;
 use super::transport::{Kind, Object, Watched};
+use super::wire::limit_kind;
 use crate::ledger::{Command, HolderKind, LimitObject, Name};
 
 /// Watches one kind in one namespace, or cluster-wide, until the receiver is dropped. Notifies

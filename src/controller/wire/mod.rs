@@ -1,5 +1,8 @@
-//! Helpers for [`crate::controller::kube_transport`]: URL paths, event manifests, error classification and
+//! The layer below `lists` and `kube_transport`: URL paths, event manifests, error classification and
 //! watch event conversion.
+
+pub(super) mod short_watch;
+pub(super) mod watch_backoff;
 
 use std::time::Duration;
 
@@ -9,7 +12,6 @@ use kube::core::Status;
 use kube::runtime::watcher;
 use serde_json::{Value, json};
 
-use super::watch_backoff;
 use crate::api::names;
 use crate::apiserver::{Outcome, outcome, retry_after};
 use crate::client::random;

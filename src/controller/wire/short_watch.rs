@@ -14,7 +14,7 @@ use kube::{Api, ResourceExt as _};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
-use super::wire::{Listable, responds_within};
+use super::{Listable, responds_within};
 use crate::controller::config::WATCH_SECONDS_MIN;
 use crate::election::changed;
 
@@ -162,9 +162,9 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::controller::kube_transport::watch_backoff::with_backoff;
-    use crate::controller::kube_transport::wire::resource;
     use crate::controller::transport::Kind;
+    use crate::controller::wire::resource;
+    use crate::controller::wire::watch_backoff::with_backoff;
 
     /// Watches a server that sends one event per request and then goes silent, and finally refuses
     /// connections. Returns the second and version of each request until the watch ends.
