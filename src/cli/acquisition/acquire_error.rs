@@ -4,7 +4,8 @@
 //! use. Reads the requested limits and locks to identify a missing one. Tested against a real
 //! control plane in `tests/it/cli/getting_started.rs`.
 
-use super::request_args::{Subcommand, ValidatedRequest, key, limit_key};
+use super::keys::{Subcommand, key};
+use super::request_args::{ValidatedRequest, limit_key};
 use crate::api::request::Mention;
 use crate::api::worker;
 use crate::cli::args::{Server, kind};

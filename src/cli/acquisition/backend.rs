@@ -11,8 +11,9 @@ use kube::Config;
 use tokio::sync::{Mutex, OnceCell};
 
 use super::held::{Held, RELEASE_TIMEOUT};
+use super::keys::key;
 use super::outage::IfUnavailable;
-use super::request_args::{ValidatedRequest, key, limit_key};
+use super::request_args::{ValidatedRequest, limit_key};
 use super::warnings::{self, Warn};
 use super::{acquire_error, name_variables, nested};
 use crate::api::key::{Key, quoted};

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use super::request_args::{LockOptions, Subcommand};
 use crate::api::key::{Key, LOCK_MODE_SEGMENTS, quoted};
 use crate::api::names;
 use crate::api::request::{self, Amount, Mention, MentionKind, Problem};
@@ -11,6 +10,41 @@ use crate::cli::args::{kind, target};
 use crate::cli::error::CliError;
 use crate::client::OnDemandLock;
 use crate::ledger::LimitKind;
+
+/// The syntax in which a request was written. Errors and advice use the same syntax.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(in crate::cli) enum Subcommand {
+    /// `sluice run` and `sluice acquire`.
+    #[default]
+    Run,
+    /// `sluice lock`.
+    Lock,
+    /// `sluice hold`.
+    Hold,
+    /// `sluice rate-limit`.
+    RateLimit,
+}
+
+/// Options that apply to the requested locks.
+#[derive(Clone, Copy, Debug, Default, PartialEq, clap::Args)]
+#[command(next_help_heading = "Request")]
+pub(in crate::cli) struct LockOptions {
+    /// Create a missing lock, and have it deleted an hour after its last use. Its name may be any
+    /// text, such as feature/ABC_12, and never includes a namespace or a mode.
+    #[arg(long)]
+    pub(in crate::cli) create: bool,
+    /// Acquire the locks in shared mode.
+    #[arg(long)]
+    pub(in crate::cli) shared: bool,
+}
+
+/// Returns the key in request syntax, with its namespace if it has one.
+pub(in crate::cli) fn key(mention: &Mention) -> String {
+    match &mention.namespace {
+        Some(namespace) => format!("{namespace}/{}", mention.key),
+        None => mention.key.to_string(),
+    }
+}
 
 /// The name that the user gave to each lock that is created on demand, by the lock's key.
 pub(in crate::cli) type OnDemandNames = BTreeMap<Key, String>;
@@ -180,7 +214,6 @@ pub(super) fn split_by_kind(
 mod tests {
     use serde_json::{Map, Value, json};
 
-    use super::super::request_args::key;
     use super::*;
 
     /// Returns the amount of each requested key, or null if the request is rejected.

@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use super::keys::{self, OnDemandNames};
+use super::keys::{self, LockOptions, OnDemandNames, Subcommand, key};
 use super::outage::OutageOptions;
 use crate::api::claim::{MAX_HOLDER_LENGTH, MIN_LEASE_DURATION_SECONDS};
 use crate::api::duration::{parse_duration, parse_timeout};
@@ -30,33 +30,6 @@ pub(in crate::cli) struct RequestArgs {
     terms: AcquireOptions,
     #[arg(skip)]
     subcommand: Subcommand,
-}
-
-/// The syntax in which a request was written. Errors and advice use the same syntax.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(in crate::cli) enum Subcommand {
-    /// `sluice run` and `sluice acquire`.
-    #[default]
-    Run,
-    /// `sluice lock`.
-    Lock,
-    /// `sluice hold`.
-    Hold,
-    /// `sluice rate-limit`.
-    RateLimit,
-}
-
-/// Options that apply to the requested locks.
-#[derive(Clone, Copy, Debug, Default, PartialEq, clap::Args)]
-#[command(next_help_heading = "Request")]
-pub(in crate::cli) struct LockOptions {
-    /// Create a missing lock, and have it deleted an hour after its last use. Its name may be any
-    /// text, such as feature/ABC_12, and never includes a namespace or a mode.
-    #[arg(long)]
-    pub(in crate::cli) create: bool,
-    /// Acquire the locks in shared mode.
-    #[arg(long)]
-    pub(in crate::cli) shared: bool,
 }
 
 /// Options that control an acquisition.
@@ -304,14 +277,6 @@ impl std::fmt::Display for ValidatedRequest {
             }
         });
         f.write_str(&texts.collect::<Vec<_>>().join(", "))
-    }
-}
-
-/// Returns the key in request syntax, with its namespace if it has one.
-pub(in crate::cli) fn key(mention: &Mention) -> String {
-    match &mention.namespace {
-        Some(namespace) => format!("{namespace}/{}", mention.key),
-        None => mention.key.to_string(),
     }
 }
 

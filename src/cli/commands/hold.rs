@@ -25,8 +25,9 @@ use crate::api::claim::{MAX_HOLD_SECONDS, MAX_HOLDER_LENGTH};
 use crate::api::duration::parse_duration;
 use crate::cli::acquisition::backend::Backend;
 use crate::cli::acquisition::keys::OnDemandNames;
+use crate::cli::acquisition::keys::{LockOptions, Subcommand};
 use crate::cli::acquisition::request_args::{
-    self, AcquireOptions, CommonOptions, LockOptions, RequestArgs, Subcommand, ValidatedRequest,
+    self, AcquireOptions, CommonOptions, RequestArgs, ValidatedRequest,
 };
 use crate::cli::acquisition::{export, progress, warnings};
 use crate::cli::args::ObjectName;

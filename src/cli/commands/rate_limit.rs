@@ -2,10 +2,9 @@
 
 use crate::api::request::{Amount, MAX_WEIGHT, MentionKind};
 use crate::cli::acquisition::backend::Backend;
+use crate::cli::acquisition::keys::Subcommand;
 use crate::cli::acquisition::outage::IfUnavailable;
-use crate::cli::acquisition::request_args::{
-    AcquireOptions, RequestArgs, Subcommand, ValidatedRequest,
-};
+use crate::cli::acquisition::request_args::{AcquireOptions, RequestArgs, ValidatedRequest};
 use crate::cli::acquisition::{progress, request_args, warnings};
 use crate::cli::args::Scope;
 use crate::cli::error::CliError;
