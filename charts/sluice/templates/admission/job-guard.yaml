@@ -39,19 +39,48 @@ spec:
       {{ include "sluice.job.waits" "oldObject" }}
   - name: isStatus
     expression: request.?subResource.orValue('') == 'status'
-  - name: edited
+  - name: labels
+    expression: object.metadata.?labels.orValue({})
+  - name: oldLabels
+    expression: oldObject.metadata.?labels.orValue({})
+  - name: podLabels
+    expression: object.spec.template.?metadata.?labels.orValue({})
+  - name: oldPodLabels
+    expression: oldObject.spec.template.?metadata.?labels.orValue({})
+  - name: keepsRequest
     expression: >-
-      object.metadata.?labels.orValue({}) != oldObject.metadata.?labels.orValue({})
-      || object.spec.template.?metadata.?labels.orValue({}) != oldObject.spec.template.?metadata.?labels.orValue({})
-      || [{{ include "sluice.keys.grantInputs" . }}].exists(k,
-           variables.annotations[?k] != variables.oldAnnotations[?k])
+      [{{ include "sluice.keys.grantInputs" . }}].all(k, variables.annotations[?k] == variables.oldAnnotations[?k])
+  - name: keepsGrant
+    expression: variables.annotations[?'sluice.dev/granted'] == variables.oldAnnotations[?'sluice.dev/granted']
+  - name: keepsAttempt
+    expression: variables.annotations[?'sluice.dev/attempt'] == variables.oldAnnotations[?'sluice.dev/attempt']
+  - name: edited
+    expression: variables.labels != variables.oldLabels || variables.podLabels != variables.oldPodLabels || !variables.keepsRequest
+  # Whether the write at most adds labels, none of which is ours.
+  - name: onlyAddsLabels
+    expression: >-
+      variables.keepsRequest
+      && variables.oldLabels.all(k, variables.labels[?k] == variables.oldLabels[?k])
+      && variables.oldPodLabels.all(k, variables.podLabels[?k] == variables.oldPodLabels[?k])
+      && variables.labels.all(k, !k.startsWith('sluice.dev/') || k in variables.oldLabels)
   - name: oldAttempt
     expression: variables.oldAnnotations[?'sluice.dev/attempt'].orValue('0')
+  - name: canRaise
+    expression: variables.oldAttempt.matches('^[0-9]{1,9}$')
   # Whether the attempt rose by one, as the "job-attempt" policy does on every edit.
   - name: raised
     expression: >-
-      variables.oldAttempt.matches('^[0-9]{1,9}$')
-      && variables.annotations[?'sluice.dev/attempt'].orValue('0') == string(int(variables.oldAttempt) + 1)
+      variables.canRaise && variables.annotations[?'sluice.dev/attempt'].orValue('0') == string(int(variables.oldAttempt) + 1)
+  - name: raisedForEdit
+    expression: variables.waited && variables.edited && variables.raised && !variables.isStatus
+  - name: setsGrant
+    expression: "'sluice.dev/granted' in variables.annotations && !variables.keepsGrant"
+  # An adopted Job has no grant record, so its annotations define what it holds.
+  - name: wasAdopted
+    expression: "!variables.waited && !('sluice.dev/granted' in variables.oldAnnotations)"
+  # The controller resumes a timed-out Job with parallelism 0, so that it fails without creating a pod.
+  - name: isBeingFailed
+    expression: variables.oldAttempt == 'timed-out' && oldObject.spec.?parallelism.orValue(1) == 0
   - name: bypasses
     expression: >-
       {{ include "sluice.bypasses" . }}
@@ -59,32 +88,21 @@ spec:
   # An exported manifest contains its original's grant record, so "bypass" is no exemption. A controller that runs under
   # another user name is recognised by its field manager. Ansible, Terraform and Velero send none.
   - expression: >-
-      !('sluice.dev/granted' in variables.annotations)
-      || variables.annotations[?'sluice.dev/granted'] == variables.oldAnnotations[?'sluice.dev/granted']
-      || request.?options.?fieldManager.orValue('') == 'sluice' || !variables.bypasses
+      !variables.setsGrant || request.?options.?fieldManager.orValue('') == 'sluice' || !variables.bypasses
     message: >-
       a manifest cannot set the annotation sluice.dev/granted, which records the slots of another Job; remove
       sluice.dev/granted and sluice.dev/attempt from the exported manifest
     reason: Forbidden
   - expression: >-
-      variables.annotations[?'sluice.dev/granted'] == variables.oldAnnotations[?'sluice.dev/granted']
-      && (variables.annotations[?'sluice.dev/attempt'] == variables.oldAnnotations[?'sluice.dev/attempt']
-        || variables.waited && variables.edited && variables.raised && !variables.isStatus)
-      || variables.bypasses
+      (variables.keepsGrant && (variables.keepsAttempt || variables.raisedForEdit)) || variables.bypasses
     message: >-
       only the Sluice controller may change the annotations sluice.dev/granted and sluice.dev/attempt of a Job
     reason: Forbidden
   - expression: >-
-      object.metadata.?labels[?'sluice.dev/managed'].orValue('') == oldObject.metadata.?labels[?'sluice.dev/managed'].orValue('')
-      || variables.bypasses
+      variables.labels[?'sluice.dev/managed'].orValue('') == variables.oldLabels[?'sluice.dev/managed'].orValue('') || variables.bypasses
     message: only the Sluice controller may change the label sluice.dev/managed of a Job that requests slots
     reason: Forbidden
-  # An adopted Job has no grant record, so its annotations define what it holds.
-  - expression: >-
-      variables.waited || 'sluice.dev/granted' in variables.oldAnnotations || !variables.edited
-      || [{{ include "sluice.keys.grantInputs" . }}].all(k,
-           variables.annotations[?k] == variables.oldAnnotations[?k])
-      || variables.bypasses
+  - expression: "!variables.wasAdopted || variables.keepsRequest || variables.bypasses"
     message: the request of a Job cannot change while the Job is running; create a new Job
     reason: Forbidden
   - expression: "!variables.waited || object.spec.?suspend.orValue(false) || variables.bypasses"
@@ -102,23 +120,14 @@ spec:
   {{- if include "sluice.mutates" . }}
   # As in the "guard" policy, adding a label does not require raising the attempt.
   - expression: >-
-      !variables.waited || !variables.edited || variables.raised || variables.bypasses
-      || oldObject.metadata.?labels.orValue({}).all(k, object.metadata.?labels[?k] == oldObject.metadata.?labels[?k])
-         && oldObject.spec.template.?metadata.?labels.orValue({}).all(k,
-              object.spec.template.?metadata.?labels[?k] == oldObject.spec.template.?metadata.?labels[?k])
-         && object.metadata.?labels.orValue({}).all(k, !k.startsWith('sluice.dev/') || k in oldObject.metadata.?labels.orValue({}))
-         && [{{ include "sluice.keys.grantInputs" . }}].all(k,
-              variables.annotations[?k] == variables.oldAnnotations[?k])
-      || !variables.oldAttempt.matches('^[0-9]{1,9}$')
+      !variables.waited || !variables.edited || variables.raised || !variables.canRaise || variables.onlyAddsLabels
+      || variables.bypasses
     message: >-
       an edit to the request or labels of a waiting Job must raise its annotation sluice.dev/attempt by one. The
       "job-attempt" policy normally does this, but this edit was made by a later webhook or through jobs/status
     reason: Forbidden
   {{- end }}
-  # The controller resumes a timed-out Job with parallelism 0, so that it fails without creating a pod.
-  - expression: >-
-      variables.oldAttempt != 'timed-out' || oldObject.spec.?parallelism.orValue(1) != 0
-      || object.spec.?parallelism.orValue(1) == 0 || variables.bypasses
+  - expression: "!variables.isBeingFailed || object.spec.?parallelism.orValue(1) == 0 || variables.bypasses"
     message: this Job timed out waiting for slots and is being failed; create a new Job
     reason: Forbidden
 ---
