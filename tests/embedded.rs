@@ -146,17 +146,21 @@ fn invalid_keys_and_missing_limits_are_rejected() {
     );
 }
 
-#[test]
-fn limit_can_change_while_a_request_waits() {
-    let embedded = Arc::new(Embedded::new([("gpu", 1)]).unwrap());
-    let client = Client::builder().store(embedded.clone()).build().unwrap();
-    let held = client.concurrency("gpu").acquire().wait().unwrap();
-    std::thread::scope(|scope| {
-        let waiting = scope.spawn(|| client.concurrency("gpu").timeout(TIMEOUT).acquire().wait());
-        embedded.set_slots("gpu", 2).unwrap();
-        waiting.join().unwrap().unwrap().release().wait().unwrap();
+#[tokio::test]
+async fn limit_can_change_while_a_request_waits() {
+    let backend = EmbeddedBackend(Arc::new(Embedded::new([("gpu", 1)]).unwrap()));
+    let client = Client::builder().store(backend.0.clone()).build().unwrap();
+    let _held = client.concurrency("gpu").acquire().await.unwrap();
+    let resize = tokio::time::timeout(TIMEOUT, async {
+        while backend.get_usage("gpu").await != (1, 1) {
+            tokio::task::yield_now().await;
+        }
+        backend.0.set_slots("gpu", 2).unwrap();
     });
-    held.release().wait().unwrap();
+    let (granted, resized) =
+        tokio::join!(client.concurrency("gpu").timeout(TIMEOUT).acquire(), resize);
+    resized.expect("the request never waited");
+    granted.unwrap().release().await.unwrap();
 }
 
 #[test]

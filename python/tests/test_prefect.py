@@ -317,6 +317,7 @@ def test_transactions_with_the_same_key_are_serialized(sluice_limits: SetLimits)
         with transaction(key="report", store=store, isolation_level=IsolationLevel.SERIALIZABLE):
             inside += 1
             most = max(most, inside)
+            time.sleep(0.02)
             inside -= 1
 
     with ThreadPoolExecutor(4) as threads:

@@ -178,8 +178,7 @@ fn ledger_returns_to_its_initial_size_after_a_month() {
 fn no_request_for_full_families_waits_while_nothing_is_held() {
     let property: Property = |generator, bug| {
         let workload = generator.full_families();
-        let starts = std::panic::catch_unwind(|| replay(&workload, bug));
-        let starts = starts.map_err(|_| "deadlock")?;
+        let starts = Cluster::new(&workload, bug).try_run(&workload)?;
         let mut jobs: Vec<_> = starts.into_iter().zip(&workload.jobs).collect();
         jobs.sort_by_key(|(start, _)| *start);
 

@@ -34,10 +34,10 @@ impl Simulation {
 
         for number in 0..PROBES {
             let name = format!("probe-{number}");
-            let uid = self.create_plain_pod(&main_namespace(), &name, &name);
+            let uid = self.create_probe(&name, &name)?;
             self.pass(2 * SECOND)?;
             self.server.create_limit(&limit(&name), plain(1));
-            self.expect_prompt_grant(uid, "a new limit grants its waiters")?;
+            self.expect_prompt_grant(&uid, "a new limit grants its waiters")?;
             self.pass(7 * SECOND)?;
         }
 
@@ -50,17 +50,22 @@ impl Simulation {
         Ok(())
     }
 
+    /// Creates a pod. Without it, a probe would pass without checking anything.
+    fn create_probe(&mut self, name: &str, slots: &str) -> Result<Uid, Violation> {
+        self.create_plain_pod(&main_namespace(), name, slots)
+            .ok_or_else(|| Violation {
+                rule: "liveness in time",
+                what: format!("the probe {name} was not created"),
+                about: vec![name.to_owned()],
+            })
+    }
+
     /// The gate of a pod has to open within [`PROBED_WITHIN`].
-    fn expect_prompt_grant(
-        &mut self,
-        uid: Option<Uid>,
-        what: &'static str,
-    ) -> Result<(), Violation> {
-        let Some(uid) = uid else { return Ok(()) };
+    fn expect_prompt_grant(&mut self, uid: &Uid, what: &'static str) -> Result<(), Violation> {
         let from = self.now;
-        while self.server.is_gated(&uid) {
+        while self.server.is_gated(uid) {
             if self.now.saturating_sub(from) > PROBED_WITHIN {
-                return self.too_late(what, &uid);
+                return self.too_late(what, uid);
             }
             self.step()?;
         }
@@ -90,10 +95,8 @@ impl Simulation {
     /// Edits a limit continuously from its creation, like an autoscaler or two conflicting tools.
     fn edit_continuously(&mut self) -> Result<(), Violation> {
         let uids: Vec<Uid> = (0..WAITERS)
-            .filter_map(|number| {
-                self.create_plain_pod(&main_namespace(), &format!("crowd-{number}"), "crowd")
-            })
-            .collect();
+            .map(|number| self.create_probe(&format!("crowd-{number}"), "crowd"))
+            .collect::<Result<_, _>>()?;
         self.pass(3 * SECOND)?;
         let key = limit("crowd");
         self.server.create_limit(&key, plain(WAITERS));
@@ -133,7 +136,7 @@ impl Simulation {
         }
         self.reach("server: unavailable for minutes");
         self.pass(lasts)?;
-        let uid = self.create_plain_pod(&main_namespace(), name, name);
-        self.expect_prompt_grant(uid, "grants resume after an outage")
+        let uid = self.create_probe(name, name)?;
+        self.expect_prompt_grant(&uid, "grants resume after an outage")
     }
 }

@@ -65,6 +65,11 @@ impl Cluster {
     /// # Panics
     /// If jobs are deadlocked, or the ledger fails its audit.
     pub fn run(&mut self, workload: &Workload) -> Vec<u64> {
+        self.try_run(workload).unwrap()
+    }
+
+    /// Like [`Self::run`], but returns an error if a job never starts.
+    pub fn try_run(&mut self, workload: &Workload) -> Result<Vec<u64>, String> {
         let (origin, jobs) = (self.time, &workload.jobs);
         let arrivals = jobs.iter().enumerate();
         let arrivals = arrivals.map(|(index, job)| (origin + job.arrival, Event::Create(index)));
@@ -98,7 +103,7 @@ impl Cluster {
         }
         self.ledger.take_stats();
         let started = |(start, job): (Option<u64>, &Job)| {
-            start.unwrap_or_else(|| panic!("deadlock: {job:?} never started"))
+            start.ok_or_else(|| format!("deadlock: {job:?} never started"))
         };
         starts.into_iter().zip(jobs).map(started).collect()
     }
