@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 
 use super::Ledger;
 use super::timers::Timer;
-use crate::data::{Effect, LedgerBug, LimitKey, LimitState, Name, Span, Uid, Version, sum};
+use crate::data::{Effect, LedgerBug, LimitKey, LimitState, Name, Span, Units, Version, sum};
 use crate::limit::{ChildAction, FamilyTotals, Limit, StaleReason, Standing};
 use crate::messages::EventMessage;
 
@@ -26,45 +26,65 @@ impl Ledger {
         }
     }
 
-    /// Returns the totals to display in a family's status, or `None` if the limit is not a family.
-    pub(super) fn family_totals(&mut self, key: &LimitKey) -> Option<FamilyTotals> {
-        let limits = &self.context.limits;
+    /// Updates the cached totals that a family's status displays, or schedules that update if it is
+    /// not due. Returns the totals, or `None` if the limit is not a family.
+    pub(super) fn refresh_family_totals(&mut self, key: &LimitKey) -> Option<FamilyTotals> {
         let now = self.context.now.tick;
-        limits.family(key)?;
-        let family = limits.get(key)?;
-        if let Some((totals, expiry)) = family.cached_totals(now) {
+        self.context.limits.family(key)?;
+        if let Some((totals, expiry)) = self.context.limits.get(key)?.cached_totals(now) {
             self.work_queue.wake(expiry, Timer::Limit(key.clone()));
             return Some(totals);
         }
 
-        let is_own = |(worker, limit): &(&LimitKey, &Limit)| {
-            !limit.exists() || limits.may_be_worker_of(worker, key)
-        };
-        let workers = || limits.workers(key).filter(is_own);
-        let statuses = || workers().filter_map(|(_, worker)| worker.status());
-
-        // The family has the leases from before it became one.
-        let own = family.status()?;
-        let leases = statuses().chain([own]).flat_map(LimitState::entries);
-        let holders = leases.filter_map(|lease| self.requests.get(&lease.uid));
-        let holders = holders.filter(|holder| holder.held().len() > 1);
-        let holders: BTreeMap<&Uid, _> = holders.map(|it| (&it.view().uid, it)).collect();
-        let repeated = holders
-            .values()
-            .map(|it| it.slots_counted_twice(key, &self.context));
-        let repeated = sum(repeated);
-
-        let held = sum(statuses().map(LimitState::held).chain([own.held()]));
-        let taken = sum(statuses().filter_map(|it| it.taken).chain([own.held()]));
-        let members = workers().map(|(worker, _)| worker).chain([key]);
-        let waiting = members.map(|member| self.context.queues.waiting(member));
-        let totals = FamilyTotals {
-            held: held.saturating_sub(repeated),
-            taken: taken.saturating_sub(repeated),
-            waiting: waiting.fold(0, usize::saturating_add),
-        };
+        let totals = self.family_totals(key)?;
         self.context.limits.get_mut(key)?.record_totals(totals, now);
         Some(totals)
+    }
+
+    /// Returns the usage and the queue length of a family, including its workers.
+    fn family_totals(&self, key: &LimitKey) -> Option<FamilyTotals> {
+        let limits = &self.context.limits;
+        let queues = &self.context.queues;
+        // The family has the leases from before it became one.
+        let own = limits.get(key)?.status()?;
+        let mut statuses = vec![own];
+        let mut taken = own.held();
+        let mut waiting = queues.waiting(key);
+
+        for (worker, limit) in limits.workers(key) {
+            let is_unrelated = limit.exists() && !limits.may_be_worker_of(worker, key);
+            if is_unrelated {
+                continue;
+            }
+            waiting = waiting.saturating_add(queues.waiting(worker));
+            if let Some(status) = limit.status() {
+                taken = taken.saturating_add(status.taken.unwrap_or(0));
+                statuses.push(status);
+            }
+        }
+
+        let held = sum(statuses.iter().map(|status| status.held()));
+        let repeated = self.slots_counted_twice(key, &statuses);
+        Some(FamilyTotals {
+            held: held.saturating_sub(repeated),
+            taken: taken.saturating_sub(repeated),
+            waiting,
+        })
+    }
+
+    /// Returns the slots that appear in several of a family's statuses, but were granted once.
+    fn slots_counted_twice(&self, family: &LimitKey, statuses: &[&LimitState]) -> Units {
+        let mut holding_several = BTreeMap::new();
+        for lease in statuses.iter().flat_map(|status| status.entries()) {
+            if let Some(holder) = self.requests.get(&lease.uid)
+                && holder.held().len() > 1
+            {
+                holding_several.insert(&lease.uid, holder);
+            }
+        }
+        sum(holding_several
+            .values()
+            .map(|holder| holder.slots_counted_twice(family, &self.context)))
     }
 
     /// Creates missing limits for registered workers, and updates specs that have drifted from the
@@ -119,11 +139,18 @@ impl Ledger {
 
     /// Emits one event per generation about an override or pod label that matches no pod.
     fn emit_unmatched_setting(&mut self, key: &LimitKey) {
-        let limit = self.context.limits.get(key);
-        if let Some(warning) = limit.and_then(Limit::unreported_setting).map(str::to_owned)
-            && self.emit_for_limit(key, EventMessage::UnmatchedSetting(warning))
-            && let Some(limit) = self.context.limits.get_mut(key)
-        {
+        let Some(warning) = self
+            .context
+            .limits
+            .get(key)
+            .and_then(Limit::unreported_setting)
+        else {
+            return;
+        };
+        let message = EventMessage::UnmatchedSetting(warning.to_owned());
+        // An event that the rate limit drops is emitted by a later reconcile.
+        let was_emitted = self.emit_for_limit(key, message);
+        if was_emitted && let Some(limit) = self.context.limits.get_mut(key) {
             limit.mark_setting_reported();
         }
     }
@@ -147,7 +174,9 @@ impl Ledger {
         if let Some(limit) = self.context.limits.get_mut(key) {
             let was_idle = limit.idle_since().is_some();
             let action = limit.delete_if_idle(is_needed, idle_timeout, now);
-            if limit.idle_since().is_some() != was_idle
+            let is_idle = limit.idle_since().is_some();
+            // The family may be waiting for a worker that it can evict.
+            if is_idle != was_idle
                 && let Some((family, _)) = self.context.limits.parent_family(key)
             {
                 self.work_queue.write(&family);

@@ -22,9 +22,7 @@ use crate::data::{
     Amount, ClaimPhase, LedgerBug, LimitKey, Name, ReusePurpose, Tick, Uid, Units, sum,
 };
 use crate::limit::Limit;
-use crate::queue::{
-    Blocked, Context, FairShare, PooledClaim, RecallChoice, RecallRequester, Shortfall,
-};
+use crate::queue::{Blocked, FairShare, PooledClaim, RecallChoice, RecallRequester, Shortfall};
 
 /// What blocked requests need, per limit or per namespace share of a limit.
 type ShortfallTotals = BTreeMap<(LimitKey, Option<Name>), Need>;
@@ -106,7 +104,8 @@ impl Ledger {
                 recalled_at: now,
                 is_releasing: claim.phase != ClaimPhase::Granted || claim.release,
             };
-            if self.context.pooled.record(key, uid, claim) {
+            let became_recallable = self.context.pooled.record(key, uid, claim);
+            if became_recallable {
                 // Other requests may have been waiting since before this claim became recallable.
                 self.work_queue.pass(key);
             }
@@ -237,20 +236,37 @@ impl Ledger {
         };
 
         let priority = request.view().priority;
-        for shortfall in &head.shortfalls {
-            highest.entry(shortfall.limit.clone()).or_insert(priority);
+        let mut requesters = Vec::new();
+        for Shortfall {
+            limit, of_share, ..
+        } in &head.shortfalls
+        {
+            let even_share = self.context.even_share(limit);
+            let namespace = &shape.namespace;
+            let requester = RecallRequester {
+                client: shape.client.as_ref(),
+                priority,
+                is_outranked: *highest.entry(limit.clone()).or_insert(priority) > priority,
+                within: of_share.then_some(namespace),
+                fair_share: even_share.map(|even| FairShare { namespace, even }),
+            };
+            requesters.push((limit, requester));
         }
 
-        let requester_for = |shortfall: &Shortfall, context: &Context| RecallRequester {
-            client: shape.client.as_ref(),
-            priority,
-            is_outranked: highest.get(&shortfall.limit) > Some(&priority),
-            within: shortfall.of_share.then_some(&shape.namespace),
-            fair_share: context.even_share(&shortfall.limit).map(|even| FairShare {
-                namespace: &shape.namespace,
-                even,
-            }),
-        };
+        // If any limit would stay full, slots recalled from the others would sit idle.
+        let fits_after_recall = requesters.iter().all(|(key, requester)| {
+            let requested = shape.demand.get(*key).map_or(0, |amount| amount.units());
+            self.free_after_recall(key, *requester) >= requested
+        });
+        // A client cannot recall its own claims. If fair sharing puts its order first, the requests
+        // behind it can only proceed by recalling for it too.
+        let has_fair_rate = requesters
+            .iter()
+            .any(|(_, requester)| requester.fair_share.is_some());
+        let blocks_those_behind = shape.client.is_some() && (head.is_pinned || has_fair_rate);
+        if !fits_after_recall && !blocks_those_behind {
+            return;
+        }
 
         // A client that reuses claims gets slots for one acquisition at a time, which spreads slots
         // evenly.
@@ -259,55 +275,40 @@ impl Ledger {
             None => queues.length(head.shape).min(RECALLS_PER_PASS_MAX),
         };
         let count = Units::try_from(count).unwrap_or(1);
-        let units = |key: &LimitKey| shape.demand.get(key).map_or(0, |amount| amount.units());
 
-        // If any limit would stay full, slots recalled from the others would sit idle.
-        let is_recallable = |shortfall: &Shortfall| {
-            let key = &shortfall.limit;
-            let requester = requester_for(shortfall, &self.context);
-            let recallable = self.context.pooled.recallable_units(key, requester);
-            // Allotments may leave the limit no rate at which its level could drain.
-            let unrefilled = match self.context.limits.get(key) {
-                Some(limit) if !shortfall.of_share => limit.unrefilled(self.context.now.tick),
-                _ => 0,
-            };
-            sum([self.soon_free(key, requester), recallable, unrefilled].into_iter()) >= units(key)
-        };
-
-        let is_recallable = head.shortfalls.iter().all(is_recallable);
-        // A client cannot recall its own claims. If fair sharing puts its order first, the requests
-        // behind it can only proceed by recalling for it too.
-        let is_fair_rate = |it: &Shortfall| self.context.even_share(&it.limit).is_some();
-        let goes_first = head.is_pinned || head.shortfalls.iter().any(is_fair_rate);
-        if !(is_recallable || goes_first && shape.client.is_some()) {
-            return;
-        }
-
-        for shortfall in &head.shortfalls {
-            let key = &shortfall.limit;
-            let all = needed.entry((
-                key.clone(),
-                shortfall.of_share.then(|| shape.namespace.clone()),
-            ));
-            let all = all.or_default();
+        for (key, requester) in requesters {
+            let need = needed
+                .entry((key.clone(), requester.within.cloned()))
+                .or_default();
             if let Some(amount) = shape.demand.get(key) {
-                all.add(*amount, count);
+                need.add(*amount, count);
             }
-            if is_recallable {
-                let requester = requester_for(shortfall, &self.context);
-                self.recall_units(key, *all, requester);
+            if fits_after_recall {
+                self.recall_units(key, *need, requester);
                 self.recall_yielding(key, requester);
             }
         }
     }
 
+    /// Returns the units that the requester could get by recalling every claim that it may.
+    fn free_after_recall(&self, key: &LimitKey, requester: RecallRequester<'_>) -> Units {
+        let recallable = self.context.pooled.recallable_units(key, requester);
+        // Allotments may leave the limit no rate at which its level could drain.
+        let unrefilled = match self.context.limits.get(key) {
+            Some(limit) if requester.within.is_none() => limit.unrefilled(self.context.now.tick),
+            _ => 0,
+        };
+        sum([self.soon_free(key, requester), recallable, unrefilled].into_iter())
+    }
+
     /// Returns the units that are free for the requester or are about to be released.
     fn soon_free(&self, key: &LimitKey, requester: RecallRequester<'_>) -> Units {
         let now = self.context.now.tick;
-        let free = self.context.limits.get(key).map_or(0, |limit| {
-            let free = limit.free(now);
-            requester.within.map_or(free, |it| limit.share_left(it))
-        });
+        let free = match (self.context.limits.get(key), requester.within) {
+            (Some(limit), Some(namespace)) => limit.share_left(namespace),
+            (Some(limit), None) => limit.free(now),
+            (None, _) => 0,
+        };
         free.saturating_add(self.context.pooled.pending_units(key, requester, now))
     }
 
@@ -317,36 +318,39 @@ impl Ledger {
     /// the same slots in turn, whereas each further recall wastes refill until the slots are
     /// allotted again.
     fn is_soon_free(&self, key: &LimitKey, need: Need, requester: RecallRequester<'_>) -> bool {
-        let now = self.context.now.tick;
-        let is_refilled = |limit: &Limit| {
-            let releasing = self.context.pooled.pending_units(key, requester, now);
-            let concurrent = need.held.saturating_add(need.largest_take);
-            let at = limit.free_at(need.total);
-            at.is_some_and(|at| at <= now.after(ALLOTMENT_RECALL_DELAY))
-                || limit.refills_in_turn(
-                    concurrent,
-                    need.total,
-                    releasing,
-                    ALLOTMENT_RECALL_DELAY,
-                    now,
-                )
+        if self.soon_free(key, requester) >= need.total {
+            return true;
+        }
+        // A refill does not enlarge a namespace's share.
+        let (Some(limit), None) = (self.context.limits.get(key), requester.within) else {
+            return false;
         };
-        let limit = self.context.limits.get(key);
-        self.soon_free(key, requester) >= need.total
-            || requester.within.is_none() && limit.is_some_and(is_refilled)
+
+        let now = self.context.now.tick;
+        let delay = ALLOTMENT_RECALL_DELAY;
+        let refills_all = limit
+            .free_at(need.total)
+            .is_some_and(|at| at <= now.after(delay));
+        let releasing = self.context.pooled.pending_units(key, requester, now);
+        let concurrent = need.held.saturating_add(need.largest_take);
+        refills_all || limit.refills_in_turn(concurrent, need.total, releasing, delay, now)
     }
 
     /// Recalls claims until the needed units of a limit are free or about to be released.
     fn recall_units(&mut self, key: &LimitKey, need: Need, requester: RecallRequester<'_>) {
         let now = self.context.now.tick;
         while !self.is_soon_free(key, need, requester) {
-            let limit = self.context.limits.get(key);
             let pooled = &self.context.pooled;
-            let shared = |it: &Limit| it.shared_after(pooled.pending_units(key, requester, now));
-            let fits_after_refill =
-                requester.fair_share.is_some() && limit.map_or(0, shared) >= need.largest;
+            let releasing = pooled.pending_units(key, requester, now);
+            let shared = self
+                .context
+                .limits
+                .get(key)
+                .map_or(0, |limit| limit.shared_after(releasing));
+            let fits_after_refill = requester.fair_share.is_some() && shared >= need.largest;
             let choice = pooled.choose(key, requester, fits_after_refill, now);
-            if !self.apply_choice(key, choice, requester.client.is_some()) {
+            let was_recalled = self.apply_choice(key, choice, requester.client.is_some());
+            if !was_recalled {
                 return;
             }
         }
@@ -370,8 +374,8 @@ impl Ledger {
             }
             RecallChoice::Claim(uid) => uid,
         };
-        let held = self.requests.get(&uid).map(|it| it.held().clone());
-        let mut held = held.unwrap_or_default();
+        let claim = self.requests.get(&uid);
+        let mut held = claim.map(|claim| claim.held().clone()).unwrap_or_default();
 
         // The claim has a lease on this limit, so `held` should already contain the key. Inserting
         // it guarantees that the caller's loop terminates.

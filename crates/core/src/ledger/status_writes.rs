@@ -12,7 +12,9 @@ impl Ledger {
             return;
         };
         let workers = self.desired_workers(key);
-        let totals = workers.as_ref().and_then(|_| self.family_totals(key));
+        let totals = workers
+            .as_ref()
+            .and_then(|_| self.refresh_family_totals(key));
         let context = WriteContext {
             now: self.context.now,
             latest: self.context.latest,
