@@ -79,6 +79,7 @@ This is shorthand for `sluice run --lock NAME`.
 {ENVIRONMENT}
 
 {}", exit::HELP))]
+#[command(mut_arg("worker", |option| option.hide(true)))]
 pub(in crate::cli) struct LockArguments {
     /// Lock to acquire, such as deploy-db, or schema:shared for a shared lock. With --create, any
     /// text.

@@ -46,6 +46,7 @@ Examples:
   sluice set slots matlab 8
   sluice set slots build:worker-1 4    # one worker of a per-worker limit
   sluice set slots matlab 0 -n team    # stop granting; holders keep their slots")]
+#[command(mut_arg("lock", |option| option.hide(true)))]
 struct SetSlotsArgs {
     #[command(flatten)]
     named: TargetArgs,

@@ -4,6 +4,7 @@
 //! the startup time of other commands. Also tested in `tests/it/cli/help.rs`.
 
 mod reflow;
+mod short;
 pub(super) mod suggestions;
 
 use std::fmt::Write as _;
@@ -53,7 +54,10 @@ pub(super) fn lay_out(root: Command, width: usize) -> Command {
         "{{about-with-newline}}\n{{usage-heading}} {{usage}}\n\n{groups}\
          {header}Options:{header:#}\n{{options}}{{after-help}}"
     );
-    fit(root.help_template(template), width)
+    fit(
+        root.help_template(template).mut_subcommands(short::shorten),
+        width,
+    )
 }
 
 /// Renders the list of commands. clap cannot put subcommands under several headings.
@@ -85,6 +89,10 @@ fn fit(mut command: Command, width: usize) -> Command {
     if let Some(text) = command.get_after_help() {
         let text = reflow::after_help(&text.to_string(), width);
         command = command.after_help(text);
+    }
+    if let Some(text) = command.get_after_long_help() {
+        let text = reflow::after_help(&text.to_string(), width);
+        command = command.after_long_help(text);
     }
     command
         .term_width(width)

@@ -54,6 +54,37 @@ fn help_fits_the_terminal() {
 }
 
 #[test]
+fn short_help_fits_a_screen_and_long_help_has_the_rest() {
+    // Only the chart starts the controller.
+    for command in documented_commands()
+        .iter()
+        .filter(|it| *it != "controller")
+    {
+        let help = run(&format!("{command} -h"), 100).stdout;
+        assert!(help.lines().count() <= 50, "{help}");
+    }
+    for text in ["--grace", "Ctrl-Z", "Use 0 to try once"] {
+        assert!(!run("run -h", 100).stdout.contains(text), "{text}");
+        assert!(run("run --help", 100).stdout.contains(text), "{text}");
+    }
+}
+
+#[test]
+fn options_that_do_not_apply_are_hidden_but_accepted() {
+    for (command, option, value) in [
+        ("lock", "--worker", "a"),
+        ("set slots", "--lock", ""),
+        ("set names", "--lock", ""),
+    ] {
+        let line = format!("{command} {option} {value} --help");
+        assert!(
+            !run(&line, 100).expect_success(&line).contains(option),
+            "{line}"
+        );
+    }
+}
+
+#[test]
 fn hidden_commands_are_not_offered() {
     assert_snapshot!("scale", run("scale gpu", 80));
 

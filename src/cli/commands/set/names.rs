@@ -28,6 +28,7 @@ name, wait for its holder to finish, and then replace the name.
 
 If you add names to a limit that is in use, nothing is granted until its current holders have
 finished, because they may be using any name. A limit with names cannot become a plain limit again.")]
+#[command(mut_arg("lock", |option| option.hide(true)))]
 pub(super) struct Arguments {
     #[command(flatten)]
     named: TargetArgs,
