@@ -104,7 +104,7 @@ fn startup_schema() -> JSONSchemaProps {
     };
 
     let description = "Seconds after its grant at which a pod that is not Ready releases its slots. The pod is not \
-        stopped. A change of leader restarts the timeout.";
+        stopped.";
     let timeout = JSONSchemaProps {
         default: Some(JSON(DEFAULT_STARTUP_TIMEOUT_SECONDS.into())),
         ..seconds_schema(description, 1)
