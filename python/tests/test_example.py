@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import inspect
+import re
 import runpy
 import tomllib
 from collections.abc import Callable
@@ -23,9 +24,9 @@ def test_tour_example_runs(capsys: pytest.CaptureFixture[str]) -> None:
     assert lines[3:] == ["HELLO 3 deployed for 42 elected done", "later"]
 
 
-def run_recipe(heading: str, **names: object) -> None:
-    """Runs the Python block under a heading of docs/recipes.md, with these global names."""
-    page = (Path(__file__).parents[2] / "docs/recipes.md").read_text()
+def run_recipe(heading: str, guide: str = "recipes", **names: object) -> None:
+    """Runs the Python block under a heading of a guide, with these global names."""
+    page = (Path(__file__).parents[2] / f"docs/{guide}.md").read_text()
     section = page.split(f"\n## {heading}\n")[1].split("\n## ")[0]
     exec(section.split("```python\n")[1].split("```")[0], names)
 
@@ -51,19 +52,33 @@ def test_recipe_for_skipping_a_run(backend: Backend, client: sluice.Client, caps
         pass
 
 
+@pytest.mark.parametrize("guide", ["python", "locks"])
+def test_guide_prints_what_its_comments_state(
+    backend: Backend, client: sluice.Client, capsys: pytest.CaptureFixture[str], guide: str
+) -> None:
+    # The last section has excerpts from applications.
+    page = (Path(__file__).parents[2] / f"docs/{guide}.md").read_text().split("\n## Task queues")[0]
+    limits = {key: int(slots) for key, slots in re.findall(r"^sluice create (\w+) --slots (\d+)", page, re.M)}
+    backend.create(limits, tuple(re.findall(r"(?:sluice create lock/|kind: Lock\nmetadata: {name: )(\w+)", page)))
+    program = "\n".join(re.findall(r"```python\n(.*?)```", page, re.S))
+    exec(program, {})
+    expected = re.findall(r"print\(.*  # (.*)", program)
+    assert expected
+    assert capsys.readouterr().out.splitlines() == expected
+
+
 def test_recipe_for_a_lock_per_partition(backend: Backend, client: sluice.Client) -> None:
     backend.create({})
     other = backend.client()
     loaded = []
 
-    def load_partition(day: str) -> None:
-        assert not other.lock(f"orders/{day}", create=True).acquire(blocking=False)
+    def load_partition(message: str) -> None:
+        assert not other.lock("orders/2026-03-01", create=True).acquire(blocking=False)
         with other.lock("orders/2026-03-02", create=True, timeout=TIMEOUT):
-            loaded.append(day)
+            loaded.append(message)
 
-    heading = "Lock a branch, table or partition by name"
-    run_recipe(heading, sluice=sluice, day="2026-03-01", load_partition=load_partition)
-    assert loaded == ["2026-03-01"]
+    run_recipe("Lock a branch, table or partition by name", "locks", sluice=sluice, print=load_partition)
+    assert loaded == ["loading"]
 
 
 def test_recipe_for_a_laptop(monkeypatch: pytest.MonkeyPatch) -> None:

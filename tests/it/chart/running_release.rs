@@ -50,7 +50,7 @@ impl RunningRelease {
     }
 
     /// Installs a release that serves `count` listed namespaces. `before` runs before the install.
-    pub(super) async fn for_namespaces(count: usize, before: impl AsyncFnOnce(&Fixture)) -> Self {
+    pub(crate) async fn for_namespaces(count: usize, before: impl AsyncFnOnce(&Fixture)) -> Self {
         let (audit, plane, nodes) = start_cluster().await;
         let helm = Helm::on(&plane).await;
         // The fixture installs the CRDs, as an administrator does for users who can only install into some namespaces.

@@ -11,9 +11,7 @@ const EXAMPLE: &str = "hold-7xk2p";
 async fn examples_work_as_documented() {
     let fixture = Fixture::new("cli-holds-page").await;
     let shell = Shell::open(fixture.plane(), fixture.namespace()).await;
-    let mut lines = commands(PAGE);
-    lines.retain(|it| !it.contains("$PIPELINE"));
-    let [create, hold, holders, extend, release, create_lock] = lines.try_into().unwrap();
+    let [create, hold, holders, extend, release] = commands(PAGE).try_into().unwrap();
 
     shell.run(&create).await;
     let printed = shell.run(&hold).await;
@@ -36,9 +34,8 @@ async fn examples_work_as_documented() {
     fixture.wait_for_holders("staging", []).await;
 
     // Each job of the pipeline is a separate shell.
-    shell.install("deploy", "echo $SLUICE_LOCK_TOKENS");
-    shell.run(&create_lock).await;
-    let page = read_page(PAGE);
+    shell.run("sluice create lock/production").await;
+    let page = read_page("docs/locks.md");
     let mut blocks = page.blocks("sh");
     let pipeline = blocks.find(|it| it.contains("$PIPELINE")).unwrap();
     let [first, second, last] = pipeline
@@ -51,7 +48,7 @@ async fn examples_work_as_documented() {
     fixture
         .wait_for_lock_holders("production", ["ci-4711"])
         .await;
-    assert!(job(second).await.starts_with("production="));
+    assert!(job(second).await.contains(" token production="));
     assert_ends_in_hours(&fixture, "ci-4711", 1).await;
     job(last).await;
     fixture.wait_for_lock_holders("production", []).await;

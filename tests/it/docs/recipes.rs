@@ -13,15 +13,13 @@ use self::reader::{PAGE, Reader, Recipe};
 use crate::support::{Fixture, read_repository_file};
 
 /// The headings of the recipes that have a dedicated test.
-const DEDICATED: [&str; 12] = [
-    deployments::CI,
+const DEDICATED: [&str; 10] = [
     deployments::FREEZE,
     schedules::MAXIMUM,
     schedules::NIGHT,
     schedules::NOTIFY,
     schedules::ONE_WAITING,
     pods::TENANTS,
-    locks::BRANCH,
     locks::MIGRATE,
     locks::SKIP,
     pods::PACE,
@@ -62,7 +60,11 @@ async fn remaining_recipes_work_as_documented() {
     let headings = page.lines().filter_map(|it| it.strip_prefix("## "));
     let remaining = headings.filter(|it| !DEDICATED.contains(it) && !ON_REAL_NODES.contains(it));
     let mut checked = 0;
-    for line in remaining.flat_map(|it| Recipe::named(it).lines()) {
+    let mut lines: Vec<String> = remaining.flat_map(|it| Recipe::named(it).lines()).collect();
+    // The last recipe removes the default kubeconfig.
+    let last = lines.pop().unwrap();
+    lines.extend(Recipe::on_page("docs/runbook.md", "A lock is stuck").lines());
+    for line in lines.into_iter().chain([last]) {
         if line.starts_with("sluice holders") || line.starts_with("sluice release") {
             fixture.pod(REPORT).locks(locks).create().await;
             fixture.wait_for_running(REPORT).await;

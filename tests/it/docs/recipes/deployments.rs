@@ -4,14 +4,14 @@ use super::reader::{Reader, Recipe};
 use crate::cli::hold::assert_ends_in_hours;
 use crate::support::Fixture;
 
-pub(super) const CI: &str = "Lock a deployment in GitHub Actions or GitLab CI";
+const CI: &str = "Lock a deployment in GitHub Actions or GitLab CI";
 pub(super) const FREEZE: &str = "Freeze deployments";
 
 /// Creates the lock, and returns the scripts of the GitHub and the GitLab job, with the environment
 /// that their runners would set. Both jobs have only the claimer role.
 async fn set_up_jobs(reader: &Reader<'_>) -> [String; 2] {
     reader.install_blocking("deploy");
-    let recipe = Recipe::named(CI);
+    let recipe = Recipe::on_page("docs/locks.md", CI);
     let [create] = recipe.commands();
     reader.run(&create).await;
     let kubeconfig = reader.claimer("ci").await;

@@ -7,7 +7,7 @@ use super::reader::{Reader, Recipe};
 use crate::support::{Fixture, read_repository_file};
 
 pub(super) const SKIP: &str = "Skip a run while the previous one is running";
-pub(super) const BRANCH: &str = "Lock a branch, table or partition by name";
+const BRANCH: &str = "Lock a branch, table or partition by name";
 pub(super) const MIGRATE: &str = "Migrate a database from one replica at a time";
 
 #[tokio::test]
@@ -41,7 +41,11 @@ async fn each_branch_has_a_lock_that_needs_the_documented_permission() {
     let fixture = Fixture::new("cli-recipe-branch").await;
     let reader = Reader::open(&fixture).await;
     reader.install_blocking("deploy-preview");
-    let [deploy, role, binding] = Recipe::named(BRANCH).commands();
+    let [deploy, role, binding] = Recipe::on_page("docs/locks.md", BRANCH).commands();
+    let deploy = deploy.replace(
+        "feature/ABC_12 -- echo deploying",
+        "$BRANCH -- deploy-preview",
+    );
     let kubeconfig = reader.claimer("ci").await;
     let [feature, main] = ["feature/ABC_12", "main"]
         .map(|branch| format!("export KUBECONFIG='{kubeconfig}' BRANCH={branch}\n{deploy}"));

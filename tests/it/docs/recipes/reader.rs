@@ -22,7 +22,11 @@ pub(super) struct Recipe(Markdown);
 
 impl Recipe {
     pub(super) fn named(heading: &str) -> Self {
-        Self(read_page(PAGE).section(heading))
+        Self::on_page(PAGE, heading)
+    }
+
+    pub(super) fn on_page(page: &str, heading: &str) -> Self {
+        Self(read_page(page).section(heading))
     }
 
     /// Returns the code blocks in this language.
