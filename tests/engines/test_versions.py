@@ -3,7 +3,9 @@
 from pathlib import Path
 
 import pytest
-from manual import PAGE
+from manual import REPOSITORY
+
+PAGE = (REPOSITORY / "docs/install.md").read_text()
 
 
 @pytest.mark.parametrize("tool", ["airflow", "dagster", "prefect"])
