@@ -73,7 +73,7 @@ controller:
   reuseClaims: true
   # -- Maximum number of waiting pods and claims per namespace that the controller tracks in memory. A request for
   # several limits counts once per limit. Further requests get a TooManyRequests event and wait until others leave the
-  # queue. The total across namespaces depends on the memory limit below: about 54,000 pods with 256 Mi.
+  # queue. The total across namespaces depends on the memory limit below; see "Sizing" in docs/production.md.
   maxRequestsPerNamespace: 25000
   # -- Port of the liveness and readiness probes.
   healthPort: 8080
