@@ -73,7 +73,7 @@ spec:
     - jsonPath: .spec.slots
       name: Slots
       type: integer
-    - jsonPath: .status['taken','inUse']
+    - jsonPath: .status.taken
       name: In-Use
       type: integer
     - jsonPath: .status.waiting
@@ -399,8 +399,7 @@ spec:
                   timeoutSeconds:
                     default: 600
                     description: Seconds after its grant at which a pod that is not
-                      Ready releases its slots. The pod is not stopped. A change of
-                      leader restarts the timeout.
+                      Ready releases its slots. The pod is not stopped.
                     format: int32
                     maximum: 86400
                     minimum: 1
@@ -873,7 +872,7 @@ spec:
                 type: integer
               taken:
                 description: Number of slots that were held or not yet refilled when
-                  this status was written. Set only for a limit with `decay`. Displayed
+                  this status was written. Without `decay`, it equals `inUse`. Displayed
                   by `kubectl get`.
                 format: int32
                 minimum: 0
@@ -924,8 +923,6 @@ spec:
             - message: a slot name must appear only once in leases
               rule: 'self.schema < 3 || self.leases.transformMapEntry(i, l, has(l.slotNames),
                 l.slotNames.transformMapEntry(j, n, {n: i})).size() >= 0'
-        required:
-        - spec
         title: ConcurrencyLimit
         type: object
         x-kubernetes-validations:
@@ -1474,8 +1471,6 @@ spec:
                 && self.adopted == oldSelf.adopted)
             - message: status.leader may change only with a higher status.epoch
               rule: self.leader == oldSelf.leader || self.epoch != oldSelf.epoch
-        required:
-        - spec
         title: Lock
         type: object
         x-kubernetes-validations:
@@ -3259,9 +3254,9 @@ spec:
       'label sluice.dev/session: ' + strings.quote(variables.label.value().size() > 64 ? variables.label.value().substring(0, 64) + '...' : variables.label.value()) + (variables.label.value().find('[^ -~]') == '' ? '' : ' (contains an invisible or non-ASCII character)')
       + ' does not match spec.session ' + strings.quote(object.spec.?session.orValue('')) + '; set both to the same value'
 ---
-# Warns when an annotation is added to an existing pod or changed, and cannot make that pod wait. The "guard" policy denies
-# these edits, so this policy concerns users with the "bypass" verb, such as cluster administrators. It does not match
-# pods/status, which kubelets update constantly.
+# Warns when an annotation is added to an existing pod or changed, and cannot make that pod wait, and when one write removes our
+# gate together with another. The "guard" policy denies these edits, so this policy concerns users with the "bypass" verb, such as
+# cluster administrators. It does not match pods/status, which kubelets update constantly.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -3289,7 +3284,8 @@ spec:
       has(object.metadata.annotations) && object.metadata.annotations.exists(k, k.startsWith('sluice'))
       && !(request.userInfo.username in ['system:serviceaccount:sluice-system:sluice', 'system:serviceaccount:sluice-system:sluice-cleanup'])
       && !(request.namespace in ['kube-system'])
-      && object.metadata.annotations != oldObject.metadata.?annotations.orValue({})
+      && (object.metadata.annotations != oldObject.metadata.?annotations.orValue({})
+        || oldObject.spec.?schedulingGates.orValue([]).size() > 1)
   variables:
   - name: before
     expression: oldObject.metadata.?annotations.orValue({})
@@ -3313,12 +3309,22 @@ spec:
       || !['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].exists(k, k in object.metadata.annotations) ? ''
       : '. To count this pod now instead of at the next sweep, run: kubectl label pod ' + request.name
         + ' -n ' + request.namespace + ' sluice.dev/managed=true --overwrite'
+  - name: removedGates
+    expression: >-
+      oldObject.spec.?schedulingGates.orValue([]).map(g, g.name)
+        .filter(name, !object.spec.?schedulingGates.orValue([]).exists(g, g.name == name))
   # The denial of the "guard" policy already gives the cause to other users.
   - name: isDenied
     expression: >-
       variables.changed.exists(k, k.startsWith('sluice.dev/')) && !(request.userInfo.username == 'system:serviceaccount:sluice-system:sluice-cleanup'
         || authorizer.group('sluice.dev').resource('concurrencylimits').check('bypass').allowed())
   validations:
+  - expression: >-
+      variables.removedGates.size() < 2 || !('sluice.dev/slots' in variables.removedGates) || !(request.userInfo.username == 'system:serviceaccount:sluice-system:sluice-cleanup'
+        || authorizer.group('sluice.dev').resource('concurrencylimits').check('bypass').allowed())
+    message: >-
+      this write also removed the scheduling gate sluice.dev/slots, so the pod starts without its slots and can exceed the limit;
+      to remove only your own gates, apply the manifest with "schedulingGates: []"
   - expression: variables.late.size() == 0 || variables.isDenied
     messageExpression: >-
       'annotation ' + variables.late[0] + ('sluice.dev/granted' in variables.before
@@ -4334,19 +4340,48 @@ spec:
           && !(o.kind == 'CronJob' && o.apiVersion.startsWith('batch/')))))
   - name: isStatus
     expression: request.?subResource.orValue('') == 'status'
-  - name: edited
+  - name: labels
+    expression: object.metadata.?labels.orValue({})
+  - name: oldLabels
+    expression: oldObject.metadata.?labels.orValue({})
+  - name: podLabels
+    expression: object.spec.template.?metadata.?labels.orValue({})
+  - name: oldPodLabels
+    expression: oldObject.spec.template.?metadata.?labels.orValue({})
+  - name: keepsRequest
     expression: >-
-      object.metadata.?labels.orValue({}) != oldObject.metadata.?labels.orValue({})
-      || object.spec.template.?metadata.?labels.orValue({}) != oldObject.spec.template.?metadata.?labels.orValue({})
-      || ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/if-missing'].exists(k,
-           variables.annotations[?k] != variables.oldAnnotations[?k])
+      ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/if-missing'].all(k, variables.annotations[?k] == variables.oldAnnotations[?k])
+  - name: keepsGrant
+    expression: variables.annotations[?'sluice.dev/granted'] == variables.oldAnnotations[?'sluice.dev/granted']
+  - name: keepsAttempt
+    expression: variables.annotations[?'sluice.dev/attempt'] == variables.oldAnnotations[?'sluice.dev/attempt']
+  - name: edited
+    expression: variables.labels != variables.oldLabels || variables.podLabels != variables.oldPodLabels || !variables.keepsRequest
+  # Whether the write at most adds labels, none of which is ours.
+  - name: onlyAddsLabels
+    expression: >-
+      variables.keepsRequest
+      && variables.oldLabels.all(k, variables.labels[?k] == variables.oldLabels[?k])
+      && variables.oldPodLabels.all(k, variables.podLabels[?k] == variables.oldPodLabels[?k])
+      && variables.labels.all(k, !k.startsWith('sluice.dev/') || k in variables.oldLabels)
   - name: oldAttempt
     expression: variables.oldAnnotations[?'sluice.dev/attempt'].orValue('0')
+  - name: canRaise
+    expression: variables.oldAttempt.matches('^[0-9]{1,9}$')
   # Whether the attempt rose by one, as the "job-attempt" policy does on every edit.
   - name: raised
     expression: >-
-      variables.oldAttempt.matches('^[0-9]{1,9}$')
-      && variables.annotations[?'sluice.dev/attempt'].orValue('0') == string(int(variables.oldAttempt) + 1)
+      variables.canRaise && variables.annotations[?'sluice.dev/attempt'].orValue('0') == string(int(variables.oldAttempt) + 1)
+  - name: raisedForEdit
+    expression: variables.waited && variables.edited && variables.raised && !variables.isStatus
+  - name: setsGrant
+    expression: "'sluice.dev/granted' in variables.annotations && !variables.keepsGrant"
+  # An adopted Job has no grant record, so its annotations define what it holds.
+  - name: wasAdopted
+    expression: "!variables.waited && !('sluice.dev/granted' in variables.oldAnnotations)"
+  # The controller resumes a timed-out Job with parallelism 0, so that it fails without creating a pod.
+  - name: isBeingFailed
+    expression: variables.oldAttempt == 'timed-out' && oldObject.spec.?parallelism.orValue(1) == 0
   - name: bypasses
     expression: >-
       (request.userInfo.username == 'system:serviceaccount:sluice-system:sluice-cleanup'
@@ -4355,32 +4390,21 @@ spec:
   # An exported manifest contains its original's grant record, so "bypass" is no exemption. A controller that runs under
   # another user name is recognised by its field manager. Ansible, Terraform and Velero send none.
   - expression: >-
-      !('sluice.dev/granted' in variables.annotations)
-      || variables.annotations[?'sluice.dev/granted'] == variables.oldAnnotations[?'sluice.dev/granted']
-      || request.?options.?fieldManager.orValue('') == 'sluice' || !variables.bypasses
+      !variables.setsGrant || request.?options.?fieldManager.orValue('') == 'sluice' || !variables.bypasses
     message: >-
       a manifest cannot set the annotation sluice.dev/granted, which records the slots of another Job; remove
       sluice.dev/granted and sluice.dev/attempt from the exported manifest
     reason: Forbidden
   - expression: >-
-      variables.annotations[?'sluice.dev/granted'] == variables.oldAnnotations[?'sluice.dev/granted']
-      && (variables.annotations[?'sluice.dev/attempt'] == variables.oldAnnotations[?'sluice.dev/attempt']
-        || variables.waited && variables.edited && variables.raised && !variables.isStatus)
-      || variables.bypasses
+      (variables.keepsGrant && (variables.keepsAttempt || variables.raisedForEdit)) || variables.bypasses
     message: >-
       only the Sluice controller may change the annotations sluice.dev/granted and sluice.dev/attempt of a Job
     reason: Forbidden
   - expression: >-
-      object.metadata.?labels[?'sluice.dev/managed'].orValue('') == oldObject.metadata.?labels[?'sluice.dev/managed'].orValue('')
-      || variables.bypasses
+      variables.labels[?'sluice.dev/managed'].orValue('') == variables.oldLabels[?'sluice.dev/managed'].orValue('') || variables.bypasses
     message: only the Sluice controller may change the label sluice.dev/managed of a Job that requests slots
     reason: Forbidden
-  # An adopted Job has no grant record, so its annotations define what it holds.
-  - expression: >-
-      variables.waited || 'sluice.dev/granted' in variables.oldAnnotations || !variables.edited
-      || ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/if-missing'].all(k,
-           variables.annotations[?k] == variables.oldAnnotations[?k])
-      || variables.bypasses
+  - expression: "!variables.wasAdopted || variables.keepsRequest || variables.bypasses"
     message: the request of a Job cannot change while the Job is running; create a new Job
     reason: Forbidden
   - expression: "!variables.waited || object.spec.?suspend.orValue(false) || variables.bypasses"
@@ -4401,22 +4425,13 @@ spec:
     reason: Forbidden
   # As in the "guard" policy, adding a label does not require raising the attempt.
   - expression: >-
-      !variables.waited || !variables.edited || variables.raised || variables.bypasses
-      || oldObject.metadata.?labels.orValue({}).all(k, object.metadata.?labels[?k] == oldObject.metadata.?labels[?k])
-         && oldObject.spec.template.?metadata.?labels.orValue({}).all(k,
-              object.spec.template.?metadata.?labels[?k] == oldObject.spec.template.?metadata.?labels[?k])
-         && object.metadata.?labels.orValue({}).all(k, !k.startsWith('sluice.dev/') || k in oldObject.metadata.?labels.orValue({}))
-         && ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/if-missing'].all(k,
-              variables.annotations[?k] == variables.oldAnnotations[?k])
-      || !variables.oldAttempt.matches('^[0-9]{1,9}$')
+      !variables.waited || !variables.edited || variables.raised || !variables.canRaise || variables.onlyAddsLabels
+      || variables.bypasses
     message: >-
       an edit to the request or labels of a waiting Job must raise its annotation sluice.dev/attempt by one. The
       "job-attempt" policy normally does this, but this edit was made by a later webhook or through jobs/status
     reason: Forbidden
-  # The controller resumes a timed-out Job with parallelism 0, so that it fails without creating a pod.
-  - expression: >-
-      variables.oldAttempt != 'timed-out' || oldObject.spec.?parallelism.orValue(1) != 0
-      || object.spec.?parallelism.orValue(1) == 0 || variables.bypasses
+  - expression: "!variables.isBeingFailed || object.spec.?parallelism.orValue(1) == 0 || variables.bypasses"
     message: this Job timed out waiting for slots and is being failed; create a new Job
     reason: Forbidden
 ---

@@ -19,7 +19,7 @@ spec:
     - jsonPath: .spec.slots
       name: Slots
       type: integer
-    - jsonPath: .status['taken','inUse']
+    - jsonPath: .status.taken
       name: In-Use
       type: integer
     - jsonPath: .status.waiting
@@ -268,7 +268,7 @@ spec:
                 properties:
                   timeoutSeconds:
                     default: 600
-                    description: Seconds after its grant at which a pod that is not Ready releases its slots. The pod is not stopped. A change of leader restarts the timeout.
+                    description: Seconds after its grant at which a pod that is not Ready releases its slots. The pod is not stopped.
                     format: int32
                     maximum: 86400.0
                     minimum: 1.0
@@ -653,7 +653,7 @@ spec:
                 nullable: true
                 type: integer
               taken:
-                description: Number of slots that were held or not yet refilled when this status was written. Set only for a limit with `decay`. Displayed by `kubectl get`.
+                description: Number of slots that were held or not yet refilled when this status was written. Without `decay`, it equals `inUse`. Displayed by `kubectl get`.
                 format: int32
                 minimum: 0.0
                 nullable: true
@@ -694,8 +694,6 @@ spec:
               rule: self.leader == oldSelf.leader || self.epoch != oldSelf.epoch
             - message: a slot name must appear only once in leases
               rule: 'self.schema < 3 || self.leases.transformMapEntry(i, l, has(l.slotNames), l.slotNames.transformMapEntry(j, n, {n: i})).size() >= 0'
-        required:
-        - spec
         title: ConcurrencyLimit
         type: object
         x-kubernetes-validations:

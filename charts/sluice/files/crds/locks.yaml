@@ -408,8 +408,6 @@ spec:
               rule: self.batch != oldSelf.batch || (self.leases == oldSelf.leases && self.adopted == oldSelf.adopted)
             - message: status.leader may change only with a higher status.epoch
               rule: self.leader == oldSelf.leader || self.epoch != oldSelf.epoch
-        required:
-        - spec
         title: Lock
         type: object
         x-kubernetes-validations:
