@@ -221,6 +221,7 @@ async fn immediate_and_delayed_grants_send_events() {
             .acquire(),
     );
     tokio::time::sleep(Duration::from_millis(20)).await;
+    assert!(!waits.is_finished());
     immediate.release().await.unwrap();
     let waited = waits.await.unwrap().unwrap();
     waited.lost().await;

@@ -72,6 +72,7 @@ def test_cancellation_racing_a_grant_leaks_nothing(gpu: sluice.Client, run: Run)
             held = await sluice.concurrency("gpu").aacquire()
             waiting = asyncio.create_task(enter())
             await asyncio.sleep(0)
+            assert not waiting.done()
             parts: list[Callable[[], object]] = [held._end, waiting.cancel]
             choices.shuffle(parts)
             for part in parts:
@@ -110,6 +111,7 @@ def test_waiting_task_is_not_collected(gpu: sluice.Client, run: Run) -> None:
         asyncio.get_running_loop().call_soon(lambda: asyncio.ensure_future(wait()) and None)
         await asyncio.sleep(0.01)
         gc.collect()
+        assert not done.is_set()
         await held.arelease()
         await asyncio.wait_for(done.wait(), TIMEOUT)
 

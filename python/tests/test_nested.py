@@ -91,7 +91,10 @@ def test_no_warning_if_another_thread_may_release() -> None:
         timer.start()
         with warnings.catch_warnings():
             warnings.simplefilter("error")
-            sluice.concurrency("gpu", timeout=TIMEOUT).acquire().release()
+            with sluice.concurrency("gpu", timeout=TIMEOUT):
+                limit = sluice.look("gpu")
+        assert limit
+        assert limit.held == 1
 
 
 def test_no_warning_if_the_releasing_thread_exits_during_the_check(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -107,3 +110,4 @@ def test_no_warning_if_the_releasing_thread_exits_during_the_check(monkeypatch: 
         with warnings.catch_warnings():
             warnings.simplefilter("error")
             sluice.concurrency("gpu", timeout=TIMEOUT).acquire().release()
+        assert releaser.ident is not None, "the request did not wait"

@@ -27,6 +27,8 @@ def test_slots_are_held_until_released(backend: Backend, client: sluice.Client) 
             ("gpu", 2, False),
         ]
         wait_for_usage(client, "gpu", 2, 0)
+        with pytest.raises(sluice.NotFree):
+            sluice.concurrency("db", wait=False).acquire()
     assert repr(slots).endswith("released>")
     with pytest.raises(sluice.SlotsLost, match="have been released"):
         slots.check()

@@ -28,6 +28,11 @@ pub(crate) async fn slots_are_held_until_they_are_released(backend: &impl Backen
     let expected = [("db", 1), ("deploy", 0), ("gpu", 2)];
     assert_eq!(keys, expected.map(|(key, slots)| (key.to_owned(), slots)));
     backend.wait_for_usage("gpu", 2, 0).await;
+    let second = client.concurrency("db").try_acquire().await;
+    assert!(
+        matches!(second, Err(TryAcquireError::Full { .. })),
+        "{second:?}"
+    );
     slots.release().await.unwrap();
     backend.wait_for_empty("gpu").await;
     backend.wait_for_empty("db").await;
@@ -183,6 +188,16 @@ pub(crate) async fn each_worker_has_its_own_limit(backend: &impl Backend) {
     let (one, two) = (one.acquire().await.unwrap(), two.acquire().await.unwrap());
     assert_eq!(one.tokens()[0].key, "gpu:w1");
     assert_eq!(two.tokens()[0].key, "gpu:w2");
+    let second = client
+        .worker("w1")
+        .unwrap()
+        .concurrency("gpu")
+        .try_acquire()
+        .await;
+    assert!(
+        matches!(second, Err(TryAcquireError::Full { .. })),
+        "{second:?}"
+    );
 }
 
 pub(crate) async fn family_serves_many_workers(backend: &impl Backend) {

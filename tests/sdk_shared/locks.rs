@@ -77,6 +77,7 @@ pub(crate) async fn waiting_for_a_lock_does_not_acquire_it(backend: &impl Backen
     let next = locks.clone();
     let next = tokio::spawn(async move { next.acquire("report", "b", Some(TIMEOUT), None).await });
     tokio::time::sleep(Duration::from_millis(50)).await;
+    assert!(!next.is_finished());
     locks.release("report", "a").await.unwrap();
     assert_eq!(next.await.unwrap(), Ok(true));
     assert_eq!(waiting.await.unwrap(), Ok(true));
