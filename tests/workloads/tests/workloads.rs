@@ -196,6 +196,11 @@ fn claim_withdrawn_during_its_grant_causes_no_timeout() {
 }
 
 #[test]
+fn take_withdrawn_during_its_grant_explains_a_timeout() {
+    check(&generate_focused(992), Options::default()).unwrap();
+}
+
+#[test]
 fn seed_replays_exactly() {
     for seed in 1..=20 {
         for workload in [generate(seed), generate_focused(seed)] {

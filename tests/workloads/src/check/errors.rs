@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use sluice_client::AcquireError;
+use sluice_sim::server::{Change, Entry};
 
 use super::timeline::{Spec, specs, weight};
 use super::{Run, Violation};
@@ -36,7 +37,10 @@ pub(super) fn check_truth(run: Run<'_>) -> Result<(), Violation> {
             }),
             _ => {
                 is_disrupted(run, failure)
-                    || demand.any(|&(limit, amount)| may_be_full(run, failure, limit, amount))
+                    || demand.any(|&(limit, amount)| {
+                        may_be_full(run, failure, limit, amount)
+                            || follows_wasted_take(run, failure, limit)
+                    })
             }
         };
         if !is_true {
@@ -96,6 +100,40 @@ fn is_disrupted(run: Run<'_>, failure: &Failure) -> bool {
         .map(|it| (it.from, it.until + ALLOTMENT_IDLE));
     let mut all = outages.chain(changed).chain(kills).chain(back_offs);
     all.any(|(from, until)| from <= failure.until && until + round_trips(workload) >= failure.from)
+}
+
+/// Returns whether a rate is still refilling a take that was granted while this call was withdrawing it.
+/// docs/internals/design.md 5.6 allows that waste.
+fn follows_wasted_take(run: Run<'_>, failure: &Failure, index: usize) -> bool {
+    let limit = run.workload.limits[index];
+    if !limit.is_rate() {
+        return false;
+    }
+    let spec = Spec::initial(limit);
+    let refill = Duration::from_secs_f64(spec.slots as f64 / spec.per_second);
+    let withdrawal = round_trips(run.workload);
+
+    let name = format!("l{index}");
+    let grants_take = |entry: &&Entry| match &entry.change {
+        Change::Claim {
+            before: Some(before),
+            now: Some(now),
+        } => {
+            let names_limit = now.claim.spec.slots.iter().any(|slots| slots.limit == name);
+            names_limit && now.claim.is_taken() && !before.claim.is_taken()
+        }
+        _ => false,
+    };
+    run.outcome.log.iter().filter(grants_take).any(|entry| {
+        let granted = Duration::from_micros(entry.at);
+        let was_being_withdrawn = run.outcome.failures.iter().any(|earlier| {
+            let is_earlier_attempt = earlier.call == failure.call && earlier.until <= failure.from;
+            is_earlier_attempt && (earlier.from..earlier.until + withdrawal).contains(&granted)
+        });
+        was_being_withdrawn
+            && granted <= failure.until
+            && failure.from < granted + refill + withdrawal
+    })
 }
 
 /// Returns whether the calls that overlap an attempt may have left too little of a limit for it.
