@@ -9,6 +9,17 @@ use crate::ledger::{Ask, LimitKey, LimitObject, Mode, RequestView, Uid};
 
 /// Returns a warning if one of these pods runs without a lease on a limit that it requests.
 pub(super) fn finding(limits: &[LimitObject], pods: &[RequestView]) -> Option<Finding> {
+    let families: BTreeSet<&LimitKey> = limits
+        .iter()
+        .filter(|limit| limit.spec.read().is_some_and(|spec| spec.family.is_some()))
+        .map(|limit| &limit.key)
+        .collect();
+    // Without a family, keys with a common prefix are unrelated limits.
+    let family_or_self = |key: &LimitKey| match key.parent() {
+        Some((family, _)) if families.contains(&family) => family,
+        _ => key.clone(),
+    };
+
     // A disabled limit counts no holders, and a startup limit no running pods.
     let counting = limits.iter().filter(|limit| {
         let spec = limit.spec.read();
@@ -59,11 +70,6 @@ pub(super) fn finding(limits: &[LimitObject], pods: &[RequestView]) -> Option<Fi
     })
 }
 
-fn family_or_self(key: &LimitKey) -> LimitKey {
-    key.parent()
-        .map_or_else(|| key.clone(), |(family, _)| family)
-}
-
 #[cfg(test)]
 mod tests {
     use serde_json::json;
@@ -77,6 +83,7 @@ mod tests {
         for (name, mode, leases, holders, is_reported) in [
             ("db", "Active", json!([]), &[][..], true),
             ("other", "Active", json!([]), &[], false),
+            ("db--replica", "Active", json!([]), &[], false),
             ("db", "Disabled", json!([]), &[], false),
             ("db", "Active", json!([lease]), &[], false),
             ("db", "Active", json!([]), &[("web", 1)], false),
