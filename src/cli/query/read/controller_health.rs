@@ -83,15 +83,9 @@ impl Controllers {
 
     /// Returns the health of the release that serves `namespace`.
     pub(in crate::cli) fn health_of(&self, namespace: &str) -> ControllerHealth {
-        let serves =
-            |served: &[String]| served.is_empty() || served.iter().any(|it| it == namespace);
-        let mut matching = self
-            .releases
-            .iter()
-            .filter(|it| serves(&it.0))
-            .map(|it| &it.1);
-        match matching.next() {
-            Some(health) => health.clone(),
+        let mut releases = self.releases.iter();
+        match releases.find(|(served, _)| covers(served, namespace)) {
+            Some((_, health)) => health.clone(),
             None if self.is_complete => ControllerHealth::Unserved,
             None => ControllerHealth::Unknown,
         }
@@ -135,6 +129,11 @@ impl Server {
         let controllers = Controllers::read(&self.client, &self.clock).await;
         controllers.warnings(namespaces)
     }
+}
+
+/// Returns whether a value of `controller.namespaces` covers a namespace. Empty means all.
+fn covers(served: &[String], namespace: &str) -> bool {
+    served.is_empty() || served.iter().any(|it| it == namespace)
 }
 
 /// Formats the warning that no leader is elected.
@@ -253,8 +252,7 @@ impl Release {
 
     /// Returns whether the release serves a namespace.
     pub(in crate::cli) fn serves(&self, namespace: &str) -> bool {
-        let served = self.namespaces();
-        served.is_empty() || served.iter().any(|it| it == namespace)
+        covers(&self.namespaces(), namespace)
     }
 
     /// Returns the namespace and name of the election Lease.
