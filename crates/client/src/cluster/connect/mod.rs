@@ -133,9 +133,12 @@ pub(crate) async fn wait_for_credentials(
     timeout: Option<Duration>,
 ) -> Result<(), ConnectError> {
     let credentials = Credentials::of(&config.auth_info);
-    let Some(plugin) = plugin_of(config).filter(|_| credentials.valid().is_none()) else {
+    let Some(plugin) = plugin_of(config) else {
         return Ok(());
     };
+    if credentials.valid().is_some() {
+        return Ok(());
+    }
 
     let allowed = timeout.map_or(Duration::MAX, login_timeout);
     let (login, result) = async move {
