@@ -168,8 +168,8 @@ fn operations_survive_slow_writes() {
 
 #[test]
 fn finds_a_request_that_is_not_retried() {
-    let failures = sweep::failed_requests(1, Some(SeededBug::LockRequestNotRetried));
-    assert!(failures.iter().any(|it| it.contains("Exact(ManagedLock")));
+    let mut failures = sweep::failed_requests(1, Some(SeededBug::LockRequestNotRetried));
+    assert!(failures.any(|it| it.contains("Exact(ManagedLock")));
 }
 
 #[test]

@@ -50,42 +50,42 @@ struct Conditions {
     bug: Option<SeededBug>,
 }
 
-/// Repeats each operation once per request and fault. Returns the failures.
-pub fn failed_requests(seed: u64, bug: Option<SeededBug>) -> Vec<String> {
+/// Repeats each operation once per request and fault, as the returned failures are consumed.
+pub fn failed_requests(seed: u64, bug: Option<SeededBug>) -> impl Iterator<Item = String> {
     use behind_proxy::Operation::{CreateLock, Hold};
     let exact = Operation::ALL.iter().copied().map(Subject::Exact);
+    let subjects = exact.chain([Hold, CreateLock].map(Subject::BehindProxy));
+    subjects.flat_map(move |subject| fail_each_request(subject, seed, bug))
+}
 
-    let mut failures = Vec::new();
-    for subject in exact.chain([Hold, CreateLock].map(Subject::BehindProxy)) {
-        let check_with = |fault| {
-            check(&Conditions {
-                subject,
-                seed,
-                fault,
-                write_delay: Duration::ZERO,
-                bug,
-            })
-        };
-        let mut requests = check_with(None).unwrap_or_else(|failure| {
-            failures.push(failure);
-            Vec::new()
-        });
-        let faults = match subject {
-            Subject::Exact(_) => Fault::all(&requests, &TRANSIENT, &[Extent::Once]),
-            Subject::BehindProxy(_) => {
-                requests.retain(RequestId::is_early);
-                Fault::all(
-                    &requests,
-                    &Failure::of_proxies(),
-                    &[Extent::Once, Extent::Everything],
-                )
-            }
-        };
-        for fault in faults {
-            failures.extend(check_with(Some(fault)).err());
+/// Repeats one operation once per request and fault. Returns the failures.
+fn fail_each_request(subject: Subject, seed: u64, bug: Option<SeededBug>) -> Vec<String> {
+    let check_with = |fault| {
+        check(&Conditions {
+            subject,
+            seed,
+            fault,
+            write_delay: Duration::ZERO,
+            bug,
+        })
+    };
+    let mut requests = match check_with(None) {
+        Ok(requests) => requests,
+        Err(failure) => return vec![failure],
+    };
+    let faults = match subject {
+        Subject::Exact(_) => Fault::all(&requests, &TRANSIENT, &[Extent::Once]),
+        Subject::BehindProxy(_) => {
+            requests.retain(RequestId::is_early);
+            Fault::all(
+                &requests,
+                &Failure::of_proxies(),
+                &[Extent::Once, Extent::Everything],
+            )
         }
-    }
-    failures
+    };
+    let results = faults.into_iter().map(|fault| check_with(Some(fault)));
+    results.filter_map(Result::err).collect()
 }
 
 /// Runs each operation while the writes of the clients and the controller are slow. Returns the failures.
