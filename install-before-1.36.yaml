@@ -3803,7 +3803,8 @@ spec:
     reason: Forbidden
 ---
 # Only the controller and users with the "bypass" verb on concurrencylimits.sluice.dev can change Sluice's state on a
-# Job that requests slots as a whole. Other users can edit the request of a waiting Job, but cannot start it.
+# Job that requests slots as a whole. Other users can edit the request of a waiting Job, but cannot start it. No user can
+# start a Job that the controller is failing.
 #
 # The match conditions inspect oldObject, because a user could remove the label first.
 apiVersion: admissionregistration.k8s.io/v1
@@ -3899,9 +3900,20 @@ spec:
   # An adopted Job has no grant record, so its annotations define what it holds.
   - name: wasAdopted
     expression: "!variables.waited && !('sluice.dev/granted' in variables.oldAnnotations)"
-  # The controller resumes a timed-out Job with parallelism 0, so that it fails without creating a pod.
+  # The controller resumes a timed-out or superseded Job with parallelism 0 and a deadline of one second, so that it fails
+  # without creating a pod. Once it has finished, no edit can start it.
   - name: isBeingFailed
-    expression: variables.oldAttempt == 'timed-out' && oldObject.spec.?parallelism.orValue(1) == 0
+    expression: >-
+      variables.oldAttempt == 'timed-out' && oldObject.spec.?parallelism.orValue(1) == 0 && !oldObject.spec.?suspend.orValue(false)
+      && !oldObject.?status.?conditions.orValue([]).exists(c, c.type in ['Failed', 'Complete'] && c.status == 'True')
+  - name: keepsManagedLabel
+    expression: variables.labels[?'sluice.dev/managed'].orValue('') == variables.oldLabels[?'sluice.dev/managed'].orValue('')
+  # Without the attempt or the label, this policy would not recognise the Job in the next write.
+  - name: keepsFailing
+    expression: >-
+      object.spec.?parallelism.orValue(1) == 0 && !object.spec.?suspend.orValue(false)
+      && object.spec.?activeDeadlineSeconds == oldObject.spec.?activeDeadlineSeconds
+      && variables.keepsAttempt && variables.keepsManagedLabel
   - name: bypasses
     expression: >-
       (request.userInfo.username == 'system:serviceaccount:sluice-system:sluice-cleanup'
@@ -3920,8 +3932,7 @@ spec:
     message: >-
       only the Sluice controller may change the annotations sluice.dev/granted and sluice.dev/attempt of a Job
     reason: Forbidden
-  - expression: >-
-      variables.labels[?'sluice.dev/managed'].orValue('') == variables.oldLabels[?'sluice.dev/managed'].orValue('') || variables.bypasses
+  - expression: variables.keepsManagedLabel || variables.bypasses
     message: only the Sluice controller may change the label sluice.dev/managed of a Job that requests slots
     reason: Forbidden
   - expression: "!variables.wasAdopted || variables.keepsRequest || variables.bypasses"
@@ -3951,8 +3962,11 @@ spec:
       an edit to the request or labels of a waiting Job must raise its annotation sluice.dev/attempt by one. The
       "job-attempt" policy normally does this, but this edit was made by a later webhook or through jobs/status
     reason: Forbidden
-  - expression: "!variables.isBeingFailed || object.spec.?parallelism.orValue(1) == 0 || variables.bypasses"
-    message: this Job timed out waiting for slots and is being failed; create a new Job
+  # GitOps controllers have "bypass" and restore their manifest immediately, so that verb is no exemption.
+  - expression: "!variables.isBeingFailed || variables.keepsFailing"
+    message: >-
+      Sluice is failing this Job, because it timed out waiting for slots or was superseded. Retry this write once the Job
+      has failed; to run the work, create a new Job
     reason: Forbidden
 ---
 # Warns when a Job's annotations have no effect because another controller starts the Job, when they are added after its
