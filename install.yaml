@@ -2760,6 +2760,8 @@ spec:
 #   without its slots, a user with the "bypass" verb removes the sluice.dev/managed label in the same write.
 # - Reapplying a manifest with `suspend: true` does not suspend a Job that has its slots.
 # - Editing the request or a label, also of the pod template, raises the attempt, as the "attempt" policy does for pods.
+# - A label that the Job shares with its pod template follows an edit of the template. Kubernetes copies the template's labels
+#   to a Job that has none, and the Job's label selects the worker. A family can use any label, so this applies to all.
 apiVersion: admissionregistration.k8s.io/v1
 kind: MutatingAdmissionPolicy
 metadata:
@@ -2834,10 +2836,22 @@ spec:
   variables:
   - name: waited
     expression: oldObject.spec.?suspend.orValue(false)
+  - name: labels
+    expression: object.metadata.?labels.orValue({})
+  - name: oldLabels
+    expression: oldObject.metadata.?labels.orValue({})
+  - name: podLabels
+    expression: object.spec.template.?metadata.?labels.orValue({})
+  - name: oldPodLabels
+    expression: oldObject.spec.template.?metadata.?labels.orValue({})
+  - name: staleCopies
+    expression: >-
+      variables.oldPodLabels.filter(k, variables.waited && k != 'sluice.dev/managed'
+        && variables.podLabels[?k] != variables.oldPodLabels[?k]
+        && variables.oldLabels[?k] == variables.oldPodLabels[?k] && variables.labels[?k] == variables.oldLabels[?k])
   - name: edited
     expression: >-
-      variables.waited && (object.metadata.?labels.orValue({}) != oldObject.metadata.?labels.orValue({})
-      || object.spec.template.?metadata.?labels.orValue({}) != oldObject.spec.template.?metadata.?labels.orValue({})
+      variables.waited && (variables.labels != variables.oldLabels || variables.podLabels != variables.oldPodLabels
       || ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/if-missing'].exists(k,
            object.metadata.?annotations[k] != oldObject.metadata.?annotations[k]))
   - name: attempt
@@ -2848,6 +2862,12 @@ spec:
       expression: >-
         object.spec.?suspend.orValue(false) == variables.waited ? []
         : [JSONPatch{op: 'add', path: '/spec/suspend', value: variables.waited}]
+  - patchType: JSONPatch
+    jsonPatch:
+      expression: >-
+        variables.staleCopies.map(k, k in variables.podLabels
+          ? JSONPatch{op: 'add', path: '/metadata/labels/' + jsonpatch.escapeKey(k), value: variables.podLabels[k]}
+          : JSONPatch{op: 'remove', path: '/metadata/labels/' + jsonpatch.escapeKey(k)})
   - patchType: JSONPatch
     jsonPatch:
       expression: >-

@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use super::mutate::{metadata_value, raised_attempt as raised, remove_annotations, set};
 use crate::api::names;
-use crate::controller::translate::{JobWire, add};
+use crate::controller::translate::{JobWire, add, metadata_path, remove};
 use crate::controller::transport::PatchOperation;
 
 /// The "job-gate" policy: suspends and labels a Job that requests slots as a whole.
@@ -38,8 +38,8 @@ pub(super) fn replace_only_failed(job: &Value) -> Vec<PatchOperation> {
     }
 }
 
-/// The "job-attempt" policy: keeps a waiting Job suspended, and raises its attempt when its request
-/// is edited.
+/// The "job-attempt" policy: keeps a waiting Job suspended, updates the labels that were copied
+/// from its pod template, and raises its attempt when its request is edited.
 ///
 /// A running Job matches only when reapplying its unchanged manifest would suspend it, and is kept
 /// running.
@@ -48,14 +48,43 @@ pub(super) fn attempt(old: &Value, job: &Value) -> Vec<PatchOperation> {
         return vec![add("/spec/suspend", false.into())];
     }
     let mut patch = suspend(job);
+    patch.extend(update_copied_labels(old, job));
+
     let request = names::GRANT_INPUT_ANNOTATIONS;
     let labels = ["/metadata/labels", "/spec/template/metadata/labels"];
-    let is_relabelled = labels.iter().any(|it| old.pointer(it) != job.pointer(it));
+    let is_relabelled = labels
+        .iter()
+        .any(|path| old.pointer(path) != job.pointer(path));
     let is_edited = |key: &&str| {
         metadata_value(old, "annotations", key) != metadata_value(job, "annotations", key)
     };
     if is_relabelled || request.iter().any(is_edited) {
         patch.extend(raised(old, job));
+    }
+    patch
+}
+
+/// Returns operations that apply an edit of the pod template's labels to the Job's copies of them.
+///
+/// Kubernetes copies the template's labels to a Job that has none, and the Job's label selects the
+/// worker. A label is a copy if it has the template's previous value before and after the edit.
+fn update_copied_labels(old: &Value, job: &Value) -> Vec<PatchOperation> {
+    let old_pod_labels = old["spec"]["template"]["metadata"]["labels"].as_object();
+    let mut patch = Vec::new();
+    for (key, old_value) in old_pod_labels.into_iter().flatten() {
+        let is_copy = key != names::MANAGED
+            && old["metadata"]["labels"][key] == *old_value
+            && job["metadata"]["labels"][key] == *old_value;
+        if !is_copy {
+            continue;
+        }
+
+        let path = metadata_path("labels", key);
+        match metadata_value(&job["spec"]["template"], "labels", key) {
+            Some(value) if old_value == value => {}
+            Some(value) => patch.push(add(&path, value.into())),
+            None => patch.push(remove(&path)),
+        }
     }
     patch
 }
