@@ -3431,7 +3431,7 @@ spec:
 # slots. kubectl prints the warning, and the object is still created. The "request" and "template" policies deny most
 # typos. This policy covers the rest: pods created by users with the "bypass" verb, such as cluster administrators, and
 # metadata outside a pod template. It also warns about a priority above the maximum, a Job whose parallel pods would all
-# share one slot, and a scheduling gang whose pods request slots individually.
+# share one slot, a slot count that is written as a worker, and a scheduling gang whose pods request slots individually.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -3532,6 +3532,17 @@ spec:
       ? variables.jobAnnotations['sluice.dev/slots'].split(',').map(e, e.trim())
         .filter(e, e.matches('^[-a-z0-9./:]{1,320}$'))
       : []
+  - name: worker
+    expression: >-
+      (variables.isWholeJob ? variables.job.metadata.?labels.orValue({}) : {})[?'sluice.dev/worker']
+        .orValue(variables.podLabels[?'sluice.dev/worker'].orValue(''))
+  # Entries such as gpu:2, which is Slurm's spelling of gpu=2. On a family, such a key overrides the label.
+  - name: countsAsWorker
+    expression: >-
+      variables.worker == '' ? []
+      : (variables.effective[?'sluice.dev/slots'].orValue('') + ',' + variables.effective[?'sluice.dev/rate-limits'].orValue(''))
+        .split(',').map(e, e.trim())
+        .filter(e, e.matches('^[-a-z0-9./:]{1,320}:[1-9][0-9]{0,5}$') && !e.endsWith(':' + variables.worker))
   # The "gate" policy has already removed the slot names, but the managed fields record that the user set them. A copy of a
   # granted pod also had a grant record.
   - name: managedAnnotationFields
@@ -3603,6 +3614,12 @@ spec:
       + variables.limitsWithoutCount[0] + '=' + string(variables.parallelPods)
       + ' to start the pods together. If they do share one'
       + ' slot, write ' + variables.limitsWithoutCount[0] + '=1'
+  - expression: variables.countsAsWorker.size() == 0
+    messageExpression: >-
+      variables.countsAsWorker.map(e, 'a number after a colon is a name, not a count, so ' + e
+        + ' ignores the label sluice.dev/worker=' + variables.worker + ': for that many slots, write '
+        + e.substring(0, e.lastIndexOf(':')) + '=' + e.substring(e.lastIndexOf(':') + 1)
+        + '. If you mean the name, write ' + e + '=1')[0]
   - expression: "!variables.requestsSlotsInGang"
     message: >-
       Sluice grants slots to each pod separately, but the scheduler starts the pods of a gang only together, so gangs
@@ -3970,8 +3987,8 @@ spec:
     reason: Forbidden
 ---
 # Warns when a Job's annotations have no effect because another controller starts the Job, when they are added after its
-# creation, when a Job that has its slots is edited or suspended, when podReplacementPolicy is not Failed, and when managedBy
-# or a gang's minCount weakens a guarantee. It denies nothing.
+# creation, when a Job that has its slots is edited, moved or suspended, when podReplacementPolicy is not Failed, and when
+# managedBy or a gang's minCount weakens a guarantee. It denies nothing.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -4001,7 +4018,7 @@ spec:
       request.operation == 'CREATE'
       || !['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].exists(k, k in oldObject.metadata.?annotations.orValue({}))
       || 'sluice.dev/granted' in oldObject.metadata.?annotations.orValue({})
-         && (object.spec.?suspend.orValue(false) && !oldObject.spec.?suspend.orValue(false) || ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest'].exists(k, object.metadata.?annotations[?k].orValue('') != oldObject.metadata.?annotations[?k].orValue('')))
+         && (object.spec.?suspend.orValue(false) && !oldObject.spec.?suspend.orValue(false) || ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest'].exists(k, object.metadata.?annotations[?k].orValue('') != oldObject.metadata.?annotations[?k].orValue('')) || object.spec.template.?metadata.?labels[?'sluice.dev/worker'] != oldObject.spec.template.?metadata.?labels[?'sluice.dev/worker'])
   # If the pod template also has a request, that one applies, and the "hint" policy compares the two.
   - name: asks-outside-its-template
     expression: >-
@@ -4021,12 +4038,17 @@ spec:
         && !object.metadata.?ownerReferences.orValue([]).exists(o, o.?controller.orValue(false)
           && !(o.kind == 'CronJob' && o.apiVersion.startsWith('batch/'))))) && object.spec.?suspend.orValue(false)
     message: >-
-      sluice.dev annotations cannot make an existing Job wait: delete the Job, and create it again with the annotations
+      sluice.dev annotations cannot make an existing Job wait; they apply only to a Job that is created with them
   - expression: >-
       request.operation == 'CREATE' || variables.isAnnotatedLate || !['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest'].exists(k, object.metadata.?annotations[?k].orValue('') != oldObject.metadata.?annotations[?k].orValue(''))
     message: >-
-      this edit of the sluice.dev annotations has no effect, because the Job already has its slots: delete the Job, and
-      create it again
+      this edit of the sluice.dev annotations has no effect, because the Job already has its slots; it applies only to
+      a new Job
+  - expression: >-
+      request.operation == 'CREATE' || variables.isAnnotatedLate || !(object.spec.template.?metadata.?labels[?'sluice.dev/worker'] != oldObject.spec.template.?metadata.?labels[?'sluice.dev/worker'])
+    message: >-
+      this Job already has its slots, so it still counts for its previous worker, and its pods can exceed the limit of the new
+      one; restore the label sluice.dev/worker, and create a new Job for that worker
   - expression: >-
       request.operation == 'CREATE' || variables.isAnnotatedLate || !(object.spec.?suspend.orValue(false) && !oldObject.spec.?suspend.orValue(false))
     message: >-

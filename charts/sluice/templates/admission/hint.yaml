@@ -14,7 +14,7 @@
 # slots. kubectl prints the warning, and the object is still created. The "request" and "template" policies deny most
 # typos. This policy covers the rest: pods created by users with the "bypass" verb, such as cluster administrators, and
 # metadata outside a pod template. It also warns about a priority above the maximum, a Job whose parallel pods would all
-# share one slot, and a scheduling gang whose pods request slots individually.
+# share one slot, a slot count that is written as a worker, and a scheduling gang whose pods request slots individually.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -105,6 +105,17 @@ spec:
       ? variables.jobAnnotations['sluice.dev/slots'].split(',').map(e, e.trim())
         .filter(e, e.matches('^[-a-z0-9./:]{1,320}$'))
       : []
+  - name: worker
+    expression: >-
+      (variables.isWholeJob ? variables.job.metadata.?labels.orValue({}) : {})[?'sluice.dev/worker']
+        .orValue(variables.podLabels[?'sluice.dev/worker'].orValue(''))
+  # Entries such as gpu:2, which is Slurm's spelling of gpu=2. On a family, such a key overrides the label.
+  - name: countsAsWorker
+    expression: >-
+      variables.worker == '' ? []
+      : (variables.effective[?'sluice.dev/slots'].orValue('') + ',' + variables.effective[?'sluice.dev/rate-limits'].orValue(''))
+        .split(',').map(e, e.trim())
+        .filter(e, e.matches('^[-a-z0-9./:]{1,320}:[1-9][0-9]{0,5}$') && !e.endsWith(':' + variables.worker))
   # The "gate" policy has already removed the slot names, but the managed fields record that the user set them. A copy of a
   # granted pod also had a grant record.
   - name: managedAnnotationFields
@@ -180,6 +191,12 @@ spec:
       + variables.limitsWithoutCount[0] + '=' + string(variables.parallelPods)
       + ' to start the pods together. If they do share one'
       + ' slot, write ' + variables.limitsWithoutCount[0] + '=1'
+  - expression: variables.countsAsWorker.size() == 0
+    messageExpression: >-
+      variables.countsAsWorker.map(e, 'a number after a colon is a name, not a count, so ' + e
+        + ' ignores the label sluice.dev/worker=' + variables.worker + ': for that many slots, write '
+        + e.substring(0, e.lastIndexOf(':')) + '=' + e.substring(e.lastIndexOf(':') + 1)
+        + '. If you mean the name, write ' + e + '=1')[0]
   - expression: "!variables.requestsSlotsInGang"
     message: >-
       Sluice grants slots to each pod separately, but the scheduler starts the pods of a gang only together, so gangs
