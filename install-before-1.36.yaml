@@ -2635,9 +2635,8 @@ spec:
         || authorizer.group('sluice.dev').resource('concurrencylimits').check('bypass').allowed())
     messageExpression: >-
       'this claim belongs to ' + strings.quote(oldObject.spec.?user.orValue(''))
-      + ', and no other user may change or delete it. If its holder is gone, an administrator can release its slots with the'
-      + ' annotation sluice.dev/release: ' + oldObject.metadata.uid
-      + ' on the limit. Users with the "bypass" verb on concurrencylimits.sluice.dev may change the claim'
+      + ', and no other user may change or delete it. If its holder is gone, see "Release a dead holder" in the runbook.'
+      + ' Users with the "bypass" verb on concurrencylimits.sluice.dev may change the claim'
     reason: Forbidden
 ---
 # Warns about a claim whose priority the controller will lower. It denies nothing. The SDKs and the CLI log the warning.
@@ -2842,9 +2841,11 @@ spec:
   - expression: >-
       variables.removedGates.size() < 2 || !('sluice.dev/slots' in variables.removedGates) || !(request.userInfo.username == 'system:serviceaccount:sluice-system:sluice-cleanup'
         || authorizer.group('sluice.dev').resource('concurrencylimits').check('bypass').allowed())
-    message: >-
-      this write also removed the scheduling gate sluice.dev/slots, so the pod starts without its slots and can exceed the limit;
-      to remove only your own gates, apply the manifest with "schedulingGates: []"
+    messageExpression: >-
+      'this write also removed the scheduling gate sluice.dev/slots, so the pod starts without its slots and can exceed the'
+      + ' limit; to remove only your own gate, delete it by name: kubectl patch pod ' + request.name + ' -n ' + request.namespace
+      + ' -p \'{"spec":{"schedulingGates":[{"name":"' + variables.removedGates.filter(name, name != 'sluice.dev/slots')[0]
+      + '","$patch":"delete"}]}}\''
   - expression: variables.late.size() == 0 || variables.isDenied
     messageExpression: >-
       'annotation ' + variables.late[0] + ('sluice.dev/granted' in variables.before
@@ -3185,8 +3186,8 @@ spec:
         == oldObject.metadata.?finalizers.orValue([]).filter(f, f.startsWith('sluice.dev/'))
       || variables.confirms || variables.bypasses
     message: >-
-      Sluice removes the finalizer sluice.dev/confirm-end once the pod's termination is confirmed (for a lost node,
-      delete the Node or annotate the limit with sluice.dev/release). Removing it manually requires the "bypass" verb on
+      Sluice removes the finalizer sluice.dev/confirm-end once the pod's termination is confirmed; for a lost node,
+      see "Release a dead holder" in the runbook. Removing it manually requires the "bypass" verb on
       concurrencylimits.sluice.dev
     reason: Forbidden
   - expression: >-

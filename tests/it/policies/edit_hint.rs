@@ -7,7 +7,7 @@ use super::cluster::{
     PolicyCluster, annotated, assert_denied, labelled, pod, requesting_pod, workload,
 };
 use crate::chart::helm::wait_for;
-use crate::support::run_to_exit;
+use crate::support::{run_to_exit, words};
 
 by_policy_and_webhook! {
     late_annotations_are_reported,
@@ -120,4 +120,12 @@ async fn removing_our_gate_with_another_is_reported(cluster: PolicyCluster) {
         denied.contains("Forbidden") && !denied.contains(warning),
         "{denied}"
     );
+
+    // The advised command needs no special permission, and retains Sluice's gate.
+    let advice = retain("operator", "[]");
+    let (_, command) = advice.split_once("by name: kubectl ").unwrap();
+    let mut kubectl = cluster.plane.kubectl(&["--as=dev"]).unwrap();
+    kubectl.args(words(command));
+    let patched = run_to_exit(kubectl.arg("-o=jsonpath={.spec.schedulingGates[*].name}"));
+    assert_eq!(patched.text(), "sluice.dev/slots");
 }

@@ -15,11 +15,11 @@ use sluice_testenv::{ControlPlane, Options};
 use super::cluster::{PolicyCluster, create, create_dry, pod, policy_cluster, workload};
 use super::grammar::{WORKLOADS, whole_job};
 use crate::chart::helm::{Helm, wait_for};
-use crate::support::{Output, SLUICE, run_to_exit};
+use crate::support::{Output, SLUICE, run_to_exit, words};
 
 impl PolicyCluster {
     /// Applies an object as an administrator in a dry run, and returns kubectl's warnings.
-    fn apply_warnings(&self, object: &Value) -> String {
+    pub(super) fn apply_warnings(&self, object: &Value) -> String {
         self.apply_warnings_with("--server-side=false", object)
     }
 
@@ -555,6 +555,15 @@ async fn permanent_manifest_for_a_lock_created_on_demand_causes_a_warning() {
             }
         }
     }
+
+    let advice = cluster.apply_warnings(&lock(json!({})));
+    let (_, command) = advice.split_once("run: kubectl ").unwrap();
+    let command = words(command.lines().next().unwrap());
+    let mut kubectl = cluster.plane.kubectl(&[]).unwrap();
+    run_to_exit(kubectl.args(command)).expect_success("the advised patch");
+    assert_eq!(locks.get("main").await.unwrap().spec.idle_seconds, None);
+    let warnings = cluster.apply_warnings(&lock(json!({})));
+    assert!(!warnings.contains(expected), "{warnings}");
 }
 
 #[tokio::test]

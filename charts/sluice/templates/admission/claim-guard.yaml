@@ -51,9 +51,8 @@ spec:
       !variables.changes || {{ include "sluice.bypasses" . }}
     messageExpression: >-
       'this claim belongs to ' + strings.quote(oldObject.spec.?user.orValue(''))
-      + ', and no other user may change or delete it. If its holder is gone, an administrator can release its slots with the'
-      + ' annotation sluice.dev/release: ' + oldObject.metadata.uid
-      + ' on the limit. Users with the "bypass" verb on concurrencylimits.sluice.dev may change the claim'
+      + ', and no other user may change or delete it. If its holder is gone, see "Release a dead holder" in the runbook.'
+      + ' Users with the "bypass" verb on concurrencylimits.sluice.dev may change the claim'
     reason: Forbidden
 ---
 {{ include "sluice.binding" (list . "claim-guard" "Deny") }}

@@ -59,9 +59,11 @@ spec:
   validations:
   - expression: >-
       variables.removedGates.size() < 2 || !('sluice.dev/slots' in variables.removedGates) || !{{ include "sluice.bypasses" . }}
-    message: >-
-      this write also removed the scheduling gate sluice.dev/slots, so the pod starts without its slots and can exceed the limit;
-      to remove only your own gates, apply the manifest with "schedulingGates: []"
+    messageExpression: >-
+      'this write also removed the scheduling gate sluice.dev/slots, so the pod starts without its slots and can exceed the'
+      + ' limit; to remove only your own gate, delete it by name: kubectl patch pod ' + request.name + ' -n ' + request.namespace
+      + ' -p \'{"spec":{"schedulingGates":[{"name":"' + variables.removedGates.filter(name, name != 'sluice.dev/slots')[0]
+      + '","$patch":"delete"}]}}\''
   - expression: variables.late.size() == 0 || variables.isDenied
     messageExpression: >-
       'annotation ' + variables.late[0] + ('sluice.dev/granted' in variables.before

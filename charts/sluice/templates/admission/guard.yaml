@@ -196,8 +196,8 @@ spec:
         == oldObject.metadata.?finalizers.orValue([]).filter(f, f.startsWith('sluice.dev/'))
       || variables.confirms || variables.bypasses
     message: >-
-      Sluice removes the finalizer sluice.dev/confirm-end once the pod's termination is confirmed (for a lost node,
-      delete the Node or annotate the limit with sluice.dev/release). Removing it manually requires the "bypass" verb on
+      Sluice removes the finalizer sluice.dev/confirm-end once the pod's termination is confirmed; for a lost node,
+      see "Release a dead holder" in the runbook. Removing it manually requires the "bypass" verb on
       concurrencylimits.sluice.dev
     reason: Forbidden
   {{- include "sluice.grammar.validations" (dict "Exempt" "!variables.guarded") | nindent 2 }}
