@@ -138,11 +138,13 @@ webhook
 {{- end -}}
 {{- end -}}
 
-{{/* The bindings that the uninstall hook deletes, as a JSON list: those that add the gate, and those that require it. */}}
+{{/* The bindings that the uninstall hook deletes, as a JSON list: those that add the gate, and those that require it.
+The webhook has one configuration for pods and Jobs. */}}
 {{- define "sluice.gatingBindings" -}}
 {{- $names := list -}}
 {{- if include "sluice.mutates" . -}}
-{{- range concat (list "gate" "job-gate") (.Values.admission.guards | ternary (list "request" "job-request") list) -}}
+{{- $gates := eq (include "sluice.mutates" .) "webhook" | ternary (list "gate") (list "gate" "job-gate") -}}
+{{- range concat $gates (.Values.admission.guards | ternary (list "request" "job-request") list) -}}
 {{- $names = append $names (printf "%s-%s" (include "sluice.fullname" $) .) -}}
 {{- end -}}
 {{- end -}}

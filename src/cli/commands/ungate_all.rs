@@ -44,8 +44,8 @@ const POLICY_LAG: Duration = Duration::from_secs(3);
 #[command(after_help = "\
 Examples:
   sluice ungate-all --namespaces team-a,team-b
-  # Before uninstalling the chart manually:
-  sluice ungate-all --remove-admission-binding sluice-gate,sluice-job-gate,sluice-request,sluice-job-request")]
+  # After an uninstall that ran no cleanup, as with Argo CD:
+  sluice ungate-all")]
 pub(in crate::cli) struct Arguments {
     /// Comma-separated admission policy bindings or webhook configurations to delete first, so that
     /// new pods neither get nor need the gate.

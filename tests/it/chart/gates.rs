@@ -49,6 +49,11 @@ async fn gating_mechanism_follows_cluster_and_values() {
         let arguments = &hook["spec"]["template"]["spec"]["containers"][0]["args"];
         let removes = match expected {
             "nothing" => "",
+            // One webhook configuration gates both pods and Jobs.
+            "webhook" => {
+                "--remove-admission-binding sluice-gate \
+                 --remove-admission-binding sluice-request --remove-admission-binding sluice-job-request"
+            }
             _ => {
                 "--remove-admission-binding sluice-gate --remove-admission-binding sluice-job-gate \
                  --remove-admission-binding sluice-request --remove-admission-binding sluice-job-request"

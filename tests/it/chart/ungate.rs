@@ -113,13 +113,16 @@ impl RunningRelease {
             .await;
     }
 
-    /// Runs for the whole cluster. A second run changes nothing, and a missing binding is not an error.
+    /// Runs for the whole cluster. A second run changes nothing, and a missing binding is reported, but is not an error.
     async fn admin_ungates_all_namespaces(&self) {
         let binding = format!("{RELEASE}-gate");
         let arguments = ["ungate-all", "--remove-admission-binding", &binding];
         let admin = Program::by_hand(self.fixture.plane().kubeconfig(), &arguments);
         for freed in [2, 0] {
-            let printed = admin.succeed().await;
+            let output = admin.run().await;
+            let missing = format!("admission binding {binding} does not exist");
+            assert!(output.stderr.contains(&missing), "{output}");
+            let printed = output.expect_success("ungate-all");
             let expected = format!("removed Sluice's gate and finalizer from {freed} pods\n");
             assert_eq!(printed, expected);
         }

@@ -1,5 +1,7 @@
 //! Deletes the admission objects that add the gate to new pods, and those that require it.
 
+use std::collections::BTreeSet;
+
 use kube::api::{Api, DeleteParams, DynamicObject, ListParams};
 use kube::core::{ApiResource, GroupVersionKind};
 use kube::{Client, ResourceExt as _};
@@ -20,24 +22,32 @@ const MUTATING_KINDS: [(&str, &str); 3] = [
     ("v1", "MutatingWebhookConfiguration"),
 ];
 
-/// Deletes all policy bindings and webhook configurations with these names.
+/// Deletes all policy bindings and webhook configurations with these names, and reports each name
+/// that matches none.
 ///
 /// Validating bindings go first. If the gate were still required but no longer added, new pods would be denied.
 pub(super) async fn remove(client: &Client, names: &[ObjectName]) -> Result<(), CliError> {
+    let names: Vec<&str> = names.iter().map(|name| &**name).collect();
+    let mut missing: BTreeSet<&str> = names.iter().copied().collect();
+
     let mut gate_was_required = false;
-    for name in names.iter().map(|it| &**it) {
+    for &name in &names {
         match delete(client, "v1", VALIDATING, name).await {
             Ok(true) => {
                 gate_was_required = true;
+                missing.remove(name);
                 output::print_line(&format!("{VALIDATING} {name} deleted"))?;
             }
             Ok(false) => {}
             // The uninstall hook of an older chart lacks this permission, but must still ungate the
             // pods.
-            Err(error) if error.is_forbidden() => output::print_stderr(format!(
-                "permission denied deleting {VALIDATING} {name}; if it exists, new pods with Sluice annotations can be \
-                 denied until a cluster administrator deletes it"
-            )),
+            Err(error) if error.is_forbidden() => {
+                missing.remove(name);
+                output::print_stderr(format!(
+                    "permission denied deleting {VALIDATING} {name}; if it exists, new pods with \
+                     Sluice annotations can be denied until a cluster administrator deletes it"
+                ));
+            }
             Err(error) => return Err(error),
         }
     }
@@ -45,14 +55,22 @@ pub(super) async fn remove(client: &Client, names: &[ObjectName]) -> Result<(), 
         tokio::time::sleep(POLICY_LAG).await;
     }
 
-    for name in names.iter().map(|it| &**it) {
+    for &name in &names {
         for (version, kind) in MUTATING_KINDS {
             if delete(client, version, kind, name).await? {
+                missing.remove(name);
                 output::print_line(&format!(
                     "{kind} {name} deleted; new pods are no longer gated"
                 ))?;
             }
         }
+    }
+
+    for name in missing {
+        output::print_stderr(format!(
+            "admission binding {name} does not exist, so it was not deleted. If its name has \
+             another release's prefix, new pods are still gated"
+        ));
     }
     Ok(())
 }
