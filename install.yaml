@@ -3,15 +3,16 @@
 #
 #   sed 's,replace-with-your-registry.invalid,YOUR-REGISTRY,' install.yaml | kubectl apply -f -
 #
-# The policies name the namespace sluice-system. For another one, use the chart: helm template sluice charts/sluice --no-hooks -n NAMESPACE
+# The policies contain the names in this file, and the namespace sluice-system. To change either, use the chart:
+# helm template NAME charts/sluice --no-hooks -n NAMESPACE
 #
 # On GKE, remove the RoleBinding sluice-lease-reader from this file, or name your own group in it. GKE can reject a binding to
 # system:authenticated, which there includes every Google account. If it rejects the two FlowSchemas, remove them too.
 #
-# To uninstall, start all waiting pods and Jobs first. The second command deletes everything, with all limits and locks:
+# To uninstall, delete everything, with all limits and locks. Then start all waiting pods and Jobs:
 #
-#   sluice ungate-all --remove-admission-binding sluice-gate,sluice-job-gate,sluice-request,sluice-job-request
 #   kubectl delete -f install.yaml
+#   sluice ungate-all
 apiVersion: v1
 kind: Namespace
 metadata:
