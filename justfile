@@ -38,7 +38,7 @@ long:
 e2e *args:
     .ci/e2e "$@"
 
-# Run the manual's snippets in Airflow, Dagster and Prefect
+# Run the manual's snippets in Airflow, Dagster, Prefect, Argo CD and Kustomize
 engines:
     .ci/engines
 

@@ -75,7 +75,7 @@ jobs:
     - run: tests/testenv/rollback
     - run: tests/testenv/rollback 55de5199
     - run: tests/testenv/rollback 45e3d8f9
-  # The snippets of docs/integrations.md in Airflow, Dagster and Prefect.
+  # The snippets of docs/integrations.md in Airflow, Dagster, Prefect, Argo CD and Kustomize.
   engines:
     runs-on: ubuntu-24.04
     timeout-minutes: 90
@@ -83,6 +83,8 @@ jobs:
     - uses: actions/checkout@v7
     - uses: actions/setup-go@v7
       with: {go-version-file: tests/testenv/controlplane/go.mod, cache: false}
+    - uses: mamba-org/setup-micromamba@v3
+      with: {init-shell: none}
     - uses: actions/cache@v6
       with:
         path: |
@@ -92,6 +94,8 @@ jobs:
         restore-keys: |
           engines-
           tools-
+    # The tests run in a network namespace, which AppArmor denies to unprivileged users.
+    - run: sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
     - run: rustup toolchain install
     - run: .ci/engines
   # The manual as a site, with its links checked.

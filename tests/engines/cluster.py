@@ -2,13 +2,16 @@
 
 import json
 import os
+import re
 import shutil
 import subprocess
+from collections.abc import Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from processes import DEADLINE_SECONDS, Process, wait_for
+from processes import DEADLINE_SECONDS, Process, free_port, wait_for
 
 Json = dict[str, Any]
 
@@ -36,6 +39,43 @@ class Cluster:
         own = Cluster(self.binary, Path(shutil.copy(self.kubeconfig, path)))
         own.kubectl("config", "set-credentials", "account", f"--token={token}")
         own.kubectl("config", "set-context", "--current", "--user=account", f"--namespace={namespace}")
+
+    @contextmanager
+    def controller(self, directory: Path, release: str) -> Iterator[None]:
+        """Runs the controller of a release, whose pods the simulated kubelets do not run."""
+        self.write_kubeconfig(directory / "kubeconfig", "sluice-system", release)
+        command = [os.environ["SLUICE"], "controller", "--lease-namespace=sluice-system", f"--lease-name={release}"]
+        command += [f"--{kind}-addr=127.0.0.1:{free_port()}" for kind in ("metrics", "health")]
+        controller = Process(command, {"KUBECONFIG": str(directory / "kubeconfig")}, directory / "controller.log")
+        try:
+            yield
+        finally:
+            controller.stop()
+
+    def wait_for_gating(self) -> None:
+        """Waits until admission gates pods."""
+        self.kubectl("wait", "--for=create", "serviceaccount/default")
+        probe = ("run", "probe", "--image=probe", "--annotations=sluice.dev/slots=probe", "--dry-run=server", "-ojson")
+
+        def is_gated() -> bool:
+            # Until the mutating policy is active, the validating policy may deny the pod.
+            pod = subprocess.run([self.binary, f"--kubeconfig={self.kubeconfig}", *probe], capture_output=True).stdout
+            return bool(pod and json.loads(pod)["spec"].get("schedulingGates"))
+
+        wait_for("the admission policies", is_gated)
+
+
+@contextmanager
+def control_plane(directory: Path) -> Iterator[Cluster]:
+    """Runs a control plane without Sluice."""
+    testenv = os.environ["SLUICE_TESTENV"]
+    kubectl = subprocess.check_output([testenv, "build"], text=True).splitlines()[0]
+    plane = Process([testenv, "up"], dict(os.environ), directory / "testenv.log")
+    try:
+        found = plane.wait_until("a kubeconfig", lambda: re.search(r"export KUBECONFIG=(.+)\n", plane.output))
+        yield Cluster(kubectl, Path(found[1]))
+    finally:
+        plane.stop()
 
 
 @dataclass(frozen=True)

@@ -1,21 +1,27 @@
-"""The snippets of docs/integrations.md."""
+"""The snippets of the manual."""
 
 import re
 from pathlib import Path
 
 REPOSITORY = Path(__file__).resolve().parents[2]
-PAGE = (REPOSITORY / "docs/integrations.md").read_text()
+PAGES = "".join((REPOSITORY / "docs" / page).read_text() for page in ("integrations.md", "install.md"))
 
 
 def section(heading: str) -> str:
-    """Returns the text under a third-level heading."""
-    return PAGE.split(f"\n### {heading}\n")[1].split("\n### ")[0]
+    """Returns the text under a second- or third-level heading, up to the next such heading."""
+    [_, rest] = re.split(rf"\n###? {re.escape(heading)}\n", PAGES)
+    return re.split(r"\n###? ", rest)[0]
+
+
+def snippets(heading: str, language: str) -> list[str]:
+    """Returns a section's code blocks in this language."""
+    return re.findall(rf"^```{language}\n(.*?)^```", section(heading), re.DOTALL | re.MULTILINE)
 
 
 def snippet(heading: str, language: str, changes: dict[str, str] | None = None) -> str:
     """Returns a section's only code block in this language. Each key of `changes` must occur once, and is replaced."""
-    [code] = re.findall(rf"^```{language}\n(.*?)^```", section(heading), re.DOTALL | re.MULTILINE)
+    [code] = snippets(heading, language)
     for old, new in (changes or {}).items():
         assert code.count(old) == 1, f"expected {old!r} once in:\n{code}"
         code = code.replace(old, new)
-    return str(code)
+    return code

@@ -14,3 +14,9 @@ def test_the_manual_names_the_pinned_versions(tool):
     for pin in (requirements / f"{tool}.in").read_text().split():
         assert pin in (requirements / f"{tool}.txt").read_text().split()
         assert pin.replace("==", " ") in " ".join(PAGE.split())
+
+
+@pytest.mark.parametrize(("package", "tool"), [("argocd-cli", "Argo CD"), ("kustomize", "Kustomize")])
+def test_the_manual_names_the_pinned_programs(package, tool):
+    pins = dict(pin.split("=") for pin in (Path(__file__).parent / "requirements/gitops.txt").read_text().split())
+    assert f"{tool} {pins[package]}" in PAGE
