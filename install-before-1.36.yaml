@@ -5578,15 +5578,19 @@ webhooks:
     name: not-the-controller
   - expression: |-
       oldObject.spec.?schedulingGates.orValue([]).exists(g, g.name == 'sluice.dev/slots') && (object.spec.?schedulingGates.orValue([]).exists(g, g.name == 'sluice.dev/slots')
-        || !('sluice.dev/managed' in object.metadata.?labels.orValue({}))
+        || (!('sluice.dev/managed' in object.metadata.?labels.orValue({}))
           && ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].exists(k, k in object.metadata.?annotations.orValue({})))
+        || (oldObject.metadata.?annotations[?'kubectl.kubernetes.io/last-applied-configuration'].orValue('').contains('"schedulingGates":null')
+        && object.metadata.?annotations[?'kubectl.kubernetes.io/last-applied-configuration']
+          == oldObject.metadata.?annotations[?'kubectl.kubernetes.io/last-applied-configuration']
+        && request.?options.?fieldManager.orValue('').matches('^(kubectl-client-side-apply$|argocd)')))
     name: still-gated
   - expression: |-
-      object.metadata.?labels.orValue({}) != oldObject.metadata.?labels.orValue({}) || ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/if-missing'].exists(k,
-           object.metadata.?annotations[k] != oldObject.metadata.?annotations[k])
-    name: request-edited
-  - expression: oldObject.metadata.?annotations['sluice.dev/attempt'].orValue('0').matches('^[0-9]{1,9}$')
-    name: attempt-is-a-number
+      !object.spec.?schedulingGates.orValue([]).exists(g, g.name == 'sluice.dev/slots') || (oldObject.metadata.?annotations['sluice.dev/attempt'].orValue('0').matches('^[0-9]{1,9}$')
+        && (object.metadata.?labels.orValue({}) != oldObject.metadata.?labels.orValue({})
+          || ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/if-missing'].exists(k,
+               object.metadata.?annotations[k] != oldObject.metadata.?annotations[k])))
+    name: edited-or-replaced
 - name: claim-user.sluice.dev
   clientConfig:
     service: {name: sluice-webhook, namespace: sluice-system, path: /claim-user, port: 443}
@@ -5695,17 +5699,21 @@ webhooks:
   matchConditions:
   - expression: '!(request.namespace in [''kube-system''])'
     name: served
-  - expression: object.metadata.?labels[?'sluice.dev/managed'].orValue('') == 'true'
+  - expression: |-
+      object.metadata.?labels[?'sluice.dev/managed'].orValue('') == 'true' || (!object.spec.?suspend.orValue(false) && (oldObject.metadata.?annotations[?'kubectl.kubernetes.io/last-applied-configuration'].orValue('').contains('"labels":null')
+        && object.metadata.?annotations[?'kubectl.kubernetes.io/last-applied-configuration']
+          == oldObject.metadata.?annotations[?'kubectl.kubernetes.io/last-applied-configuration']
+        && request.?options.?fieldManager.orValue('').matches('^(kubectl-client-side-apply$|argocd)')))
     name: still-labelled
   - expression: request.userInfo.username != 'system:serviceaccount:sluice-system:sluice'
     name: not-the-controller
   - expression: |-
       ('sluice.dev/granted' in oldObject.metadata.?annotations.orValue({})
         && !oldObject.spec.?suspend.orValue(false) && object.spec.?suspend.orValue(false)
-        && oldObject.metadata.annotations[?'kubectl.kubernetes.io/last-applied-configuration'].orValue('').contains('"suspend":true')
+        && (oldObject.metadata.?annotations[?'kubectl.kubernetes.io/last-applied-configuration'].orValue('').contains('"suspend":true')
         && object.metadata.?annotations[?'kubectl.kubernetes.io/last-applied-configuration']
           == oldObject.metadata.?annotations[?'kubectl.kubernetes.io/last-applied-configuration']
-        && request.?options.?fieldManager.orValue('').matches('^(kubectl-client-side-apply$|argocd)'))
+        && request.?options.?fieldManager.orValue('').matches('^(kubectl-client-side-apply$|argocd)')))
       || !('sluice.dev/granted' in object.metadata.?annotations.orValue({})) && !(object.metadata.?annotations[?'sluice.dev/attempt'].orValue('') == 'timed-out' && object.spec.?parallelism.orValue(1) == 0)
     name: not-granted-now
   - expression: |-
@@ -5719,18 +5727,18 @@ webhooks:
           && !(o.kind == 'CronJob' && o.apiVersion.startsWith('batch/')))))
       || ('sluice.dev/granted' in oldObject.metadata.?annotations.orValue({})
         && !oldObject.spec.?suspend.orValue(false) && object.spec.?suspend.orValue(false)
-        && oldObject.metadata.annotations[?'kubectl.kubernetes.io/last-applied-configuration'].orValue('').contains('"suspend":true')
+        && (oldObject.metadata.?annotations[?'kubectl.kubernetes.io/last-applied-configuration'].orValue('').contains('"suspend":true')
         && object.metadata.?annotations[?'kubectl.kubernetes.io/last-applied-configuration']
           == oldObject.metadata.?annotations[?'kubectl.kubernetes.io/last-applied-configuration']
-        && request.?options.?fieldManager.orValue('').matches('^(kubectl-client-side-apply$|argocd)'))
+        && request.?options.?fieldManager.orValue('').matches('^(kubectl-client-side-apply$|argocd)')))
     name: waits-or-applied-again
   - expression: |-
       ('sluice.dev/granted' in oldObject.metadata.?annotations.orValue({})
         && !oldObject.spec.?suspend.orValue(false) && object.spec.?suspend.orValue(false)
-        && oldObject.metadata.annotations[?'kubectl.kubernetes.io/last-applied-configuration'].orValue('').contains('"suspend":true')
+        && (oldObject.metadata.?annotations[?'kubectl.kubernetes.io/last-applied-configuration'].orValue('').contains('"suspend":true')
         && object.metadata.?annotations[?'kubectl.kubernetes.io/last-applied-configuration']
           == oldObject.metadata.?annotations[?'kubectl.kubernetes.io/last-applied-configuration']
-        && request.?options.?fieldManager.orValue('').matches('^(kubectl-client-side-apply$|argocd)'))
+        && request.?options.?fieldManager.orValue('').matches('^(kubectl-client-side-apply$|argocd)')))
       || !object.spec.?suspend.orValue(false) || object.metadata.?labels.orValue({}) != oldObject.metadata.?labels.orValue({}) || object.spec.template.?metadata.?labels.orValue({}) != oldObject.spec.template.?metadata.?labels.orValue({}) || ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/if-missing'].exists(k,
            object.metadata.?annotations[k] != oldObject.metadata.?annotations[k])
     name: resumed-or-edited

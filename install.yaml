@@ -2492,7 +2492,7 @@ spec:
 # `kubectl replace` with the manifest of a waiting pod, or Replace=true in Argo CD, removes the gate, because the
 # manifest does not contain it. Administrators can remove gates, so the pod would start without its slots. Such a write
 # also removes the sluice.dev/managed label, which a deliberate ungating keeps. In that case this policy restores the
-# gate and the label.
+# gate and the label. It also restores the gate when a manifest with `schedulingGates: null` is reapplied.
 apiVersion: admissionregistration.k8s.io/v1
 kind: MutatingAdmissionPolicy
 metadata:
@@ -2528,21 +2528,40 @@ spec:
     expression: >-
       oldObject.spec.?schedulingGates.orValue([]).exists(g, g.name == 'sluice.dev/slots')
       && (object.spec.?schedulingGates.orValue([]).exists(g, g.name == 'sluice.dev/slots')
-        || !('sluice.dev/managed' in object.metadata.?labels.orValue({}))
+        || (!('sluice.dev/managed' in object.metadata.?labels.orValue({}))
           && ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].exists(k, k in object.metadata.?annotations.orValue({})))
-  - name: request-edited
+        || (oldObject.metadata.?annotations[?'kubectl.kubernetes.io/last-applied-configuration'].orValue('').contains('"schedulingGates":null')
+        && object.metadata.?annotations[?'kubectl.kubernetes.io/last-applied-configuration']
+          == oldObject.metadata.?annotations[?'kubectl.kubernetes.io/last-applied-configuration']
+        && request.?options.?fieldManager.orValue('').matches('^(kubectl-client-side-apply$|argocd)')))
+  - name: edited-or-replaced
     expression: >-
-      object.metadata.?labels.orValue({}) != oldObject.metadata.?labels.orValue({})
-      || ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/if-missing'].exists(k,
-           object.metadata.?annotations[k] != oldObject.metadata.?annotations[k])
-  - name: attempt-is-a-number
-    expression: oldObject.metadata.?annotations['sluice.dev/attempt'].orValue('0').matches('^[0-9]{1,9}$')
+      !object.spec.?schedulingGates.orValue([]).exists(g, g.name == 'sluice.dev/slots')
+      || (oldObject.metadata.?annotations['sluice.dev/attempt'].orValue('0').matches('^[0-9]{1,9}$')
+        && (object.metadata.?labels.orValue({}) != oldObject.metadata.?labels.orValue({})
+          || ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/if-missing'].exists(k,
+               object.metadata.?annotations[k] != oldObject.metadata.?annotations[k])))
   variables:
   - name: replaced
     expression: "!object.spec.?schedulingGates.orValue([]).exists(g, g.name == 'sluice.dev/slots')"
+  - name: raises
+    expression: >-
+      (oldObject.metadata.?annotations['sluice.dev/attempt'].orValue('0').matches('^[0-9]{1,9}$')
+        && (object.metadata.?labels.orValue({}) != oldObject.metadata.?labels.orValue({})
+          || ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/if-missing'].exists(k,
+               object.metadata.?annotations[k] != oldObject.metadata.?annotations[k])))
   - name: next
     expression: string(int(oldObject.metadata.?annotations['sluice.dev/attempt'].orValue('0')) + 1)
   mutations:
+  # A JSON patch, because Kubernetes 1.34 cannot merge an apply configuration into a pod with duplicate ports or
+  # variables.
+  - patchType: JSONPatch
+    jsonPatch:
+      expression: >-
+        !variables.raises ? [] :
+        [has(object.metadata.annotations)
+          ? JSONPatch{op: 'add', path: '/metadata/annotations/sluice.dev~1attempt', value: variables.next}
+          : JSONPatch{op: 'add', path: '/metadata/annotations', value: {'sluice.dev/attempt': variables.next}}]
   - patchType: JSONPatch
     jsonPatch:
       expression: >-
@@ -2553,14 +2572,6 @@ spec:
          has(object.spec.schedulingGates)
           ? JSONPatch{op: 'add', path: '/spec/schedulingGates/-', value: {'name': 'sluice.dev/slots'}}
           : JSONPatch{op: 'add', path: '/spec/schedulingGates', value: [{'name': 'sluice.dev/slots'}]}]
-  # A JSON patch, because Kubernetes 1.34 cannot merge an apply configuration into a pod with duplicate ports or
-  # variables.
-  - patchType: JSONPatch
-    jsonPatch:
-      expression: >-
-        [has(object.metadata.annotations)
-          ? JSONPatch{op: 'add', path: '/metadata/annotations/sluice.dev~1attempt', value: variables.next}
-          : JSONPatch{op: 'add', path: '/metadata/annotations', value: {'sluice.dev/attempt': variables.next}}]
 ---
 # Defaults spec.user of a claim to its creator, so that manifests can omit it. A claim that specifies another user is
 # left unchanged, and the "claim" policy denies it.
@@ -2758,7 +2769,8 @@ spec:
 # Handles user updates to Jobs that request slots as a whole.
 #
 # - Reapplying a manifest with `suspend: false`, as Helm and Argo CD do, leaves a waiting Job suspended. To start it
-#   without its slots, a user with the "bypass" verb removes the sluice.dev/managed label in the same write.
+#   without its slots, a user with the "bypass" verb removes the sluice.dev/managed label in the same write. A
+#   manifest with `labels: null` removes it too, so reapplying one restores the label.
 # - Reapplying a manifest with `suspend: true` does not suspend a Job that has its slots.
 # - Editing the request or a label, also of the pod template, raises the attempt, as the "attempt" policy does for pods.
 # - A label that the Job shares with its pod template follows an edit of the template. Kubernetes copies the template's labels
@@ -2791,7 +2803,12 @@ spec:
     expression: "!(request.namespace in ['kube-system'])"
   # The cheap check first: most Jobs do not use Sluice.
   - name: still-labelled
-    expression: object.metadata.?labels[?'sluice.dev/managed'].orValue('') == 'true'
+    expression: >-
+      object.metadata.?labels[?'sluice.dev/managed'].orValue('') == 'true'
+      || (!object.spec.?suspend.orValue(false) && (oldObject.metadata.?annotations[?'kubectl.kubernetes.io/last-applied-configuration'].orValue('').contains('"labels":null')
+        && object.metadata.?annotations[?'kubectl.kubernetes.io/last-applied-configuration']
+          == oldObject.metadata.?annotations[?'kubectl.kubernetes.io/last-applied-configuration']
+        && request.?options.?fieldManager.orValue('').matches('^(kubectl-client-side-apply$|argocd)')))
   - name: not-the-controller
     expression: request.userInfo.username != 'system:serviceaccount:sluice-system:sluice'
   # Skips writes in which a controller with a different user name starts the Job with its grant record, or fails it.
@@ -2799,10 +2816,10 @@ spec:
     expression: >-
       ('sluice.dev/granted' in oldObject.metadata.?annotations.orValue({})
         && !oldObject.spec.?suspend.orValue(false) && object.spec.?suspend.orValue(false)
-        && oldObject.metadata.annotations[?'kubectl.kubernetes.io/last-applied-configuration'].orValue('').contains('"suspend":true')
+        && (oldObject.metadata.?annotations[?'kubectl.kubernetes.io/last-applied-configuration'].orValue('').contains('"suspend":true')
         && object.metadata.?annotations[?'kubectl.kubernetes.io/last-applied-configuration']
           == oldObject.metadata.?annotations[?'kubectl.kubernetes.io/last-applied-configuration']
-        && request.?options.?fieldManager.orValue('').matches('^(kubectl-client-side-apply$|argocd)'))
+        && request.?options.?fieldManager.orValue('').matches('^(kubectl-client-side-apply$|argocd)')))
       || !('sluice.dev/granted' in object.metadata.?annotations.orValue({}))
       && !(object.metadata.?annotations[?'sluice.dev/attempt'].orValue('') == 'timed-out' && object.spec.?parallelism.orValue(1) == 0)
   - name: waits-or-applied-again
@@ -2817,18 +2834,18 @@ spec:
           && !(o.kind == 'CronJob' && o.apiVersion.startsWith('batch/')))))
       || ('sluice.dev/granted' in oldObject.metadata.?annotations.orValue({})
         && !oldObject.spec.?suspend.orValue(false) && object.spec.?suspend.orValue(false)
-        && oldObject.metadata.annotations[?'kubectl.kubernetes.io/last-applied-configuration'].orValue('').contains('"suspend":true')
+        && (oldObject.metadata.?annotations[?'kubectl.kubernetes.io/last-applied-configuration'].orValue('').contains('"suspend":true')
         && object.metadata.?annotations[?'kubectl.kubernetes.io/last-applied-configuration']
           == oldObject.metadata.?annotations[?'kubectl.kubernetes.io/last-applied-configuration']
-        && request.?options.?fieldManager.orValue('').matches('^(kubectl-client-side-apply$|argocd)'))
+        && request.?options.?fieldManager.orValue('').matches('^(kubectl-client-side-apply$|argocd)')))
   - name: resumed-or-edited
     expression: >-
       ('sluice.dev/granted' in oldObject.metadata.?annotations.orValue({})
         && !oldObject.spec.?suspend.orValue(false) && object.spec.?suspend.orValue(false)
-        && oldObject.metadata.annotations[?'kubectl.kubernetes.io/last-applied-configuration'].orValue('').contains('"suspend":true')
+        && (oldObject.metadata.?annotations[?'kubectl.kubernetes.io/last-applied-configuration'].orValue('').contains('"suspend":true')
         && object.metadata.?annotations[?'kubectl.kubernetes.io/last-applied-configuration']
           == oldObject.metadata.?annotations[?'kubectl.kubernetes.io/last-applied-configuration']
-        && request.?options.?fieldManager.orValue('').matches('^(kubectl-client-side-apply$|argocd)'))
+        && request.?options.?fieldManager.orValue('').matches('^(kubectl-client-side-apply$|argocd)')))
       || !object.spec.?suspend.orValue(false)
       || object.metadata.?labels.orValue({}) != oldObject.metadata.?labels.orValue({})
       || object.spec.template.?metadata.?labels.orValue({}) != oldObject.spec.template.?metadata.?labels.orValue({})
@@ -2876,6 +2893,13 @@ spec:
         [has(object.metadata.annotations)
           ? JSONPatch{op: 'add', path: '/metadata/annotations/sluice.dev~1attempt', value: string(int(variables.attempt) + 1)}
           : JSONPatch{op: 'add', path: '/metadata/annotations', value: {'sluice.dev/attempt': string(int(variables.attempt) + 1)}}]
+  - patchType: JSONPatch
+    jsonPatch:
+      expression: >-
+        'sluice.dev/managed' in variables.labels ? [] :
+        [has(object.metadata.labels)
+          ? JSONPatch{op: 'add', path: '/metadata/labels/sluice.dev~1managed', value: 'true'}
+          : JSONPatch{op: 'add', path: '/metadata/labels', value: {'sluice.dev/managed': 'true'}}]
 ---
 # Suspends and labels every new Job that requests slots or locks as a whole, so that its pods are created only after the
 # grant.

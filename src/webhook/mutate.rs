@@ -79,15 +79,26 @@ pub(super) fn remove_annotations(object: &Value, record: &[&str]) -> Vec<PatchOp
 /// all earlier decisions about the pod.
 ///
 /// The new attempt is derived from the old object; a value supplied by the editor is ignored. The
-/// gate can be missing here only if the pod was replaced by its manifest. It is then restored, so
-/// the pod keeps waiting.
+/// gate can be missing here only if the pod's manifest was reapplied or replaced it. It is then
+/// restored, so the pod keeps waiting.
 pub(super) fn attempt(old: &Value, pod: &Value) -> Vec<PatchOperation> {
-    let mut patch = raised_attempt(old, pod);
+    let mut patch = Vec::new();
+    if is_edited(old, pod) {
+        patch.extend(raised_attempt(old, pod));
+    }
     if let Some(gate) = missing_gate(pod) {
         patch.push(set(pod, "labels", names::MANAGED, names::MANAGED_VALUE));
         patch.push(gate);
     }
     patch
+}
+
+/// Returns whether a write changes the request or the labels of a pod or Job.
+pub(super) fn is_edited(old: &Value, new: &Value) -> bool {
+    old["metadata"]["labels"] != new["metadata"]["labels"]
+        || names::GRANT_INPUT_ANNOTATIONS.iter().any(|key| {
+            metadata_value(old, "annotations", key) != metadata_value(new, "annotations", key)
+        })
 }
 
 /// Returns operations that raise the attempt of a pod or Job.

@@ -5,7 +5,7 @@
 
 use serde_json::Value;
 
-use super::mutate::{metadata_value, raised_attempt as raised, remove_annotations, set};
+use super::mutate::{is_edited, metadata_value, raised_attempt as raised, remove_annotations, set};
 use crate::api::names;
 use crate::controller::translate::{JobWire, add, metadata_path, remove};
 use crate::controller::transport::PatchOperation;
@@ -20,9 +20,7 @@ pub(super) fn gate(job: &Value) -> Vec<PatchOperation> {
     if !read.is_ok_and(|wire| wire.left_alone().is_none()) {
         return patch;
     }
-    if metadata_value(job, "labels", names::MANAGED) != Some(names::MANAGED_VALUE) {
-        patch.push(set(job, "labels", names::MANAGED, names::MANAGED_VALUE));
-    }
+    patch.extend(missing_label(job));
     patch.extend(suspend(job));
     patch.extend(replace_only_failed(job));
     patch
@@ -50,17 +48,11 @@ pub(super) fn attempt(old: &Value, job: &Value) -> Vec<PatchOperation> {
     let mut patch = suspend(job);
     patch.extend(update_copied_labels(old, job));
 
-    let request = names::GRANT_INPUT_ANNOTATIONS;
-    let labels = ["/metadata/labels", "/spec/template/metadata/labels"];
-    let is_relabelled = labels
-        .iter()
-        .any(|path| old.pointer(path) != job.pointer(path));
-    let is_edited = |key: &&str| {
-        metadata_value(old, "annotations", key) != metadata_value(job, "annotations", key)
-    };
-    if is_relabelled || request.iter().any(is_edited) {
+    let pod_labels = "/spec/template/metadata/labels";
+    if is_edited(old, job) || old.pointer(pod_labels) != job.pointer(pod_labels) {
         patch.extend(raised(old, job));
     }
+    patch.extend(missing_label(job));
     patch
 }
 
@@ -87,6 +79,12 @@ fn update_copied_labels(old: &Value, job: &Value) -> Vec<PatchOperation> {
         }
     }
     patch
+}
+
+/// Returns an operation that adds the managed label, if the Job lacks it.
+fn missing_label(job: &Value) -> Option<PatchOperation> {
+    let is_labelled = metadata_value(job, "labels", names::MANAGED) == Some(names::MANAGED_VALUE);
+    (!is_labelled).then(|| set(job, "labels", names::MANAGED, names::MANAGED_VALUE))
 }
 
 /// Returns operations that suspend the Job, unless it is already suspended.
@@ -136,7 +134,8 @@ mod tests {
 
     #[test]
     fn waiting_job_stays_suspended_and_counts_its_edits() {
-        let old = json!({"metadata": {"annotations": {"sluice.dev/slots": "gpu"}}, "spec": {"suspend": true}});
+        let old = json!({"spec": {"suspend": true},
+            "metadata": {"annotations": {"sluice.dev/slots": "gpu"}, "labels": {"sluice.dev/managed": "true"}}});
         let mut applied = old.clone();
         applied["spec"]["suspend"] = false.into();
         assert_eq!(paths(&attempt(&old, &applied)), ["/spec/suspend=true"]);

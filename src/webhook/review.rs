@@ -126,7 +126,9 @@ mod tests {
         let raised = json!([{"op": "add", "path": "/metadata/annotations/sluice.dev~1attempt", "value": "1"}]);
         let mut gated = pod.clone();
         gated["spec"]["schedulingGates"] = json!([{"name": "sluice.dev/slots"}]);
-        assert_eq!(patch("/attempt", &gated, &gated), raised);
+        let mut edited = gated.clone();
+        edited["metadata"]["annotations"]["sluice.dev/slots"] = "db".into();
+        assert_eq!(patch("/attempt", &edited, &gated), raised);
         let user = json!([{"op": "add", "path": "/spec/user", "value": "dev"}]);
         assert_eq!(patch("/claim-user", &pod, &Value::Null), user);
         let claim = json!({"spec": {"user": "eve"}});

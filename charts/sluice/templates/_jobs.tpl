@@ -19,16 +19,12 @@ a controller other than a CronJob. */}}
         && {{ include "sluice.job.asks" . }})
 {{- end -}}
 
-{{/* CEL: kubectl or Argo CD is reapplying an unchanged manifest with `suspend: true` to a Job that has its slots. This
-is detected from the last-applied-configuration annotation, which both write. An edit, a patch or a changed manifest
-still suspends the Job. */}}
+{{/* CEL: an unchanged manifest with `suspend: true` is being reapplied to a Job that has its slots. An edit, a patch or a
+changed manifest still suspends the Job. */}}
 {{- define "sluice.job.again" -}}
 ('sluice.dev/granted' in oldObject.metadata.?annotations.orValue({})
         && !oldObject.spec.?suspend.orValue(false) && object.spec.?suspend.orValue(false)
-        && oldObject.metadata.annotations[?'kubectl.kubernetes.io/last-applied-configuration'].orValue('').contains('"suspend":true')
-        && object.metadata.?annotations[?'kubectl.kubernetes.io/last-applied-configuration']
-          == oldObject.metadata.?annotations[?'kubectl.kubernetes.io/last-applied-configuration']
-        && request.?options.?fieldManager.orValue('').matches('^(kubectl-client-side-apply$|argocd)'))
+        && {{ include "sluice.reapplies" `"suspend":true` }})
 {{- end -}}
 
 {{/* The Job is waiting for slots: it is suspended and has no grant record. */}}

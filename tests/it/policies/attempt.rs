@@ -44,6 +44,13 @@ async fn replaced_waiting_pod_stays_gated(cluster: PolicyCluster) {
         assert!(is_gated(&replaced), "{replaced:?}");
         assert_eq!(attempt(&replaced), Some(number));
     }
+    // The controller is about to fail this pod, and its attempt is final.
+    let timed_out = annotated(ATTEMPT, "timed-out");
+    let controller = cluster.controller().await;
+    cluster.edited(&controller, "pod", &timed_out).await;
+    let replaced = pods.replace("pod", &PostParams::default(), &manifest).await;
+    assert!(is_gated(&replaced.unwrap()));
+
     // An administrator who removes only the gate wants the pod to start.
     let open = json!({"spec": {"schedulingGates": null}});
     assert!(!is_gated(&cluster.edited(&operator, "pod", &open).await));

@@ -1,3 +1,12 @@
+{{- /* CEL: the write edits the request, and the attempt is a number. */}}
+{{- define "sluice.attempt.raises" -}}
+(oldObject.metadata.?annotations['sluice.dev/attempt'].orValue('0').matches('^[0-9]{1,9}$')
+        && (object.metadata.?labels.orValue({}) != oldObject.metadata.?labels.orValue({})
+          || [{{ include "sluice.keys.grantInputs" . }}].exists(k,
+               object.metadata.?annotations[k] != oldObject.metadata.?annotations[k])))
+{{- end -}}
+{{- $isGated := "object.spec.?schedulingGates.orValue([]).exists(g, g.name == 'sluice.dev/slots')" }}
+{{- $raises := include "sluice.attempt.raises" . }}
 {{- if hasPrefix "v1" (include "sluice.mutates" .) }}
 # Raises the attempt of a waiting pod in the same write that edits its request, which invalidates every earlier grant to
 # the pod. This prevents an ABA problem: a request that is changed and changed back while its limit is recreated could
@@ -10,7 +19,7 @@
 # `kubectl replace` with the manifest of a waiting pod, or Replace=true in Argo CD, removes the gate, because the
 # manifest does not contain it. Administrators can remove gates, so the pod would start without its slots. Such a write
 # also removes the sluice.dev/managed label, which a deliberate ungating keeps. In that case this policy restores the
-# gate and the label.
+# gate and the label. It also restores the gate when a manifest with `schedulingGates: null` is reapplied.
 apiVersion: admissionregistration.k8s.io/{{ include "sluice.mutates" . }}
 kind: MutatingAdmissionPolicy
 metadata:
@@ -36,22 +45,32 @@ spec:
   - name: still-gated
     expression: >-
       oldObject.spec.?schedulingGates.orValue([]).exists(g, g.name == 'sluice.dev/slots')
-      && (object.spec.?schedulingGates.orValue([]).exists(g, g.name == 'sluice.dev/slots')
-        || !('sluice.dev/managed' in object.metadata.?labels.orValue({}))
+      && ({{ $isGated }}
+        || (!('sluice.dev/managed' in object.metadata.?labels.orValue({}))
           && [{{ include "sluice.keys.resources" . }}].exists(k, k in object.metadata.?annotations.orValue({})))
-  - name: request-edited
+        || {{ include "sluice.reapplies" `"schedulingGates":null` }})
+  - name: edited-or-replaced
     expression: >-
-      object.metadata.?labels.orValue({}) != oldObject.metadata.?labels.orValue({})
-      || [{{ include "sluice.keys.grantInputs" . }}].exists(k,
-           object.metadata.?annotations[k] != oldObject.metadata.?annotations[k])
-  - name: attempt-is-a-number
-    expression: oldObject.metadata.?annotations['sluice.dev/attempt'].orValue('0').matches('^[0-9]{1,9}$')
+      !{{ $isGated }}
+      || {{ $raises }}
   variables:
   - name: replaced
-    expression: "!object.spec.?schedulingGates.orValue([]).exists(g, g.name == 'sluice.dev/slots')"
+    expression: "!{{ $isGated }}"
+  - name: raises
+    expression: >-
+      {{ $raises }}
   - name: next
     expression: string(int(oldObject.metadata.?annotations['sluice.dev/attempt'].orValue('0')) + 1)
   mutations:
+  # A JSON patch, because Kubernetes 1.34 cannot merge an apply configuration into a pod with duplicate ports or
+  # variables.
+  - patchType: JSONPatch
+    jsonPatch:
+      expression: >-
+        !variables.raises ? [] :
+        [has(object.metadata.annotations)
+          ? JSONPatch{op: 'add', path: '/metadata/annotations/sluice.dev~1attempt', value: variables.next}
+          : JSONPatch{op: 'add', path: '/metadata/annotations', value: {'sluice.dev/attempt': variables.next}}]
   - patchType: JSONPatch
     jsonPatch:
       expression: >-
@@ -62,14 +81,6 @@ spec:
          has(object.spec.schedulingGates)
           ? JSONPatch{op: 'add', path: '/spec/schedulingGates/-', value: {'name': 'sluice.dev/slots'}}
           : JSONPatch{op: 'add', path: '/spec/schedulingGates', value: [{'name': 'sluice.dev/slots'}]}]
-  # A JSON patch, because Kubernetes 1.34 cannot merge an apply configuration into a pod with duplicate ports or
-  # variables.
-  - patchType: JSONPatch
-    jsonPatch:
-      expression: >-
-        [has(object.metadata.annotations)
-          ? JSONPatch{op: 'add', path: '/metadata/annotations/sluice.dev~1attempt', value: variables.next}
-          : JSONPatch{op: 'add', path: '/metadata/annotations', value: {'sluice.dev/attempt': variables.next}}]
 ---
 {{ include "sluice.binding" (list . "attempt" "Mutate") }}
 {{- end }}

@@ -2,7 +2,8 @@
 # Handles user updates to Jobs that request slots as a whole.
 #
 # - Reapplying a manifest with `suspend: false`, as Helm and Argo CD do, leaves a waiting Job suspended. To start it
-#   without its slots, a user with the "bypass" verb removes the sluice.dev/managed label in the same write.
+#   without its slots, a user with the "bypass" verb removes the sluice.dev/managed label in the same write. A
+#   manifest with `labels: null` removes it too, so reapplying one restores the label.
 # - Reapplying a manifest with `suspend: true` does not suspend a Job that has its slots.
 # - Editing the request or a label, also of the pod template, raises the attempt, as the "attempt" policy does for pods.
 # - A label that the Job shares with its pod template follows an edit of the template. Kubernetes copies the template's labels
@@ -28,7 +29,9 @@ spec:
   {{- include "sluice.served" . | nindent 2 }}
   # The cheap check first: most Jobs do not use Sluice.
   - name: still-labelled
-    expression: object.metadata.?labels[?'sluice.dev/managed'].orValue('') == 'true'
+    expression: >-
+      object.metadata.?labels[?'sluice.dev/managed'].orValue('') == 'true'
+      || (!object.spec.?suspend.orValue(false) && {{ include "sluice.reapplies" `"labels":null` }})
   - name: not-the-controller
     expression: request.userInfo.username != {{ include "sluice.controllerUser" . | squote }}
   # Skips writes in which a controller with a different user name starts the Job with its grant record, or fails it.
@@ -91,6 +94,13 @@ spec:
         [has(object.metadata.annotations)
           ? JSONPatch{op: 'add', path: '/metadata/annotations/sluice.dev~1attempt', value: string(int(variables.attempt) + 1)}
           : JSONPatch{op: 'add', path: '/metadata/annotations', value: {'sluice.dev/attempt': string(int(variables.attempt) + 1)}}]
+  - patchType: JSONPatch
+    jsonPatch:
+      expression: >-
+        'sluice.dev/managed' in variables.labels ? [] :
+        [has(object.metadata.labels)
+          ? JSONPatch{op: 'add', path: '/metadata/labels/sluice.dev~1managed', value: 'true'}
+          : JSONPatch{op: 'add', path: '/metadata/labels', value: {'sluice.dev/managed': 'true'}}]
 ---
 {{ include "sluice.binding" (list . "job-attempt" "Mutate") }}
 {{- end }}
