@@ -85,6 +85,14 @@ async fn late_annotations_are_reported(cluster: PolicyCluster) {
     ] {
         assert_denied("guard", cluster.edit(&dev, "waiting", &edit).await, cause);
     }
+
+    // The advised command adds the label by which the controller finds and counts a pod.
+    let advice = annotate(&cluster, "operator", "pod/plain", "sluice.dev/slots=db");
+    let (_, command) = advice.split_once("run: kubectl ").unwrap();
+    let mut kubectl = cluster.plane.kubectl(&["--as=operator"]).unwrap();
+    kubectl.args(words(command));
+    let labelled = run_to_exit(kubectl.arg(r"-o=jsonpath={.metadata.labels.sluice\.dev/managed}"));
+    assert_eq!(labelled.text(), "true");
 }
 
 async fn removing_our_gate_with_another_is_reported(cluster: PolicyCluster) {
