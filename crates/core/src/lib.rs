@@ -124,8 +124,8 @@ pub use data::{HistoryEntry, ReleaseCause, Stall, Transition, TransitionKind, Vi
 pub use data::{LimitGroup, Timing, TimingKind};
 pub use deprecated::*;
 pub use ledger::{
-    BlockedRequests, Ledger, LimitSummary, ModeSummary, RequestState, StuckHolders, Wait, Waiter,
-    WorkloadCapacity, audit,
+    BlockedRequests, Ledger, LimitSummary, ModeSummary, RequestState, StatusReader, StuckHolders,
+    Wait, Waiter, WorkloadCapacity, audit,
 };
 pub use messages::StallLocation;
 pub use messages::{

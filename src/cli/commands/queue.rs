@@ -17,10 +17,10 @@ use crate::cli::query::read::limits;
 use crate::cli::query::read::snapshot::Snapshot;
 use crate::cli::query::report::mode::Inactive;
 use crate::cli::query::report::overtaking::Overtakable;
-use crate::cli::query::report::request_status::request_status;
+use crate::cli::query::report::request_status::read_status;
 use crate::cli::query::report::{holds, named_slots, rows};
 use crate::ledger::{
-    HolderKind, LimitKey, Micros, Mode, Reason, RequestPhase, RequestStatus, Span, Waiter,
+    HolderKind, LimitKey, Micros, Mode, Reason, RequestState, RequestStatus, Span, Waiter,
 };
 
 /// The time within which a healthy controller grants free slots.
@@ -187,11 +187,19 @@ fn halted_note(snapshot: &Snapshot, key: &LimitKey, label: &str) -> Option<Strin
 
 /// Returns one row per waiting request.
 pub(in crate::cli) fn queue(snapshot: &Snapshot, waiters: &[Waiter]) -> Vec<QueueRow> {
-    waiters.iter().map(|it| row(snapshot, it)).collect()
+    let mut reader = snapshot.ledger.status_reader();
+    let rows = waiters.iter().map(|waiter| {
+        let status = read_status(snapshot, &mut reader, &waiter.uid);
+        row(
+            snapshot,
+            waiter,
+            status.unwrap_or_else(RequestStatus::unevaluated),
+        )
+    });
+    rows.collect()
 }
 
-fn row(snapshot: &Snapshot, waiter: &Waiter) -> QueueRow {
-    let status = request_status(snapshot, &waiter.uid).unwrap_or_else(RequestStatus::unevaluated);
+fn row(snapshot: &Snapshot, waiter: &Waiter, status: RequestStatus) -> QueueRow {
     let (slots, mode) = waiter.amount.map(format::parts).unwrap_or_default();
     let request = snapshot.requests.get(&waiter.uid);
 
@@ -225,11 +233,12 @@ fn row(snapshot: &Snapshot, waiter: &Waiter) -> QueueRow {
 /// Returns whether a request should have left the queue by now, because nothing visible blocks it.
 /// Only the controller's events can then explain the delay.
 fn is_overdue(snapshot: &Snapshot, waiter: &Waiter) -> bool {
-    let status = snapshot.ledger.told(&waiter.uid, |_| true);
-    snapshot.now.since(waiter.arrival) >= GRANTED_WITHIN
-        && status.is_some_and(|status| {
-            status.phase() != RequestPhase::Waiting || status.reason() == Reason::LimitPending
-        })
+    let is_blocked = match &waiter.state {
+        RequestState::Waiting(Some(cause)) => cause.code() != Reason::LimitPending,
+        RequestState::Waiting(None) => true,
+        RequestState::Granting | RequestState::Aborting | RequestState::Held => false,
+    };
+    !is_blocked && snapshot.now.since(waiter.arrival) >= GRANTED_WITHIN
 }
 
 fn table(now: Micros, key: &LimitKey, items: &[QueueRow], waiters: &[Waiter]) -> String {

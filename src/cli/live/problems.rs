@@ -199,10 +199,11 @@ fn blocked_by_paused_names(snapshot: &LiveSnapshot) -> impl Iterator<Item = Bloc
 /// waiting request.
 fn services(snapshot: &LiveSnapshot, is_selected: &dyn Fn(&Name) -> bool) -> Vec<ProblemRow> {
     let cluster = &snapshot.cluster;
+    let mut reader = cluster.ledger.status_reader();
     let mut groups: BTreeMap<BlockingServices, Vec<&RequestView>> = BTreeMap::new();
     for (view, _) in cluster.ledger.waiting_requests() {
         if is_selected(&view.namespace)
-            && let Some(workloads) = cluster.ledger.blocking_services(&view.uid)
+            && let Some(workloads) = reader.blocking_services(&view.uid)
         {
             groups.entry(workloads).or_default().push(view);
         }

@@ -11,7 +11,7 @@ use crate::cli::output::format::{self, Time};
 use crate::cli::query::model::leases;
 use crate::cli::query::model::request::RequestInfo;
 use crate::cli::query::report::overtaking::Overtakable;
-use crate::cli::query::report::request_status::request_status;
+use crate::cli::query::report::request_status::{read_status, request_status};
 use crate::cli::query::report::{holds, named_slots};
 use crate::ledger::{
     Amount, LimitKey, LimitObject, Micros, RequestPhase, RequestState, RequestStatus, Waiter,
@@ -181,6 +181,7 @@ fn parts(amount: Amount) -> (Option<u64>, Option<String>) {
 /// Returns the requests waiting for a limit or lock, or for its per-worker limits, in queue order.
 pub(super) fn queue(snapshot: &LiveSnapshot, limit: &LimitKey) -> Vec<RequestRow> {
     let waiters = snapshot.cluster.ledger.waiters(limit);
+    let mut reader = snapshot.cluster.ledger.status_reader();
     let mut groups: Vec<WaiterGroup<'_>> = Vec::new();
     for waiter in &waiters {
         let Some(request) = snapshot.cluster.requests.get(&waiter.uid) else {
@@ -206,7 +207,7 @@ pub(super) fn queue(snapshot: &LiveSnapshot, limit: &LimitKey) -> Vec<RequestRow
             break;
         }
 
-        let status = request_status(&snapshot.cluster, &waiter.uid)
+        let status = read_status(&snapshot.cluster, &mut reader, &waiter.uid)
             .unwrap_or_else(RequestStatus::unevaluated);
         let overtakable = Overtakable::in_queue(&snapshot.cluster, waiter, status.reason());
         let has_other_cause =

@@ -179,9 +179,10 @@ impl Ledger {
         let holders = self.context.holders(&cause, namespace);
         let notices = holders.notices();
         let reserver = self.reserver(request, &cause);
+        let ahead = self.context.ahead_of(state, &cause);
         let note = self
             .context
-            .explain_among(state, namespace, &cause, &holders, true, reserver);
+            .explain_among(state, namespace, &cause, &holders, ahead, reserver);
         let blocking = self.blocking_services(uid);
         let text = match &blocking {
             Some(workloads) => format!("{}. {}", note.text, workloads.notice()),

@@ -6,6 +6,7 @@
 
 mod long_running;
 mod results;
+mod status_reader;
 
 use std::collections::BTreeMap;
 
@@ -14,13 +15,14 @@ use crate::data::{
     Admits, Amount, Ask, End, LimitKey, LimitState, Micros, Name, NamedSlot, RequestPatch,
     RequestView, Uid, Units,
 };
-use crate::messages::{Cause, Overtaking, Reason, RequestPhase, RequestStatus, request_name};
+use crate::messages::{Cause, Overtaking, Reason, RequestStatus, request_name};
 use crate::queue::{QueueState, ShapeId, SortKey};
 use crate::request::{PhaseKind, Request, Uncounted};
 pub use long_running::WorkloadCapacity;
 pub use results::{
     BlockedRequests, LimitSummary, ModeSummary, RequestState, StuckHolders, Wait, Waiter,
 };
+pub use status_reader::StatusReader;
 
 impl Ledger {
     /// Returns a summary of every existing limit and lock, in key order.
@@ -344,43 +346,7 @@ impl Ledger {
     /// `knows_all` returns whether this ledger tracks all requests for a limit. The message
     /// includes the queue position only if it does.
     pub fn told(&self, uid: &Uid, knows_all: impl Fn(&LimitKey) -> bool) -> Option<RequestStatus> {
-        let request = self.requests.get(uid).filter(|it| !it.is_unresolved())?;
-        Some(match self.state_of(request) {
-            RequestState::Waiting(cause) => {
-                let cause = cause.unwrap_or(Cause::Unsettled);
-                let state = request.queue_state();
-                let namespace = &request.view().namespace;
-                let knows_all = cause.limit().is_none_or(knows_all);
-                let reserver = if knows_all {
-                    self.reserver(request, &cause)
-                } else {
-                    None
-                };
-                let context = &self.context;
-                let holders = context.holders(&cause, namespace);
-                let mut message =
-                    context.explain_among(state, namespace, &cause, &holders, knows_all, reserver);
-                if let Some(workloads) = self.blocking_services(uid) {
-                    message.summary.get_or_insert_with(|| message.text.clone());
-                    let remedy = workloads.remedy();
-                    message
-                        .text
-                        .push_str(&format!("; it cannot start while {workloads}: {remedy}"));
-                }
-                RequestStatus::waiting(&cause, message)
-            }
-            RequestState::Granting => RequestStatus::in_phase(
-                RequestPhase::Granting,
-                "slots are available and are being granted",
-            ),
-            RequestState::Aborting => RequestStatus::in_phase(
-                RequestPhase::Aborting,
-                "the previous grant is being cancelled",
-            ),
-            RequestState::Held => {
-                RequestStatus::in_phase(RequestPhase::Held, "the requested slots have been granted")
-            }
-        })
+        self.status_reader().status(uid, knows_all)
     }
 
     /// Returns which later requests can overtake a waiting request and until when, or `None` if none

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use super::text::{quoted, timestamp};
 use crate::data::bounds::{DESCRIPTION_BYTES_MAX, HOLDERS_LISTED_MAX};
 use crate::data::{
-    Amount, HolderKind, Lease, LimitKey, LimitState, Micros, Name, RequestView, Stall, Uid,
+    Amount, HolderKind, Lease, LimitKey, LimitState, Micros, Name, RequestView, Stall, Uid, Units,
 };
 
 /// The facts about a holder that its lease does not record.
@@ -34,6 +34,16 @@ pub(crate) struct Holders<'a> {
     listed: Vec<(&'a Lease, Option<&'a HolderDetails>)>,
     /// The number of other holders in the namespace.
     more: usize,
+    totals: HolderTotals,
+}
+
+/// The sums over all holders of a limit.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct HolderTotals {
+    pub(super) count: usize,
+    pub(super) units: Units,
+    /// Whether a holder is a claim or a Job.
+    pub(super) has_other_than_pods: bool,
 }
 
 impl HolderDetails {
@@ -77,7 +87,22 @@ impl<'a> Holders<'a> {
                 more = more.saturating_add(1);
             }
         }
-        Self { listed, more }
+
+        let totals = HolderTotals {
+            count: status.entries().count(),
+            units: status.units(),
+            has_other_than_pods: status.entries().any(|lease| lease.kind != HolderKind::Pod),
+        };
+        Self {
+            listed,
+            more,
+            totals,
+        }
+    }
+
+    /// Returns the sums over the holders of all namespaces.
+    pub(crate) fn totals(&self) -> HolderTotals {
+        self.totals
     }
 
     /// Returns the notices that the message states.
@@ -92,7 +117,7 @@ impl<'a> Holders<'a> {
             return String::new();
         };
 
-        // One command is enough to make progress, and the length of an event is limited.
+        // One pointer is enough, and the length of an event is limited.
         let remedy = match (details.and_then(|it| it.notice), limit) {
             (Some(HolderNotice::Stuck(stall)), Some(limit)) => {
                 format!("; {} is stuck: {}", first.name, stall.remedy(limit, first))

@@ -1,6 +1,5 @@
 //! Names the long-running workloads beside which a waiting request cannot fit.
 
-use std::collections::BTreeSet;
 use std::fmt;
 
 use crate::data::bounds::HOLDERS_LISTED_MAX;
@@ -10,8 +9,11 @@ use crate::data::{LimitKey, LimitKind, Name};
 /// a request. Displays as `limit ns/db is held by Deployment ns/web, whose pods do not finish`.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct BlockingServices {
-    pub(crate) limit: LimitKey,
-    pub(crate) workloads: BTreeSet<LongRunningWorkload>,
+    limit: LimitKey,
+    /// The first [`HOLDERS_LISTED_MAX`] workloads.
+    listed: Vec<LongRunningWorkload>,
+    /// The number of other workloads.
+    more: usize,
 }
 
 /// A Deployment, StatefulSet or DaemonSet.
@@ -23,6 +25,17 @@ pub(crate) struct LongRunningWorkload {
 }
 
 impl BlockingServices {
+    pub(crate) fn new<'a>(
+        limit: LimitKey,
+        workloads: impl ExactSizeIterator<Item = &'a LongRunningWorkload>,
+    ) -> Self {
+        Self {
+            limit,
+            more: workloads.len().saturating_sub(HOLDERS_LISTED_MAX),
+            listed: workloads.take(HOLDERS_LISTED_MAX).cloned().collect(),
+        }
+    }
+
     /// Returns a sentence for an event. It names no workload, which may be in another namespace.
     pub(crate) fn notice(&self) -> String {
         format!(
@@ -43,13 +56,13 @@ impl BlockingServices {
 
 impl fmt::Display for BlockingServices {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let listed = self.workloads.iter().take(HOLDERS_LISTED_MAX);
-        let mut names: Vec<String> = listed
-            .map(|it| format!("{} {}/{}", it.kind, it.namespace, it.name))
+        let mut names: Vec<String> = self
+            .listed
+            .iter()
+            .map(|workload| format!("{} {}/{}", workload.kind, workload.namespace, workload.name))
             .collect();
-        let more = self.workloads.len().saturating_sub(HOLDERS_LISTED_MAX);
-        if more > 0 {
-            names.push(format!("{more} more"));
+        if self.more > 0 {
+            names.push(format!("{} more", self.more));
         }
 
         let names = names.join(", ");

@@ -5,10 +5,11 @@
 
 use super::Cause;
 use super::cause::REQUEST_FEWER;
+use super::holders::HolderTotals;
 use super::text::duration;
 use crate::data::bounds::AHEAD_COUNTED_MAX;
 use crate::data::{
-    Decay, ExternalUsage, HolderKind, LimitKey, LimitKind, LimitState, Micros, Name, Span, Units,
+    Decay, ExternalUsage, HolderKind, LimitKey, LimitKind, Micros, Name, Span, Units,
 };
 
 /// The suffix that follows the queue position.
@@ -25,7 +26,7 @@ pub(crate) struct Ahead {
 
 /// The state of the limit that blocks a request.
 #[derive(Debug)]
-pub(crate) struct WaitContext<'a> {
+pub(crate) struct WaitContext {
     pub(crate) kind: LimitKind,
     pub(crate) capacity: Units,
     pub(crate) decay: Option<Decay>,
@@ -35,7 +36,8 @@ pub(crate) struct WaitContext<'a> {
     pub(crate) consumed: Units,
     /// External usage, and the current time.
     pub(crate) outside: Option<(ExternalUsage, Micros)>,
-    pub(crate) status: Option<&'a LimitState>,
+    /// The holders in the limit's status.
+    pub(crate) holders: HolderTotals,
     /// Units that are held or being granted, including those not yet in the status.
     pub(crate) taken: Units,
     /// Units that are not held, but unavailable because their names are paused.
@@ -73,7 +75,7 @@ impl From<String> for WaitMessage {
 }
 
 /// Explains a wait for a limit that is full or reserved, including usage and queue position.
-pub(crate) fn explain(cause: &Cause, context: &WaitContext<'_>) -> WaitMessage {
+pub(crate) fn explain(cause: &Cause, context: &WaitContext) -> WaitMessage {
     let (summary, usage) = summary_and_usage(cause, context);
     let mut text = format!("{summary}{usage}");
 
@@ -185,12 +187,9 @@ pub fn ahead_in(message: &str) -> Option<u32> {
 }
 
 /// Returns the summary of the message and the usage figures that follow it.
-fn summary_and_usage(cause: &Cause, context: &WaitContext<'_>) -> (String, String) {
+fn summary_and_usage(cause: &Cause, context: &WaitContext) -> (String, String) {
     // Include grants in progress. Otherwise the message would report free slots for a full limit.
-    let held = context
-        .status
-        .map_or(0, LimitState::units)
-        .max(context.taken);
+    let held = context.holders.units.max(context.taken);
     let exhausted = if let Cause::NoRoom(limit) = cause {
         Some(limit)
     } else {
@@ -199,7 +198,7 @@ fn summary_and_usage(cause: &Cause, context: &WaitContext<'_>) -> (String, Strin
 
     match (context.kind, context.decay, exhausted) {
         (LimitKind::Lock, ..) => {
-            let holders = context.status.map_or(0, |status| status.entries().count());
+            let holders = context.holders.count;
             let plural = if holders == 1 { "" } else { "s" };
             let usage = format!("; it has {holders} holder{plural}");
             (reserved(cause, context), usage)
@@ -215,9 +214,8 @@ fn summary_and_usage(cause: &Cause, context: &WaitContext<'_>) -> (String, Strin
             };
 
             let outside = outside.map(|(outside, now)| format!(", {}", outside.describe(now)));
-            let mut holders = context.status.into_iter().flat_map(LimitState::entries);
             let are_starting =
-                context.startup_timeout.is_some() && holders.all(|it| it.kind == HolderKind::Pod);
+                context.startup_timeout.is_some() && !context.holders.has_other_than_pods;
             let by = if are_starting {
                 " by starting pods"
             } else {
@@ -253,7 +251,7 @@ fn insufficient_capacity(limit: &LimitKey, requested: Units) -> String {
 }
 
 /// Returns the message for a cause, naming the beneficiary of a reservation.
-fn reserved(cause: &Cause, context: &WaitContext<'_>) -> String {
+fn reserved(cause: &Cause, context: &WaitContext) -> String {
     match (cause, &context.reserver) {
         (Cause::Reserved(limit), Some(reserver)) => {
             format!("capacity in {limit} is reserved for {reserver}")
@@ -330,7 +328,7 @@ mod tests {
                 startup_timeout: None,
                 consumed: 0,
                 outside: None,
-                status: None,
+                holders: HolderTotals::default(),
                 taken: 0,
                 paused: 0,
                 requested: 1,

@@ -9,8 +9,8 @@ use crate::data::bounds::REQUEST_NAMES_MAX;
 use crate::data::{Amount, LimitKey, LimitKind, Mode, Name, Uid, Units, is_misspelt};
 use crate::limit::{Limit, Standing};
 use crate::messages::{
-    Cause, Holders, WaitContext, WaitMessage, explain, how_to_resume, in_namespace, misspelt,
-    names_suffix, not_per_worker, other_kind, retained_workers, too_large,
+    Ahead, Cause, Holders, WaitContext, WaitMessage, explain, how_to_resume, in_namespace,
+    misspelt, names_suffix, not_per_worker, other_kind, retained_workers, too_large,
 };
 
 /// The maximum number of names compared with a missing name. Bounded, because requests can
@@ -427,19 +427,29 @@ impl Context {
         cause: &Cause,
     ) -> WaitMessage {
         let holders = self.holders(cause, namespace);
-        self.explain_among(state, namespace, cause, &holders, true, None)
+        let ahead = self.ahead_of(state, cause);
+        self.explain_among(state, namespace, cause, &holders, ahead, None)
     }
 
-    /// Like [`explain`](Self::explain), but omits the queue position unless `knows_all` is set,
-    /// because other requests may be unknown. `reserver` describes the request that holds the
-    /// reservation.
+    /// Returns the requests ahead of one that is queued for a full or reserved limit.
+    pub(crate) fn ahead_of(&self, state: &QueueState, cause: &Cause) -> Option<Ahead> {
+        let (QueueState::Queued(id, rank), Cause::NoRoom(key) | Cause::Reserved(key)) =
+            (state, cause)
+        else {
+            return None;
+        };
+        Some(self.ahead(key, *id, rank))
+    }
+
+    /// Like [`explain`](Self::explain), with the queue position `ahead`, if it is known. `reserver`
+    /// describes the request that holds the reservation.
     pub(crate) fn explain_among(
         &self,
         state: &QueueState,
         namespace: &Name,
         cause: &Cause,
         holders: &Holders<'_>,
-        knows_all: bool,
+        ahead: Option<Ahead>,
         reserver: Option<String>,
     ) -> WaitMessage {
         if let Some(message) = self.with_hint(cause, namespace) {
@@ -458,6 +468,7 @@ impl Context {
             return format!("{} ({claim})", cause.sentence()).into();
         }
 
+        let totals = holders.totals();
         let holders = holders.suffix(cause.limit());
         if let Cause::NamespaceFull(_) = cause {
             return WaitMessage {
@@ -489,13 +500,6 @@ impl Context {
             return format!("{}{suffix}", text.unwrap_or_else(|| cause.sentence())).into();
         }
 
-        let ahead = if let QueueState::Queued(id, rank) = state
-            && knows_all
-        {
-            Some(self.ahead(key, *id, rank))
-        } else {
-            None
-        };
         let is_fair = limit.shares_held_slots();
         let wait_context = WaitContext {
             kind: key.kind,
@@ -504,7 +508,7 @@ impl Context {
             startup_timeout: limit.spec().and_then(|spec| spec.startup_timeout),
             consumed: limit.unrefilled(self.now.tick),
             outside: limit.outside().map(|outside| (outside, self.now.server)),
-            status: limit.status(),
+            holders: totals,
             taken: limit.taken(),
             paused: limit.blocked_by_names(),
             requested: requested.map_or(0, |amount| amount.units()),

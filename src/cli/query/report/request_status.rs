@@ -13,13 +13,24 @@ use crate::cli::query::read::controller_health::{
 use crate::cli::query::read::limits;
 use crate::cli::query::read::snapshot::Snapshot;
 use crate::ledger::bounds::COUNTED_WITHIN;
-use crate::ledger::{LimitKey, LimitObject, Reason, RequestPhase, RequestStatus, Uid, unread};
+use crate::ledger::{
+    LimitKey, LimitObject, Reason, RequestPhase, RequestStatus, StatusReader, Uid, unread,
+};
 
 /// Returns the status of a request, or `None` if the ledger does not know it because it was just
 /// created or deleted.
 pub(in crate::cli) fn request_status(snapshot: &Snapshot, uid: &Uid) -> Option<RequestStatus> {
+    read_status(snapshot, &mut snapshot.ledger.status_reader(), uid)
+}
+
+/// Like [`request_status`], with a reader of the snapshot's ledger that many requests share.
+pub(in crate::cli) fn read_status(
+    snapshot: &Snapshot,
+    reader: &mut StatusReader<'_>,
+    uid: &Uid,
+) -> Option<RequestStatus> {
     let (namespace, controller_health) = controller_health(snapshot, uid);
-    let status = observed_status(snapshot, uid, &controller_health)?;
+    let status = observed_status(snapshot, reader, uid, &controller_health)?;
 
     Some(match controller_health {
         _ if status.phase() == RequestPhase::Held => status,
@@ -79,11 +90,12 @@ fn controller_health(snapshot: &Snapshot, uid: &Uid) -> (String, ControllerHealt
 /// Derives the status from limits, requests and events.
 fn observed_status(
     snapshot: &Snapshot,
+    reader: &mut StatusReader<'_>,
     uid: &Uid,
     controller_health: &ControllerHealth,
 ) -> Option<RequestStatus> {
     let knows_all = |limit: &LimitKey| !snapshot.is_partly_read(limit);
-    let status = snapshot.ledger.told(uid, knows_all)?;
+    let status = reader.status(uid, knows_all)?;
     let reported = snapshot.reported_status(uid).filter(|it| !it.0.is_empty());
 
     // The request is invalid, is being deleted, or has other gates, so its limits are irrelevant.

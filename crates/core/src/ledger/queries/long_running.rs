@@ -1,11 +1,15 @@
 //! Finds the long-running workloads whose pods leave too few slots for a waiting request.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-use crate::data::{LimitKey, Uid, Units};
+use crate::data::{LimitKey, Name, Uid, Units};
 use crate::ledger::Ledger;
+use crate::limit::Limit;
 use crate::messages::{BlockingServices, LongRunningWorkload};
-use crate::queue::{Shape, long_running_owner};
+use crate::queue::long_running_owner;
+
+/// The long-running workloads that hold each queried limit.
+pub(super) type WorkloadCache = BTreeMap<LimitKey, BTreeSet<LongRunningWorkload>>;
 
 /// The units of a limit that a long-running workload can use once all other work has finished.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -40,19 +44,41 @@ impl Ledger {
     /// A pod that waits for its own long-running workload is a standby replica or part of a rollout, and is not
     /// reported.
     pub fn blocking_services(&self, uid: &Uid) -> Option<BlockingServices> {
+        self.find_blocking_services(uid, &mut WorkloadCache::new())
+    }
+
+    pub(super) fn find_blocking_services(
+        &self,
+        uid: &Uid,
+        cache: &mut WorkloadCache,
+    ) -> Option<BlockingServices> {
         let state = self.requests.get(uid)?.queue_state();
         let shape = self.context.queues.shape(state.queued_in()?)?;
-        let mut limits = shape.demand.keys();
-        let limit = limits.find(|key| self.context.is_held_by_long_running(shape, key))?;
-        let workloads = self.long_running_in(limit, shape)?;
-        let is_own = |workload: &LongRunningWorkload| {
-            workload.namespace == shape.namespace && Some(&workload.name) == shape.workload.as_ref()
-        };
-        let is_cause = self.context.obstacle(shape, None).is_none() && !workloads.is_empty();
-        (is_cause && !workloads.iter().any(is_own)).then(|| BlockingServices {
-            limit: limit.clone(),
-            workloads,
-        })
+        let mut limits = shape.demand.iter();
+        let (key, amount) =
+            limits.find(|(key, _)| self.context.is_held_by_long_running(shape, key))?;
+        let limit = self.context.limits.get(key)?;
+        let workloads = cache
+            .entry(key.clone())
+            .or_insert_with(|| self.long_running_in(limit));
+
+        let namespace = &shape.namespace;
+        let is_own = shape.workload.as_ref().is_some_and(|own| {
+            let first = local_from(workloads, namespace, own.clone()).next();
+            first.is_some_and(|workload| workload.name == *own)
+        });
+        if is_own || workloads.is_empty() || self.context.obstacle(shape, None).is_some() {
+            return None;
+        }
+
+        // If the namespace's share blocks the request, other namespaces are irrelevant.
+        if limit.share_left(namespace) < amount.held() {
+            let local: Vec<_> = local_from(workloads, namespace, "".into()).collect();
+            if !local.is_empty() {
+                return Some(BlockingServices::new(key.clone(), local.into_iter()));
+            }
+        }
+        Some(BlockingServices::new(key.clone(), workloads.iter()))
     }
 
     /// Returns how much of a limit the long-running workload of a waiting pod can use.
@@ -106,15 +132,8 @@ impl Ledger {
             .then(|| total.saturating_sub(own.in_limit))
     }
 
-    /// Returns the long-running workloads that hold a limit. If the namespace's share blocks the shape, returns
-    /// only those of its namespace.
-    fn long_running_in(
-        &self,
-        key: &LimitKey,
-        shape: &Shape,
-    ) -> Option<BTreeSet<LongRunningWorkload>> {
-        let limit = self.context.limits.get(key)?;
-        let amount = shape.demand.get(key)?;
+    /// Returns the long-running workloads that hold a limit.
+    fn long_running_in(&self, limit: &Limit) -> BTreeSet<LongRunningWorkload> {
         let workloads = limit.retained().filter_map(|(uid, _)| {
             let view = self.requests.get(uid)?.view();
             let owner = long_running_owner(view)?;
@@ -124,11 +143,22 @@ impl Ledger {
                 kind: owner.kind.clone(),
             })
         });
-        let mut workloads: BTreeSet<LongRunningWorkload> = workloads.collect();
-        let is_local = |it: &LongRunningWorkload| it.namespace == shape.namespace;
-        if limit.share_left(&shape.namespace) < amount.held() && workloads.iter().any(is_local) {
-            workloads.retain(is_local);
-        }
-        Some(workloads)
+        workloads.collect()
     }
+}
+
+/// Iterates over the workloads of a namespace, starting at the name `first`.
+fn local_from<'a>(
+    workloads: &'a BTreeSet<LongRunningWorkload>,
+    namespace: &'a Name,
+    first: Name,
+) -> impl Iterator<Item = &'a LongRunningWorkload> {
+    let start = LongRunningWorkload {
+        namespace: namespace.clone(),
+        name: first,
+        kind: "".into(),
+    };
+    workloads
+        .range(start..)
+        .take_while(move |workload| workload.namespace == *namespace)
 }

@@ -30,6 +30,7 @@ mod priority;
 mod reuse;
 mod shares;
 mod startup;
+mod status_reader;
 mod stuck_holders;
 mod terminating;
 mod wait_events;
