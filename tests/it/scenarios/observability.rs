@@ -103,8 +103,8 @@ async fn event_names_a_stuck_holder_and_the_description_of_a_claim() {
     fixture.pod("waiter").slots("gpu").create().await;
     let message = fixture.wait_for_event("waiter", "WaitingForSlots").await;
     let holders = r#"held in this namespace by web (stuck: CrashLoopBackOff), "nightly export""#;
-    let fix = format!("kubectl delete pod web -n {}", fixture.namespace());
-    let end = format!("{holders}; web is stuck: fix it, or run `{fix}`");
+    let fix = format!("sluice why climit/gpu -n {}", fixture.namespace());
+    let end = format!("{holders}; web is stuck: for the fix, run `{fix}`");
     assert!(message.ends_with(&end), "{message}");
     fixture.finish().await;
 }

@@ -12,6 +12,10 @@ use crate::data::{LimitKey, LimitKind, Name};
 pub(super) const REQUEST_FEWER: &str =
     "request fewer, or raise spec.slots, which changes the limit for everyone";
 
+/// Advice for a whole Job that a limit cannot serve. Nothing would resume a Job that was edited.
+const MOVE_TO_TEMPLATE: &str =
+    "move the annotation to spec.template.metadata of the Job, and recreate the Job";
+
 /// Why a request cannot be granted now.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum Cause {
@@ -236,12 +240,11 @@ impl Cause {
                  of {limit}; request fewer"
             ),
             Self::NamedForPods(limit) => format!(
-                "{limit} has slot names, which a whole Job cannot pass to its pods; move the \
-                 annotation to spec.template.metadata of the Job"
+                "{limit} has slot names, which a whole Job cannot pass to its pods; {MOVE_TO_TEMPLATE}"
             ),
             Self::StartupForPods(limit) => format!(
                 "{limit} counts pods until they are Ready (spec.startup), and a whole Job has \
-                 no readiness; move the annotation to spec.template.metadata of the Job"
+                 no readiness; {MOVE_TO_TEMPLATE}"
             ),
             Self::NamespaceFull(limit) => format!(
                 "this namespace has reached its share of {limit}; see its spec.maxSlotsPerNamespace"
@@ -251,8 +254,7 @@ impl Cause {
             }
             Self::PodsOnly(limit) => format!(
                 "{limit} releases slots only with proof that each pod has terminated \
-                 (spec.releasePolicy: Confirmed), which a whole Job cannot provide; move the \
-                 annotation to spec.template.metadata of the Job"
+                 (spec.releasePolicy: Confirmed), which a whole Job cannot provide; {MOVE_TO_TEMPLATE}"
             ),
             Self::Deleting(limit) => format!("{limit} is being deleted"),
             Self::NotCounted(limit) => {
@@ -328,7 +330,7 @@ fn not_found(limit: &LimitKey) -> String {
     let family = limit.intended_family().map(|it| it.text());
     let family = family.map(|name| format!(", nor does a limit {name} with spec.perWorker"));
     format!(
-        "{limit} does not exist{}; create it, or run without it (if-missing: Ignore)",
+        "{limit} does not exist{}; create it, or run without it (sluice.dev/if-missing: Ignore)",
         family.unwrap_or_default()
     )
 }

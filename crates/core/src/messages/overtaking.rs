@@ -51,7 +51,7 @@ impl fmt::Display for Overtaking {
             Overtakers::AnyPriority => {
                 write!(
                     formatter,
-                    "while it waits, others can still use {}",
+                    "it does not reserve {}, so later requests can start before it",
                     self.limit
                 )
             }

@@ -1,6 +1,9 @@
-//! Describes why a holder is stuck, and how to free its slots.
+//! Describes why a holder is stuck.
+//!
+//! An event outlasts the state that it reports, and the ledger has read neither the holder's node
+//! nor its template. Messages therefore refer to `sluice why` for the fix.
 
-use crate::data::{HolderKind, Lease, LimitKey, LimitKind, Name, Stall};
+use crate::data::{Lease, LimitKey, LimitKind, Name, Stall};
 
 /// The location of a stall, as far as the caller has read it.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -30,97 +33,53 @@ impl Stall {
         }
     }
 
-    /// Returns what to do first, and the command that frees the slots of `lease`.
-    ///
-    /// A released holder is never counted again, so only one that cannot restart is released. Any
-    /// other is terminated instead.
+    /// Returns the command that explains how to free the slots of a stuck holder.
+    pub fn command(self, limit: &LimitKey, _lease: &Lease) -> String {
+        let prefix = match limit.kind {
+            LimitKind::Limit => "climit/",
+            LimitKind::Lock => "",
+        };
+        format!(
+            "sluice why {prefix}{} -n {}",
+            limit.short(),
+            limit.namespace
+        )
+    }
+
+    /// Formats [`Self::command`] as an instruction.
+    pub fn remedy(self, limit: &LimitKey, lease: &Lease) -> String {
+        format!("for the fix, run `{}`", self.command(limit, lease))
+    }
+
+    /// Returns the two parts of [`Self::remedy`].
+    #[deprecated(note = "use `command` or `remedy`")]
     pub fn steps(
         self,
         limit: &LimitKey,
         lease: &Lease,
-        at: &StallLocation,
+        _at: &StallLocation,
     ) -> (&'static str, String) {
-        const STOPPED: &str = "make sure that its containers have stopped, then";
-
-        let kind = lease.kind.word();
-        let name = &lease.name;
-        let namespace = &lease.namespace;
-        let target = format!("{} -n {}", limit.short(), limit.namespace);
-
-        if let Some(node) = &at.lost_node {
-            let taint = "node.kubernetes.io/out-of-service=nodeshutdown:NoExecute";
-            return (
-                "restore the node, or power it off and taint it until it is repaired, deleting any pod that remains:",
-                format!("kubectl taint node {node} {taint}"),
-            );
-        }
-
-        let is_unconfirmed = self.is_unreachable() && self != Self::NodeLost;
-        match (lease.kind, &at.pod) {
-            _ if self == Self::ClaimDeleted => lease.release_steps(limit, "claim was deleted"),
-            (HolderKind::Pod, _) if is_unconfirmed => (
-                STOPPED,
-                lease.release_command(limit, "containers have stopped"),
-            ),
-            (_, Some(pod)) if is_unconfirmed => (
-                STOPPED,
-                format!("kubectl delete pod {pod} -n {namespace} --force"),
-            ),
-            (HolderKind::Claim, Some(pod)) if !self.is_unreachable() => (
-                "fix it, or",
-                format!("kubectl delete pod {pod} -n {namespace}"),
-            ),
-            (HolderKind::Pod | HolderKind::Job, _) if !self.is_unreachable() => {
-                let advice = if self == Self::Suspended {
-                    "resume it, or"
-                } else {
-                    "fix it, or"
-                };
-                (
-                    advice,
-                    format!("kubectl delete {kind} {name} -n {namespace}"),
-                )
-            }
-            _ if limit.kind == LimitKind::Lock => ("for the fix,", format!("sluice why {target}")),
-            _ => ("for the fix,", format!("sluice why climit/{target}")),
-        }
+        ("for the fix,", self.command(limit, lease))
     }
 
-    /// Returns the command of [`Self::steps`] if the location is unknown.
-    pub fn command(self, limit: &LimitKey, lease: &Lease) -> String {
-        self.steps(limit, lease, &StallLocation::default()).1
-    }
-
-    /// Returns the advice that goes with [`Self::command`].
-    pub fn remedy(self, limit: &LimitKey, lease: &Lease) -> String {
-        self.remedy_at(limit, lease, &StallLocation::default())
-    }
-
-    /// Formats [`Self::steps`] as one instruction.
-    pub fn remedy_at(self, limit: &LimitKey, lease: &Lease, at: &StallLocation) -> String {
-        let (advice, command) = self.steps(limit, lease, at);
-        format!("{advice} run `{command}`")
+    /// Returns [`Self::remedy`].
+    #[deprecated(note = "use `remedy`")]
+    pub fn remedy_at(self, limit: &LimitKey, lease: &Lease, _at: &StallLocation) -> String {
+        self.remedy(limit, lease)
     }
 }
 
 impl Lease {
     /// Returns the precondition of a forced release, and its command.
+    #[deprecated(note = "use `Stall::remedy`")]
     pub fn release_steps(&self, limit: &LimitKey, reason: &str) -> (&'static str, String) {
-        (
-            "make sure that its work has stopped, then",
-            self.release_command(limit, reason),
-        )
-    }
-
-    fn release_command(&self, limit: &LimitKey, reason: &str) -> String {
-        // A StatefulSet reuses pod names, so a name could select the successor by the time the
-        // command runs.
-        format!(
+        let command = format!(
             "sluice release {} -n {} --holder {} --force --reason '{reason}'",
             limit.short(),
             limit.namespace,
             self.uid
-        )
+        );
+        ("make sure that its work has stopped, then", command)
     }
 
     /// Returns the longest time for which a deleted claim retains this lease, such as

@@ -267,11 +267,14 @@ pub(crate) fn timed_out(
     gives_up: bool,
     why: Option<String>,
 ) -> String {
-    let seconds = timeout.0 / 1000;
+    let timeout = match timeout.0 % 1000 {
+        0 => format!("{} s", timeout.0 / 1000),
+        _ => format!("{} ms", timeout.0),
+    };
     match kind {
         HolderKind::Claim => {
             let why = why.map_or_else(String::new, |why| format!("; {why}"));
-            format!("not granted within {seconds} s (spec.timeoutSeconds){why}")
+            format!("not granted within {timeout} (spec.timeoutSeconds){why}")
         }
         HolderKind::Pod | HolderKind::Job => {
             let word = if kind == HolderKind::Job {
@@ -281,7 +284,7 @@ pub(crate) fn timed_out(
             };
             let after = if gives_up { "fails" } else { "keeps waiting" };
             let why = why.map_or_else(String::new, |why| format!(": {why}"));
-            format!("no slots within {seconds} s (sluice.dev/timeout); the {word} {after}{why}")
+            format!("no slots within {timeout} (sluice.dev/timeout); the {word} {after}{why}")
         }
     }
 }

@@ -29,7 +29,7 @@ fn blocked_by_a() -> (Harness, Uid, Uid) {
 #[test]
 fn reservation_starts_after_overtaking_and_survives_a_failover() {
     let (mut harness, holder, both) = blocked_by_a();
-    let rule = "while it waits, others can still use limit ns/b";
+    let rule = "it does not reserve limit ns/b, so later requests can start before it";
     assert_eq!(harness.ledger().overtaking_rule(&both).unwrap(), rule);
     let overtaker = start(&mut harness, "overtaker", "b");
     let late = start(&mut harness, "late", "a");

@@ -95,7 +95,7 @@ fn pods_of_an_unready_job_are_inspected_only_while_it_blocks_a_request() {
     assert_eq!(causes(&harness), [Stall::ImagePull]);
     let event = named(&harness).pop().unwrap();
     assert!(event.starts_with("job/train (stuck: cannot pull its image)"));
-    assert!(event.ends_with("`kubectl delete job train -n ns`"));
+    assert!(event.ends_with("`sluice why climit/gpu -n ns`"));
     set_unready(&mut harness, false);
     harness.settle_seconds(1);
     assert_eq!(causes(&harness), []);
@@ -140,10 +140,7 @@ fn deleted_hold_is_reported_with_its_expiry_and_a_command() {
     let event = named(&harness).pop().unwrap();
     let cause = "freeze (stuck: was deleted without a release, expires within 2h";
     assert!(event.starts_with(cause), "{event}");
-    assert!(
-        event.contains(&format!("--holder {uid} --force")),
-        "{event}"
-    );
+    assert!(event.ends_with("`sluice why climit/gpu -n ns`"), "{event}");
 }
 
 #[test]

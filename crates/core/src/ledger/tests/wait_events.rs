@@ -109,7 +109,8 @@ fn stuck_holder_is_listed_first_and_each_change_is_reported() {
     }
     let expected = [
         "a, b, c, 1 more",
-        "d (stuck: cannot pull its image), a, b, 1 more; d is stuck: fix it, or run `kubectl delete pod d -n ns`",
+        "d (stuck: cannot pull its image), a, b, 1 more; d is stuck: for the fix, run \
+         `sluice why climit/gpu -n ns`",
         "d (stuck: its node is not responding), a, b, 1 more; d is stuck: for the fix, run \
          `sluice why climit/gpu -n ns`",
         "a, b, c, 1 more",
@@ -152,7 +153,7 @@ fn suspended_job_filling_its_share_is_reported() {
     harness.settle_seconds(3);
     let notes = events(&harness, "NamespaceFull");
     let expected = "; held in this namespace by job/train (stuck: suspended); \
-                    train is stuck: resume it, or run `kubectl delete job train -n ns`";
+                    train is stuck: for the fix, run `sluice why climit/gpu -n ns`";
     assert!(notes[0].ends_with(expected), "{notes:?}");
 }
 
@@ -185,7 +186,8 @@ fn wait_event_reports_the_end_and_extension_of_a_hold() {
 #[test]
 fn timed_out_pod_or_job_gets_one_event_with_the_cause() {
     let full = "limit ns/gpu is full; 1 of 1 slots are held, 0 ahead; held in this namespace by \"nightly\"";
-    let missing = "limit ns/db does not exist; create it, or run without it (if-missing: Ignore)";
+    let missing =
+        "limit ns/db does not exist; create it, or run without it (sluice.dev/if-missing: Ignore)";
     for (job, slots, word, cause) in [
         (None, "gpu", "pod", full),
         (None, "db", "pod", missing),
