@@ -6,6 +6,7 @@ use kube::api::{Api, DynamicObject};
 
 use crate::apiserver;
 use crate::cli::api_error;
+use crate::cli::command_line::CommandLine;
 use crate::cli::exit;
 use crate::client::store::Retryable;
 
@@ -88,7 +89,8 @@ pub enum CliError {
     Random(String),
     /// The terminal could not be initialized.
     #[error(
-        "failed to initialize the terminal: {0}; use `sluice limits` to print the same information once"
+        "failed to initialize the terminal: {0}; use `{limits}` to print the same information once",
+        limits = CommandLine::sluice("limits")
     )]
     Terminal(std::io::Error),
 }

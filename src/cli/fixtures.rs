@@ -11,7 +11,7 @@ use crate::cli::live::history::History;
 use crate::cli::live::live_snapshot::LiveSnapshot;
 use crate::cli::query::model::request::RequestInfo;
 use crate::cli::query::read::snapshot::Snapshot;
-use crate::cli::query::read::{claims, pods};
+use crate::cli::query::read::{claims, jobs, pods};
 use crate::controller::translate;
 use crate::ledger::{LimitObject, Micros};
 
@@ -107,6 +107,14 @@ pub(in crate::cli) fn waiting(name: &str, minute: u32, annotations: Value) -> Dy
     .unwrap()
 }
 
+/// Like [`waiting`], for a whole Job.
+pub(in crate::cli) fn job(name: &str, minute: u32, annotations: Value) -> DynamicObject {
+    let metadata = waiting(name, minute, annotations).metadata;
+    let spec = json!({"suspend": true, "template": {"spec": {"containers": [{"name": "c"}]}}});
+    let job = json!({"apiVersion": "batch/v1", "kind": "Job", "metadata": metadata, "spec": spec});
+    serde_json::from_value(job).unwrap()
+}
+
 /// Returns a claim in namespace `team`, created at `minute` past ten.
 pub(in crate::cli) fn claim(name: &str, minute: u32, spec: Value, status: Value) -> DynamicObject {
     serde_json::from_value(json!({
@@ -150,13 +158,18 @@ pub(in crate::cli) fn pod(object: &DynamicObject) -> RequestInfo {
     pods::read(object, None).unwrap()
 }
 
+/// Parses a pod, claim or Job.
+pub(in crate::cli) fn request(object: &DynamicObject) -> RequestInfo {
+    match object.types.as_ref().unwrap().kind.as_str() {
+        "SlotClaim" => claims::read(object.clone(), None),
+        "Job" => jobs::read(object, &jobs::PriorityValues::new(), None).unwrap(),
+        _ => pod(object),
+    }
+}
+
 /// Builds the snapshot that a command would read for these limits, locks, pods and claims.
 pub(in crate::cli) fn snapshot(objects: &[DynamicObject], waiting: &[DynamicObject]) -> Snapshot {
     let found = objects.iter().map(read);
-    let request = |it: &DynamicObject| match it.types.as_ref().unwrap().kind.as_str() {
-        "SlotClaim" => claims::read(it.clone(), None),
-        _ => pod(it),
-    };
     let reads: Vec<Arc<RequestInfo>> = waiting.iter().map(request).map(Arc::new).collect();
     let views = reads.iter().map(|it| it.view.clone());
     let snapshot = Snapshot::of(found.collect(), views.collect(), Vec::new(), NOW);

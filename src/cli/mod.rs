@@ -17,6 +17,7 @@
 //! | `output` | Tables, JSON, YAML and diagnostics |
 //! | `objects` | List and patch calls |
 //! | `error`, `api_error`, `exit` | Errors and exit codes |
+//! | `command_line` | Suggested commands |
 //!
 //! The tests in `tests/it/cli` run the binary end to end.
 
@@ -26,6 +27,7 @@
 mod acquisition;
 mod api_error;
 mod args;
+mod command_line;
 mod commands;
 mod error;
 mod exit;
@@ -188,6 +190,7 @@ pub fn main() -> u8 {
 
 fn parse_args() -> Cli {
     let (mut command, matches) = kubectl_plugin::matches(Cli::command());
+    args::connection::record_cluster_flags(&matches);
     Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.format(&mut command).exit())
 }
 

@@ -109,7 +109,7 @@ def test_partition_of_the_leaders_node(cluster, installation, namespace):
         report = run("sluice check", check=False).stdout
         assert "AwaitingProof" in report
         assert f"{namespace.name}/stale" in report
-        assert f"kubectl taint node {node}" in namespace.run("sluice why next-stale", check=False)
+        assert f"on node {node}, which is not ready" in namespace.run("sluice why next-stale", check=False)
 
     for name in kept:
         namespace.assert_handover(name, f"next-{name}")
@@ -151,8 +151,8 @@ def test_a_deployment_recovers_from_a_lost_node_only_with_a_timeout(cluster, ins
 
         assert len(namespace.intervals("plain-")) == 1
         release = f"sluice release plain -n {namespace.name} --holder {old['plain']['metadata']['uid']} --force"
-        assert f"kubectl taint node {node}" in namespace.run("sluice why climit/plain")
-        assert f"kubectl taint node {node}" in run("sluice check", check=False).stdout
+        assert f"on node {node}, which is not ready" in namespace.run("sluice why climit/plain")
+        assert f"on node {node}, which is not ready" in run("sluice check", check=False).stdout
         run(f"{release} --reason drill")
         wait_for("the other replacement to start", lambda: len(namespace.intervals("plain-")) == 2)
     installation.wait_for_rollout()

@@ -70,7 +70,7 @@ const LAYERS: [(&str, &str); 8] = [
     ("src", "connections listen election controller webhook cli"),
     (
         "src/cli",
-        "exit api_error error objects output poll args query live process acquisition commands",
+        "command_line exit api_error error objects output poll args query live process acquisition commands",
     ),
     ("src/cli/acquisition", "keys"),
     ("src/cli/query", "model read report"),

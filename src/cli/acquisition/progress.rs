@@ -12,6 +12,7 @@ use nix::sys::signal::Signal;
 
 use super::backend::{Backend, Detail, INITIAL_DELAY};
 use super::request_args::{self, ValidatedRequest};
+use crate::cli::command_line::with_cluster_flags;
 use crate::cli::error::CliError;
 use crate::cli::output;
 use crate::cli::poll::WaitLog;
@@ -115,7 +116,7 @@ impl StatusLine {
         {
             output::print_stderr(line);
         }
-        reason.clone_into(&mut self.reason);
+        self.reason = with_cluster_flags(reason);
     }
 
     fn draw(&mut self) {

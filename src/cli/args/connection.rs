@@ -6,7 +6,7 @@
 //! - context: `--context`, the current context
 //! - namespace: `--namespace`, the context's namespace, `default`
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 use std::time::Duration;
 
@@ -17,6 +17,7 @@ use kube::config::Config;
 
 use super::kuberc;
 use crate::cli::args::Namespace;
+use crate::cli::command_line::ClusterFlags;
 use crate::cli::error::CliError;
 use crate::client::{self, ServerClock};
 use crate::controller::lists::Listable;
@@ -73,6 +74,20 @@ pub(in crate::cli) fn api<K: Listable>(
     match namespace {
         Some(namespace) => Api::namespaced_with(client.clone(), namespace, resource),
         None => Api::all_with(client.clone(), resource),
+    }
+}
+
+/// Records the [`Connection`] flags of the invoked subcommand, if it has any, for suggested commands.
+pub(in crate::cli) fn record_cluster_flags(matches: &clap::ArgMatches) {
+    if let Some((_, subcommand)) = matches.subcommand() {
+        return record_cluster_flags(subcommand);
+    }
+
+    let value = |id| matches.try_get_raw(id).ok()??.next();
+    let kubeconfig = value("kubeconfig").map(Path::new);
+    let context = value("context").and_then(|name| name.to_str());
+    if kubeconfig.is_some() || context.is_some() {
+        ClusterFlags::new(kubeconfig, context).install();
     }
 }
 

@@ -12,6 +12,7 @@ use kube::{Api, Client};
 use crate::api::key::is_subdomain;
 use crate::apiserver;
 use crate::cli::api_error::is_forbidden;
+use crate::cli::command_line::CommandLine;
 use crate::cli::error::{CliError, failed};
 
 /// The maximum length of a namespace, a label value, or a label name without its prefix.
@@ -106,7 +107,8 @@ pub(in crate::cli) async fn namespaces_exist(
     for name in names.iter().map(|it| &**it) {
         if is_namespace_absent(client, name).await? {
             return Err(CliError::Missing(format!(
-                "namespace {name} does not exist, so nothing was changed; run `kubectl get namespaces` to list them"
+                "namespace {name} does not exist, so nothing was changed; run `{}` to list them",
+                CommandLine::kubectl("get namespaces")
             )));
         }
     }

@@ -1,55 +1,178 @@
-//! Formats the `sluice` commands that errors and reports suggest.
+//! The suggested commands that change the cluster.
+//!
+//! Hold a new one against the invariant on advice in ARCHITECTURE.md, and add a test that follows
+//! it. `tests/it/cli/advice.rs` has most of those.
 
-use crate::ledger::LimitKey;
+use std::fmt::Display;
 
-/// Returns the command that creates a missing limit, with `options` appended. It creates a family
-/// if the key looks like a worker's, or if the request `has_worker`.
-pub(in crate::cli) fn create_limit(missing: &LimitKey, has_worker: bool, options: &str) -> String {
+use serde_json::{Value, json};
+
+use super::CommandLine;
+use crate::ledger::{HolderKind, Lease, LimitKey, LimitKind};
+
+/// Creates a missing limit or lock. The limit is a family if the key looks like a worker's, or if
+/// the request `has_worker`.
+pub(in crate::cli) fn create(missing: &LimitKey, has_worker: bool, is_rate: bool) -> CommandLine {
+    let mut command = CommandLine::sluice("create");
+    if missing.kind == LimitKind::Lock {
+        return command.target(missing);
+    }
+
     let family = missing.intended_family();
-    let per_worker = if family.is_some() || has_worker {
-        " --per-worker"
-    } else {
-        ""
-    };
-    format!(
-        "sluice create {} --slots N{per_worker}{options} -n {}",
-        family.as_ref().unwrap_or(missing).short(),
-        missing.namespace
-    )
+    command = command
+        .arg(family.as_ref().unwrap_or(missing).short())
+        .option("--slots", "N");
+    if family.is_some() || has_worker {
+        command = command.arg("--per-worker");
+    }
+    if is_rate {
+        command = command.option("--decay", "SLOTS/PERIOD");
+    }
+    command.namespace(&missing.namespace)
 }
 
-/// Returns the command that sets the slot names of a limit, with a placeholder for the names.
-pub(in crate::cli) fn set_names(limit: &LimitKey) -> String {
-    format!(
-        "sluice set names {} NAMES -n {}",
-        limit.short(),
-        limit.namespace
-    )
+/// Creates a first limit.
+pub(in crate::cli) fn create_example(namespace: Option<&str>) -> CommandLine {
+    CommandLine::sluice("create matlab --slots 3").namespace(namespace.unwrap_or_default())
 }
 
-/// Returns the command that resumes a paused slot name.
-pub(in crate::cli) fn resume_name(limit: &LimitKey, name: &str) -> String {
-    format!(
-        "sluice resume {} --name {name} -n {}",
-        limit.short(),
-        limit.namespace
-    )
+/// Sets the slots of a limit.
+pub(in crate::cli) fn set_slots(limit: &LimitKey, slots: impl Display) -> CommandLine {
+    CommandLine::sluice("set slots")
+        .arg(limit.short())
+        .arg(slots)
+        .namespace(&limit.namespace)
 }
 
-/// Returns the command that sets the slots of a limit.
-pub(in crate::cli) fn set_slots(limit: &LimitKey, slots: impl std::fmt::Display) -> String {
-    format!(
-        "sluice set slots {} {slots} -n {}",
-        limit.short(),
-        limit.namespace
-    )
+/// Sets the slot names of a limit, which are a placeholder.
+pub(in crate::cli) fn set_names(limit: &LimitKey) -> CommandLine {
+    CommandLine::sluice("set names")
+        .arg(limit.short())
+        .arg("NAMES")
+        .namespace(&limit.namespace)
 }
 
-/// Returns the command that makes a worker follow the size of its family again.
-pub(in crate::cli) fn remove_override(family: &LimitKey, worker: &str) -> String {
-    let patch = serde_json::json!({"spec": {"perWorker": {"overrides": {worker: null}}}});
-    format!(
-        "kubectl patch climit/{} -n {} --type=merge -p '{patch}'",
-        family.name, family.namespace
-    )
+/// Lets a worker follow the size of its family again.
+pub(in crate::cli) fn remove_override(family: &LimitKey, worker: &str) -> CommandLine {
+    let patch = json!({"spec": {"perWorker": {"overrides": {worker: null}}}});
+    CommandLine::kubectl("patch")
+        .arg(format_args!("climit/{}", family.name))
+        .namespace(&family.namespace)
+        .arg("--type=merge")
+        .option("-p", patch)
+}
+
+/// Pauses a limit or lock.
+pub(in crate::cli) fn pause(target: &LimitKey) -> CommandLine {
+    CommandLine::sluice("pause").target(target)
+}
+
+/// Pauses a slot name, which is a placeholder.
+pub(in crate::cli) fn pause_name(limit: &LimitKey) -> CommandLine {
+    pause(limit)
+        .option("--name", "NAME")
+        .option("--reason", "WHY")
+}
+
+/// Sets a paused or disabled limit or lock to `Active`.
+pub(in crate::cli) fn resume(target: &LimitKey) -> CommandLine {
+    CommandLine::sluice("resume").target(target)
+}
+
+/// Resumes a slot name of a limit, or of one of its workers.
+pub(in crate::cli) fn resume_name(
+    limit: &LimitKey,
+    worker: Option<&str>,
+    name: &str,
+) -> CommandLine {
+    let worker = worker.map_or_else(String::new, |worker| format!(":{worker}"));
+    CommandLine::sluice("resume")
+        .arg(format_args!("{}{worker}", limit.short()))
+        .option("--name", name)
+        .namespace(&limit.namespace)
+}
+
+/// Ends a quarantine that an administrator imposed.
+pub(in crate::cli) fn end_quarantine(target: &LimitKey) -> CommandLine {
+    CommandLine::sluice("quarantine")
+        .target(target)
+        .arg("--end")
+}
+
+/// Releases the user's own claim.
+pub(in crate::cli) fn release_claim(name: &str, namespace: &str) -> CommandLine {
+    CommandLine::sluice("release")
+        .arg(format_args!("claim/{name}"))
+        .namespace(namespace)
+}
+
+/// Releases a holder that may still be running.
+pub(in crate::cli) fn force_release(limit: &LimitKey, lease: &Lease, reason: &str) -> CommandLine {
+    // A StatefulSet reuses pod names, so a name could select the successor by the time the
+    // command runs.
+    CommandLine::sluice("release")
+        .target(limit)
+        .option("--holder", &lease.uid)
+        .arg("--force")
+        .option("--reason", reason)
+}
+
+/// Starts the waiting pods of comma-separated namespaces without slots.
+pub(in crate::cli) fn ungate(namespaces: &str) -> CommandLine {
+    CommandLine::sluice("ungate-all").option("--namespaces", namespaces)
+}
+
+/// Deletes the gating admission objects of the release `sluice`, and starts all waiting pods.
+pub(in crate::cli) fn remove_bindings() -> CommandLine {
+    let names = "sluice-gate,sluice-job-gate,sluice-request,sluice-job-request";
+    CommandLine::sluice("ungate-all").option("--remove-admission-binding", names)
+}
+
+/// Deletes a pod or Job.
+pub(in crate::cli) fn delete(kind: HolderKind, name: &str, namespace: &str) -> CommandLine {
+    CommandLine::kubectl("delete")
+        .arg(kind.word())
+        .arg(name)
+        .namespace(namespace)
+}
+
+/// Deletes a limit or lock, whose resource is `resource`.
+pub(in crate::cli) fn delete_limit(resource: &str, target: &LimitKey) -> CommandLine {
+    CommandLine::kubectl("delete")
+        .arg(resource)
+        .arg(&target.name)
+        .namespace(&target.namespace)
+}
+
+/// Deletes a webhook configuration that no controller serves.
+pub(in crate::cli) fn delete_webhook(name: &str) -> CommandLine {
+    CommandLine::kubectl("delete mutatingwebhookconfiguration").arg(name)
+}
+
+/// Resumes a suspended Job that Sluice does not start.
+pub(in crate::cli) fn resume_job(name: &str, namespace: &str) -> CommandLine {
+    CommandLine::kubectl("patch job")
+        .arg(name)
+        .namespace(namespace)
+        .option("-p", json!({"spec": {"suspend": false}}))
+}
+
+/// Changes fields of a Deployment's `rollingUpdate`.
+pub(in crate::cli) fn set_strategy(name: &str, namespace: &str, fields: &Value) -> CommandLine {
+    CommandLine::kubectl("patch")
+        .arg(format_args!("deployment/{name}"))
+        .namespace(namespace)
+        .option(
+            "-p",
+            json!({"spec": {"strategy": {"rollingUpdate": fields}}}),
+        )
+}
+
+/// Reapplies a Helm release with its current values.
+pub(in crate::cli) fn helm_upgrade(release: &str, namespace: &str) -> CommandLine {
+    CommandLine::new("helm", "upgrade")
+        .arg(release)
+        .arg("CHART")
+        .namespace(namespace)
+        .arg("--reset-then-reuse-values")
 }

@@ -17,12 +17,12 @@ use crate::cli::acquisition::warnings;
 use crate::cli::args::kind;
 use crate::cli::args::names::{check_label, check_label_value};
 use crate::cli::args::seconds;
-use crate::cli::args::target::qualified_args;
 use crate::cli::args::{Scope, Server, TargetArgs};
+use crate::cli::command_line::CommandLine;
+use crate::cli::command_line::changes::{self, set_slots};
 use crate::cli::error::{CliError, failed, render_error};
 use crate::cli::output::format;
 use crate::cli::output::{Format, Output};
-use crate::cli::query::model::command_line::set_slots;
 use crate::cli::query::read::{family, limits};
 use crate::cli::query::report::named_slots;
 use crate::ledger::{LimitKey, LimitKind};
@@ -232,7 +232,10 @@ fn overridden_options(arguments: &Arguments) -> Vec<String> {
 fn already_exists_message(target: &LimitKey) -> String {
     let hint = match target.kind {
         LimitKind::Limit => format!("use `{}` to change its slots", set_slots(target, "N")),
-        LimitKind::Lock => format!("use `sluice get {}` to inspect it", qualified_args(target)),
+        LimitKind::Lock => format!(
+            "use `{}` to inspect it",
+            CommandLine::sluice("get").target(target)
+        ),
     };
     format!("{target} already exists and was not changed; {hint}")
 }
@@ -302,15 +305,10 @@ fn check_options(arguments: &Arguments, target: &LimitKey) -> Result<(), String>
             ));
         }
         LimitKind::Limit if arguments.slots.is_none() && arguments.names.is_none() => {
-            // The namespace may not be known yet.
-            let namespace_flag = match target.namespace.as_str() {
-                "" => String::new(),
-                namespace => format!(" -n {namespace}"),
-            };
             return Err(format!(
-                "{key} needs a number of slots: `sluice create {key} --slots \
-                 N{namespace_flag}`. To create a lock, use `sluice create \
-                 lock/{key}{namespace_flag}`"
+                "{key} needs a number of slots: `{}`. To create a lock, use `{}`",
+                changes::create(target, arguments.per_worker, false),
+                changes::create(&target.other_kind(), false, false)
             ));
         }
         LimitKind::Limit => {}

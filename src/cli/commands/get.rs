@@ -7,6 +7,7 @@ use serde::Serialize;
 use serde_json::Value;
 
 use crate::cli::args::{Scope, TargetArgs};
+use crate::cli::command_line::{CommandLine, changes, with_cluster_flags};
 use crate::cli::error::CliError;
 use crate::cli::output::format;
 use crate::cli::output::table::{Columns, Tone, printable, styled};
@@ -17,7 +18,7 @@ use crate::cli::query::report::mode::Inactive;
 use crate::cli::query::report::named_slots;
 use crate::cli::query::report::rows::{self, LimitRow};
 use crate::ledger::bounds::STATUS_SCHEMA;
-use crate::ledger::{LimitObject, later_format};
+use crate::ledger::{LimitKey, LimitObject, later_format};
 
 /// Arguments of `sluice get`.
 #[derive(Debug, clap::Args)]
@@ -98,7 +99,7 @@ pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
         output::print_notes(&server.warnings([target.namespace.as_str()]).await);
         output::print_notes(&details.name_notes);
     }
-    arguments.output.one(&details, || text(&details))
+    arguments.output.one(&details, || text(&details, &target))
 }
 
 /// Builds the details of a limit or lock.
@@ -124,7 +125,7 @@ fn details(loaded: &LoadedLimit, inactive: Option<&Inactive>) -> Details {
                 kind: kind.to_string(),
                 holds: condition.holds,
                 reason: condition.reason.to_string(),
-                message: condition.message.to_string(),
+                message: with_cluster_flags(&condition.message),
                 since: format::time(condition.since),
             })
             .collect(),
@@ -142,9 +143,8 @@ fn coming_back(limit: &LimitObject) -> Option<f64> {
     Some(level.map_or(0.0, |it| it.parts as f64 / it.parts_per_slot.max(1) as f64))
 }
 
-fn text(details: &Details) -> String {
+fn text(details: &Details, target: &LimitKey) -> String {
     let row = &details.row;
-    let cli_target = format!("{} -n {}", row.short(), row.namespace);
     let mut out = rows::limit_table(std::slice::from_ref(row), true);
     // Writing to a String cannot fail.
     let mut line = |text: String| {
@@ -170,7 +170,8 @@ fn text(details: &Details) -> String {
     }
     if let Some(why) = &details.quarantine {
         let message = format!(
-            "quarantined: {why}; run `sluice quarantine {cli_target} --end` to end the quarantine"
+            "quarantined: {why}; run `{}` to end the quarantine",
+            changes::end_quarantine(target)
         );
         line(styled(&message, Tone::Notable));
     }
@@ -199,7 +200,9 @@ fn text(details: &Details) -> String {
     }
 
     let hint = format!(
-        "\nrun `sluice holders {cli_target}` to list the holders, or `sluice queue {cli_target}` to list the queue"
+        "\nrun `{}` to list the holders, or `{}` to list the queue",
+        CommandLine::sluice("holders").target(target),
+        CommandLine::sluice("queue").target(target)
     );
     line(styled(&hint, Tone::Faint));
     out
@@ -260,7 +263,7 @@ mod tests {
             };
             let details = details(&loaded, None);
             assert_eq!(details.row.in_use, in_use);
-            let text = text(&details);
+            let text = text(&details, &loaded.limit.key);
             let line = format!("{expected} are not refilled yet (refill rate: 2 every 60 s)");
             assert!(text.contains(&line), "{text}");
         }

@@ -1,6 +1,7 @@
 //! `sluice limits`: lists limits and locks with the usage recorded in their status.
 
 use crate::cli::args::Scope;
+use crate::cli::command_line::changes;
 use crate::cli::error::CliError;
 use crate::cli::output;
 use crate::cli::output::Output;
@@ -53,7 +54,8 @@ pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
         }
         let scope = namespace.map_or_else(String::new, |it| format!(" in namespace {it}"));
         output::print_notes(&[format!(
-            "no limits or locks found{scope}; create a limit with `sluice create matlab --slots 3`"
+            "no limits or locks found{scope}; create a limit with `{}`",
+            changes::create_example(namespace)
         )]);
         return Ok(());
     }

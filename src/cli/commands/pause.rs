@@ -5,11 +5,10 @@ mod names;
 
 use serde_json::json;
 
-use crate::cli::args::target::qualified_args;
 use crate::cli::args::{Scope, TargetArgs};
+use crate::cli::command_line::changes;
 use crate::cli::error::CliError;
 use crate::cli::output;
-use crate::cli::query::model::command_line;
 use crate::cli::query::model::lock_names::LockNames;
 use crate::cli::query::read::family::{self, Family};
 use crate::cli::query::read::limits;
@@ -77,23 +76,20 @@ pub(in crate::cli) async fn resume(arguments: ResumeArgs) -> Result<(), CliError
 
 /// Explains how to pause or resume a worker, which has no mode of its own.
 fn worker_advice(target: &LimitKey, family: &Family, mode: &str) -> String {
-    let (verb, advice) = if mode == "Paused" {
-        (
-            "pause",
-            format!("`{}` for this worker", command_line::set_slots(target, 0)),
-        )
+    let (verb, for_all, advice) = if mode == "Paused" {
+        let advice = format!("`{}` for this worker", changes::set_slots(target, 0));
+        ("pause", changes::pause(&family.target), advice)
     } else {
         let advice = format!(
             "`{}` to give this worker its own size, `{}` to give it the family's",
-            command_line::set_slots(target, "N"),
-            command_line::remove_override(&family.target, family.worker.as_str())
+            changes::set_slots(target, "N"),
+            changes::remove_override(&family.target, family.worker.as_str())
         );
-        ("resume", advice)
+        ("resume", changes::resume(&family.target), advice)
     };
     format!(
         "{target} is managed by its family, which would revert the change; use {advice}, or \
-         `sluice {verb} {}` to {verb} all of its workers",
-        qualified_args(&family.target)
+         `{for_all}` to {verb} all of its workers"
     )
 }
 
@@ -124,8 +120,8 @@ async fn set_mode(target_args: &TargetArgs, scope: &Scope, mode: &str) -> Result
             };
             format!(
                 "{label} is paused: no new requests are granted, and holders keep their slots \
-                 ({held}); to resume, run `sluice resume {}`",
-                qualified_args(&target)
+                 ({held}); to resume, run `{}`",
+                changes::resume(&target)
             )
         }
         (false, _) => format!("{label} is active (was {before})"),
@@ -134,8 +130,8 @@ async fn set_mode(target_args: &TargetArgs, scope: &Scope, mode: &str) -> Result
 
     if mode == "Active" && limit.set_aside.is_some() {
         output::print_notes(&[format!(
-            "{label} is also quarantined and grants nothing; to lift the quarantine, run `sluice quarantine {} --end`",
-            qualified_args(&target)
+            "{label} is also quarantined and grants nothing; to lift the quarantine, run `{}`",
+            changes::end_quarantine(&target)
         )]);
     }
     if mode == "Active"

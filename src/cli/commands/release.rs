@@ -19,10 +19,10 @@ use kube::api::DynamicObject;
 use crate::api::names;
 use crate::apiserver;
 use crate::cli::acquisition::warnings;
-use crate::cli::args::kind;
 use crate::cli::args::lock_name;
-use crate::cli::args::target::{self, qualified_args};
+use crate::cli::args::target;
 use crate::cli::args::{ObjectName, Scope, Server, seconds};
+use crate::cli::command_line::{CommandLine, changes};
 use crate::cli::commands::acquire::owner;
 use crate::cli::commands::unsupported;
 use crate::cli::error::CliError;
@@ -114,7 +114,8 @@ pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
             let name: &str = &name;
             output::print_notes(&[format!(
                 "nothing was released: this script only inherited claim {name} from the process \
-                 that started it; to release it anyway, run `sluice release claim/{name}`"
+                 that started it; to release it anyway, run `{}`",
+                changes::release_claim(name, &server.namespace)
             )]);
             return Ok(());
         }
@@ -167,18 +168,20 @@ impl Arguments {
     /// Returns the name of the caller's own claim, if the arguments request its release.
     fn own_claim(&self) -> Result<Option<ObjectName>, CliError> {
         let key = self.key.as_deref().unwrap_or_default();
+        let namespace = self.scope.explicit_namespace().unwrap_or_default();
         match request::parse_name(key) {
             _ if self.holder.is_some() => Ok(None),
             _ if self.claim.is_some() => self.claim.as_deref().map(parse_claim_name).transpose(),
             _ if key.is_empty() || key.ends_with('/') => parse_claim_name("").map(Some),
             Some((Some(HolderKind::Claim), name)) => parse_claim_name(name).map(Some),
             _ if self.lock || key.contains('/') => {
-                let target = target::parse(key, self.lock, "")?;
+                let target = target::parse(key, self.lock, namespace)?;
                 Err(CliError::Usage(unsupported::release_hint(&target)))
             }
             _ => Err(CliError::Usage(format!(
-                "{key}: to release your own claim, run `sluice release claim/{key}`; to \
-                 force-release a holder, add --holder, --reason and --force"
+                "{key}: to release your own claim, run `{}`; to force-release a holder, add \
+                 --holder, --reason and --force",
+                changes::release_claim(key, namespace)
             ))),
         }
     }
@@ -269,8 +272,8 @@ fn find(limit: &LimitObject, target: &LimitKey, input: &str) -> Result<ReleaseTa
         }),
         [] => Err(CliError::Missing(format!(
             "{input} is not a holder of {target}; pass a uid, or a name from the NAME column of \
-             `sluice holders {}` (the HOLDER column is only a description)",
-            qualified_args(target)
+             `{}` (the HOLDER column is only a description)",
+            CommandLine::sluice("holders").target(target)
         ))),
         several => Err(CliError::Usage(format!(
             "several holders of {target} are named {input}: {}; specify one by uid",
@@ -306,26 +309,22 @@ async fn advise_deletion(server: &Server, holder: &ReleaseTarget) {
     .into();
     let found = lookup::by_uid(&server.client, holder.kind, &keys).await;
 
-    let is_gated = found.values().flatten().any(|it| !it.view.is_gate_open());
-    if is_gated && holder.kind != HolderKind::Claim {
-        output::print_stderr(format_args!(
-            "warning: {holder} has not started, and cannot start after its release; run `kubectl delete {} {} -n {}`",
-            holder.kind.word(),
-            holder.name,
-            holder.namespace
+    let Some(found) = found.values().flatten().next() else {
+        return;
+    };
+    let kind = holder.kind.word();
+    if !found.view.is_gate_open() && holder.kind != HolderKind::Claim {
+        warnings::print(&format!(
+            "{holder} has not started, and cannot start after its release; delete the {kind}"
         ));
-    }
-    if let Some(command) = found
-        .values()
-        .flatten()
-        .find_map(|it| released::delete_command(&it.view))
-    {
+    } else if released::can_run(&found.view) {
         let cause = match holder.kind {
             HolderKind::Job => "it can start further pods",
             _ => "its containers keep running, or restart if a lost node returns",
         };
-        output::print_stderr(format_args!(
-            "warning: {holder} can overlap with the next holder, because {cause}; run `{command}`"
+        warnings::print(&format!(
+            "{holder} can overlap with the next holder, because {cause}; to stop its work, \
+             delete the {kind}"
         ));
     }
 }
@@ -357,8 +356,8 @@ fn ensure_same_limit(target: &LimitKey, uid: &Uid, object: &DynamicObject) -> Re
         return Ok(());
     }
     Err(CliError::Unfinished(format!(
-        "{target} was deleted and recreated during the release; check `sluice holders {}` before you continue",
-        qualified_args(target)
+        "{target} was deleted and recreated during the release; check `{}` before you continue",
+        CommandLine::sluice("holders").target(target)
     )))
 }
 
@@ -381,12 +380,8 @@ async fn wait(
     free.await?.ok_or_else(|| {
         CliError::Unfinished(format!(
             "{target}: {holder} still has its slots, because no controller has processed the \
-             {annotation} annotation yet. To cancel the release, run `kubectl annotate {}/{} -n \
-             {} {annotation}-`",
-            kind::short(target.kind),
-            target.name,
-            target.namespace,
-            annotation = names::RELEASE
+             {} annotation yet. To cancel the release, remove its uid from that annotation",
+            names::RELEASE
         ))
     })
 }
@@ -416,10 +411,9 @@ async fn clean_up_annotation(
     };
     output::print_line(&format!(
         "the {word} {reason}. Its uid stays in the {} annotation, so that the {word} is not \
-         counted again. Once the {word} has terminated, you can remove the uid with `sluice \
-         release {} --holder {} --force --reason …`",
+         counted again. Once the {word} has terminated, repeat this command with \
+         --holder {} to remove the uid",
         names::RELEASE,
-        qualified_args(target),
         holder.uid,
         word = holder.kind.word()
     ))

@@ -9,10 +9,11 @@ use serde_json::{Value, json};
 use crate::api::names::{MANUAL_SLOTS, PARENT_SLOTS};
 use crate::api::worker;
 use crate::cli::args::{Scope, Server, TargetArgs};
+use crate::cli::command_line::{CommandLine, changes};
 use crate::cli::error::CliError;
 use crate::cli::output;
 use crate::cli::output::format;
-use crate::cli::query::model::{command_line, leases};
+use crate::cli::query::model::leases;
 use crate::cli::query::read::family::{self, Family};
 use crate::cli::query::read::limits;
 use crate::cli::query::read::loaded::LoadedLimit;
@@ -80,7 +81,7 @@ pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
 fn ensure_is_limit(target: &LimitKey) -> Result<(), CliError> {
     if target.kind == LimitKind::Lock {
         return Err(CliError::Usage(format!(
-            "{target} is a lock and has no slots; to specify a limit, omit lock/"
+            "{target} is a lock and has no slots; only limits have a size"
         )));
     }
     Ok(())
@@ -101,7 +102,7 @@ fn ensure_enough_names(
         counted(slots),
         format::counted(names.len(), "name"),
         named_slots::summary(&names),
-        command_line::set_names(target)
+        changes::set_names(target)
     )))
 }
 
@@ -169,7 +170,7 @@ fn previous_size<'a>(
     target: &LimitKey,
     own: Option<&'a DynamicObject>,
     family: &'a Family,
-) -> (&'a Value, String) {
+) -> (&'a Value, CommandLine) {
     let spec = &family.object.data["spec"];
     let individual = match own {
         Some(own) if is_scaled(own) => &own.data["spec"]["slots"],
@@ -178,10 +179,10 @@ fn previous_size<'a>(
     if individual.is_null() {
         (
             &spec["slots"],
-            command_line::remove_override(&family.target, family.worker.as_str()),
+            changes::remove_override(&family.target, family.worker.as_str()),
         )
     } else {
-        (individual, command_line::set_slots(target, individual))
+        (individual, changes::set_slots(target, individual))
     }
 }
 

@@ -12,6 +12,7 @@ use super::check::blocks_new_pods;
 use super::ungate_all::{self, Finalizers, bindings};
 use crate::cli::api_error;
 use crate::cli::args::{Connection, ObjectName};
+use crate::cli::command_line::changes;
 use crate::cli::error::CliError;
 use crate::cli::output::table::printable;
 use crate::cli::output::{self, format};
@@ -114,12 +115,12 @@ async fn verify_switched_off(client: &Client, releases: &[Release]) -> Result<()
         }
         return Ok(());
     }
-    Err(CliError::Conflict(
+    Err(CliError::Conflict(format!(
         "failed to switch Sluice off: new pods are still gated or denied by admission objects that \
-         lack the chart's labels; run `sluice ungate-all --remove-admission-binding \
-         sluice-gate,sluice-job-gate,sluice-request,sluice-job-request`, with your release's prefix"
-            .to_owned(),
-    ))
+         lack the chart's labels; to remove them and start all waiting pods, run `{}`, with your \
+         release's prefix",
+        changes::remove_bindings()
+    )))
 }
 
 /// Returns the GitOps tool that tracks an object, if any.

@@ -221,8 +221,8 @@ async fn ensure_at_most(
         code: exit::REFUSED,
         message: format!(
             "too many waiting pods ({waiting}): at most {at_most} may be started at once, so nothing was changed. To \
-             start them all, run `sluice ungate-all`. If this was `helm uninstall`, rerun it with --no-hooks to leave \
-             them waiting, or run `helm rollback` to the current revision to keep Sluice"
+             start them all, beyond their limits, run ungate-all without --at-most. If this was `helm uninstall`, \
+             rerun it with --no-hooks to leave them waiting, or roll back to the current revision to keep Sluice"
         ),
     })
 }

@@ -3,8 +3,10 @@
 //! Each stub fails with the command to run instead. Without them, clap would suggest a similarly
 //! named subcommand that does something else.
 
-use crate::cli::args::target::qualified_args;
+use std::path::Path;
+
 use crate::cli::args::{kind, target};
+use crate::cli::command_line::{ClusterFlags, CommandLine, changes, manual};
 use crate::cli::error::CliError;
 use crate::ledger::LimitKey;
 
@@ -18,19 +20,36 @@ pub(in crate::cli) struct UnsupportedArgs {
     more: Vec<String>,
 }
 
-/// Points the user to `kubectl delete`.
-pub(in crate::cli) fn delete(arguments: &UnsupportedArgs) -> Result<(), CliError> {
-    let target = target::parse(&arguments.key, false, "")?;
-    let resource = kind::resource(target.kind);
-    let mut more: String = arguments.more.iter().map(|it| format!(" {it}")).collect();
-    // Last, because the key's namespace overrides a `-n`.
-    if !target.namespace.as_str().is_empty() {
-        more = format!("{more} -n {}", target.namespace);
+impl UnsupportedArgs {
+    /// Parses the key, and records the flags that select the cluster. Other arguments are dropped,
+    /// because they may be credentials.
+    fn resolve(&self, is_lock: bool) -> Result<LimitKey, CliError> {
+        let kubeconfig = self.option("--kubeconfig").map(Path::new);
+        ClusterFlags::new(kubeconfig, self.option("--context")).install();
+
+        let namespace = self.option("--namespace").or_else(|| self.option("-n"));
+        target::parse(&self.key, is_lock, namespace.unwrap_or_default())
     }
 
+    /// Returns the last value of an option.
+    fn option(&self, name: &str) -> Option<&str> {
+        let is_short = !name.starts_with("--");
+        let mut words = self.more.iter().enumerate().rev();
+        words.find_map(|(index, word)| match word.strip_prefix(name)? {
+            "" => self.more.get(index + 1).map(String::as_str),
+            rest => rest.strip_prefix('=').or(is_short.then_some(rest)),
+        })
+    }
+}
+
+/// Points the user to `kubectl delete`.
+pub(in crate::cli) fn delete(arguments: &UnsupportedArgs) -> Result<(), CliError> {
+    let target = arguments.resolve(false)?;
+    let resource = kind::resource(target.kind);
+    let resource = format!("{}.{}", resource.plural, resource.group);
+    let command = changes::delete_limit(&resource, &target);
     Err(CliError::Usage(format!(
-        "use `kubectl delete {}.{} {}{more}`",
-        resource.plural, resource.group, target.name
+        "use `{command}`; its holders keep running, and its waiting requests keep waiting"
     )))
 }
 
@@ -38,21 +57,17 @@ pub(in crate::cli) fn delete(arguments: &UnsupportedArgs) -> Result<(), CliError
 /// termination went unnoticed.
 pub(in crate::cli) fn unlock(arguments: &UnsupportedArgs) -> Result<(), CliError> {
     let is_lock = target::parse(&arguments.key, true, "").is_ok();
-    let target = target::parse(&arguments.key, is_lock, "")?;
-    Err(CliError::Usage(release_hint(&target)))
+    Err(CliError::Usage(release_hint(&arguments.resolve(is_lock)?)))
 }
 
 /// Explains how to free a limit or lock that has another holder.
 pub(in crate::cli) fn release_hint(target: &LimitKey) -> String {
-    let key = match target.namespace.as_str() {
-        "" => target.short(),
-        _ => qualified_args(target),
-    };
     format!(
-        "{key} is freed when its holder terminates or releases it; use `sluice holders {key}` \
-         to find the holder. If a terminated holder is still counted, use `sluice release {key} \
-         --holder NAME --force --reason TEXT`. To release your own claim, use `sluice release \
-         claim/NAME`"
+        "{} is freed when its holder terminates or releases it; use `{}` to find the holder. To \
+         release your own claim, pass claim/NAME to sluice release. For any other holder, see {}",
+        target.short(),
+        CommandLine::sluice("holders").target(target),
+        manual("runbook.md#a-lock-is-stuck")
     )
 }
 
@@ -60,37 +75,49 @@ pub(in crate::cli) fn release_hint(target: &LimitKey) -> String {
 mod tests {
     use super::*;
 
-    #[test]
-    fn delete_suggestion_names_the_namespace_of_the_key() {
-        let arguments = UnsupportedArgs {
-            key: "licences/matlab".to_owned(),
-            more: Vec::new(),
-        };
-        assert_eq!(
-            delete(&arguments).unwrap_err().to_string(),
-            "use `kubectl delete concurrencylimits.sluice.dev matlab -n licences`"
-        );
+    fn arguments(line: &str) -> UnsupportedArgs {
+        let mut words = line.split(' ').map(str::to_owned);
+        UnsupportedArgs {
+            key: words.next().unwrap(),
+            more: words.collect(),
+        }
     }
 
     #[test]
-    fn unsupported_commands_suggest_alternatives() {
-        let arguments = |key: &str| UnsupportedArgs {
-            key: key.to_owned(),
-            more: vec!["-n".to_owned(), "team".to_owned()],
-        };
-        let message = delete(&arguments("lock/deploy")).unwrap_err().to_string();
-        assert_eq!(
-            message,
-            "use `kubectl delete locks.sluice.dev deploy -n team`"
-        );
-        for (key, holders) in [
-            ("deploy", "`sluice holders lock/deploy`"),
-            ("lock/deploy", "`sluice holders lock/deploy`"),
-            ("climit/gpu", "`sluice holders gpu`"),
-            ("ops/deploy", "`sluice holders lock/deploy -n ops`"),
+    fn delete_suggestion_has_the_namespace_and_no_credential() {
+        for (line, expected) in [
+            (
+                "ops/matlab -n team",
+                "concurrencylimits.sluice.dev matlab -n ops",
+            ),
+            ("lock/deploy -n team", "locks.sluice.dev deploy -n team"),
+            ("lock/deploy -nteam", "locks.sluice.dev deploy -n team"),
+            (
+                "lock/deploy --token secret --namespace=team",
+                "locks.sluice.dev deploy -n team",
+            ),
         ] {
-            let message = unlock(&arguments(key)).unwrap_err().to_string();
-            assert!(message.contains(holders), "{message}");
+            let message = delete(&arguments(line)).unwrap_err().to_string();
+            assert!(
+                message.contains(&format!("`kubectl delete {expected}`")),
+                "{message}"
+            );
+        }
+    }
+
+    #[test]
+    fn unlock_suggests_listing_the_holders() {
+        for (line, expected) in [
+            ("deploy", "lock/deploy"),
+            ("lock/deploy -n team", "lock/deploy -n team"),
+            ("climit/gpu --force -n team", "gpu -n team"),
+            ("ops/deploy -n team", "lock/deploy -n ops"),
+        ] {
+            let message = unlock(&arguments(line)).unwrap_err().to_string();
+            assert!(
+                message.contains(&format!("`sluice holders {expected}`")),
+                "{message}"
+            );
         }
     }
 }

@@ -73,7 +73,8 @@ pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
     };
 
     let namespaces = relevant_namespaces(&request, &server.namespace);
-    let extra = vec![request.clone()];
+    let mut extra = vec![request.clone()];
+    extra.extend(lookup::finished_whole_job(&server, &request).await);
     let mut snapshot = Snapshot::read(&server, &namespaces, extra, arguments.max_priority).await?;
     if request.view.kind() != HolderKind::Claim && !request.view.is_gate_open() {
         let pod = (request.view.uid.clone(), request.view.namespace.clone());

@@ -15,6 +15,7 @@ use crate::cli::query::model::request::{EventSummary, RequestInfo};
 use crate::cli::query::read::controller_health::Controllers;
 use crate::cli::query::read::unhealthy::Unhealthy;
 use crate::cli::query::report::explain::advice::Advice;
+use crate::cli::query::report::explain::deadlocks::Deadlocks;
 use crate::controller::lists::Listable;
 use crate::ledger::{LimitObject, Micros, Name, Uid};
 
@@ -104,6 +105,10 @@ pub(super) struct DetailCache {
     pub(super) advice: BTreeMap<Uid, Advice>,
     /// The inspected holders that have a problem.
     pub(super) stuck: Vec<Unhealthy>,
+    /// The deadlocked rollouts.
+    pub(super) deadlocks: Deadlocks,
+    /// When any view last started to inspect the rollouts.
+    pub(super) rollouts_inspected_at: Option<Instant>,
     /// Unmanaged pods, with the time at which they were read.
     pub(super) unmanaged: BTreeMap<ObjectKey, (Instant, Arc<RequestInfo>)>,
 }

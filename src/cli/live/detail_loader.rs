@@ -3,7 +3,8 @@
 //! For a pod or Job, the details are the latest controller event and advice about its workload.
 //! Pods that Sluice does not manage are not watched, so they are read here too; a search finds them
 //! only by their full name. For the overview, the details are the pods whose updates the API server
-//! rejects, which only events reveal, and the stuck holders that the watches do not reveal. Tested in
+//! rejects, which only events reveal, the stuck holders that the watches do not reveal, and
+//! deadlocked rollouts. A healthy cluster without waiting requests needs no read. Tested in
 //! `tests/it/cli/live.rs`, `tests/it/cli/ui.rs` and `tests/it/cli/request_status.rs`.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -24,10 +25,13 @@ use crate::cli::query::model::request::{self, RequestInfo};
 use crate::cli::query::model::visibility::HiddenRequests;
 use crate::cli::query::read::{events, pods, requests, unhealthy};
 use crate::cli::query::report::explain::advice::Advice;
+use crate::cli::query::report::explain::deadlocks;
 use crate::ledger::{HolderKind, Lease, LimitObject, Name, Uid};
 
 /// The interval at which the details of an open view are reloaded.
 const RELOAD_INTERVAL: Duration = Duration::from_secs(10);
+/// The minimum interval between inspections of rollouts, however many views are open.
+const ROLLOUT_INTERVAL: Duration = Duration::from_secs(15);
 
 /// Loads the details for one open view.
 pub(in crate::cli) struct DetailLoader {
@@ -68,7 +72,11 @@ impl DetailLoader {
             }
             Route::All => {
                 tokio::spawn(async move {
-                    tokio::join!(live.load_rejections(), live.load_stuck_holders(&snapshot))
+                    tokio::join!(
+                        live.load_rejections(),
+                        live.load_stuck_holders(&snapshot),
+                        live.load_deadlocks(&snapshot)
+                    )
                 });
             }
             Route::Limit(_) | Route::Request(HolderKind::Claim, ..) => {}
@@ -121,14 +129,6 @@ impl Live {
 
     /// Loads the latest events of waiting pods and Jobs whose updates the API server rejected.
     async fn load_rejections(&self) {
-        let mut latest = match events::rejected(&self.client, None).await {
-            Some(latest) => latest,
-            None => {
-                let own = events::rejected(&self.client, Some(&self.namespace)).await;
-                own.unwrap_or_default()
-            }
-        };
-
         let waiting: BTreeMap<Uid, Name> = {
             let cache = self.cache.lock();
             let requests = cache.pods.values().chain(cache.jobs.values());
@@ -136,6 +136,17 @@ impl Live {
             waiting
                 .map(|it| (it.view.uid.clone(), it.view.namespace.clone()))
                 .collect()
+        };
+        if waiting.is_empty() {
+            return;
+        }
+
+        let mut latest = match events::rejected(&self.client, None).await {
+            Some(latest) => latest,
+            None => {
+                let own = events::rejected(&self.client, Some(&self.namespace)).await;
+                own.unwrap_or_default()
+            }
         };
         latest.retain(|uid, _| waiting.contains_key(uid));
 
@@ -147,19 +158,24 @@ impl Live {
     }
 
     /// Inspects the blocking holders whose own object does not show whether they are stuck: whole
-    /// Jobs, claims of a pod, claims that may have been deleted, and deleted pods that need proof.
+    /// Jobs, claims of a pod and claims that may have been deleted. Also inspects deleted holders that
+    /// need proof.
     async fn load_stuck_holders(&self, snapshot: &LiveSnapshot) {
         let cluster = &snapshot.cluster;
         let mut limits: Vec<&LimitObject> = cluster.limits.values().collect();
         limits.retain(|it| snapshot.waits.contains_key(&it.key) || unhealthy::requires_proof(it));
 
-        let strict = limits.iter().filter(|it| unhealthy::requires_proof(it));
-        let strict = strict.flat_map(|it| leases::entries(it));
-        let needing_proof: BTreeSet<&Uid> = strict.map(|(lease, _)| &lease.uid).collect();
+        let holders_of = |is_selected: &dyn Fn(&LimitObject) -> bool| -> BTreeSet<&Uid> {
+            let selected = limits.iter().filter(|limit| is_selected(limit));
+            let entries = selected.flat_map(|limit| leases::entries(limit));
+            entries.map(|(lease, _)| &lease.uid).collect()
+        };
+        let needing_proof = holders_of(&unhealthy::requires_proof);
+        let blocking = holders_of(&|limit| snapshot.waits.contains_key(&limit.key));
         let is_complete = cluster.visibility.hidden == HiddenRequests::Nothing;
         let needs_reads = |lease: &Lease| {
             let holder = cluster.requests.get(&lease.uid);
-            if lease.kind == HolderKind::Pod {
+            if lease.kind == HolderKind::Pod || !blocking.contains(&lease.uid) {
                 return is_complete && holder.is_none() && needing_proof.contains(&lease.uid);
             }
             let claim = holder.and_then(|it| it.view.claim.as_ref());
@@ -171,6 +187,25 @@ impl Live {
         self.update_cache(|cache| {
             let previous = std::mem::replace(&mut cache.details.stuck, stuck);
             !previous.is_empty() || !cache.details.stuck.is_empty()
+        });
+    }
+
+    /// Inspects the rollouts that are waiting for slots, unless another view has just done so.
+    async fn load_deadlocks(&self, snapshot: &LiveSnapshot) {
+        {
+            let mut cache = self.cache.lock();
+            let inspected_at = &mut cache.details.rollouts_inspected_at;
+            if inspected_at.is_some_and(|at| at.elapsed() < ROLLOUT_INTERVAL) {
+                return;
+            }
+            *inspected_at = Some(Instant::now());
+        }
+
+        let found = deadlocks::find(&self.client, &snapshot.cluster).await;
+        self.update_cache(|cache| {
+            let is_new = cache.details.deadlocks != found;
+            cache.details.deadlocks = found;
+            is_new
         });
     }
 

@@ -22,6 +22,7 @@ use crate::cli::query::read::limits::has_namespace_selector;
 use crate::cli::query::read::snapshot::Snapshot;
 use crate::cli::query::read::unhealthy::Unhealthy;
 use crate::cli::query::report::explain::advice::Advice;
+use crate::cli::query::report::explain::deadlocks::Deadlocks;
 use crate::ledger::{LimitKey, Uid, Wait};
 
 /// The minimum interval between snapshots.
@@ -47,6 +48,8 @@ pub(in crate::cli) struct LiveSnapshot {
     pub(in crate::cli) advice: BTreeMap<Uid, Advice>,
     /// The holders that had a problem when they were last inspected.
     pub(in crate::cli) stuck: Vec<Unhealthy>,
+    /// The rollouts that were deadlocked when they were last inspected.
+    pub(in crate::cli) deadlocks: Deadlocks,
 }
 
 /// The way in which a snapshot is out of date.
@@ -155,6 +158,7 @@ impl LiveSnapshot {
         let events = cache.details.events.clone();
         let advice = cache.details.advice.clone();
         let stuck = cache.details.stuck.clone();
+        let deadlocks = cache.details.deadlocks.clone();
         let controllers = cache.controllers.clone();
         drop(cache);
 
@@ -187,6 +191,7 @@ impl LiveSnapshot {
             staleness,
             advice,
             stuck,
+            deadlocks,
             ..Self::new(cluster, history)
         }
     }
@@ -229,6 +234,7 @@ impl LiveSnapshot {
             staleness: None,
             advice: BTreeMap::new(),
             stuck: Vec::new(),
+            deadlocks: Deadlocks::new(),
             history,
         }
     }

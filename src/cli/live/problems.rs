@@ -9,7 +9,7 @@ use serde::Serialize;
 
 use super::live_snapshot::LiveSnapshot;
 use super::request_row::{self, ROWS_MAX, RequestRow};
-use crate::cli::args::target::qualified_args;
+use crate::cli::command_line::{CommandLine, changes, with_cluster_flags};
 use crate::cli::output::format::{self, Time};
 use crate::cli::query::model::{health, leases};
 use crate::cli::query::read::controller_health::{ControllerHealth, is_controller_absent};
@@ -38,6 +38,8 @@ pub(in crate::cli) enum ProblemKind {
     Holder,
     /// Requests cannot fit beside the pods of long-running workloads.
     Services,
+    /// A rolling update is waiting for the slots of its old pods.
+    Rollout,
     /// The holders exceed a limit that has a queue.
     Overcommitted,
     Quarantine,
@@ -88,6 +90,7 @@ pub(in crate::cli) fn problems(
         .iter()
         .filter(|it| is_selected(&it.limit.namespace));
     problems.extend(holders.filter_map(|it| stuck_holder(snapshot, it)));
+    problems.extend(rollouts(snapshot, &is_selected));
     problems.extend(services(snapshot, &is_selected));
 
     let limits = snapshot.cluster.limits.values();
@@ -165,7 +168,7 @@ fn pauses(snapshot: &LiveSnapshot, is_selected: &dyn Fn(&Name) -> bool) -> Vec<P
             first: limit_link(&key, Time(pause.since.unwrap_or(blocked.since))),
             reason: blocked.reason.to_owned(),
             remedy: run(&pause.command()),
-            command: pause.command(),
+            command: pause.command().to_string(),
         });
     }
     problems.sort_by_key(|it| it.first.since);
@@ -195,6 +198,30 @@ fn blocked_by_paused_names(snapshot: &LiveSnapshot) -> impl Iterator<Item = Bloc
     groups.into_values()
 }
 
+/// Returns a problem for each deadlocked rollout whose pod is still waiting.
+fn rollouts(snapshot: &LiveSnapshot, is_selected: &dyn Fn(&Name) -> bool) -> Vec<ProblemRow> {
+    let problems = snapshot.deadlocks.iter().filter_map(|(uid, advice)| {
+        let pod = snapshot.cluster.requests.get(uid)?;
+        if pod.view.is_gate_open() || pod.view.deleting || !is_selected(&pod.view.namespace) {
+            return None;
+        }
+
+        let first = request_row::found(snapshot, pod);
+        let who = format!("pod {}/{}", first.namespace, first.name);
+        Some(ProblemRow {
+            kind: ProblemKind::Rollout,
+            reason: Reason::WaitingForSlots.to_string(),
+            message: format!("its rollout is deadlocked: {advice}"),
+            command: why(&first).to_string(),
+            summary: format!("the rollout of {who} is deadlocked"),
+            remedy: advice.clone(),
+            who,
+            first,
+        })
+    });
+    problems.collect()
+}
+
 /// Returns a problem for each limit or lock of which long-running workloads leave too little for a
 /// waiting request.
 fn services(snapshot: &LiveSnapshot, is_selected: &dyn Fn(&Name) -> bool) -> Vec<ProblemRow> {
@@ -222,7 +249,7 @@ fn services(snapshot: &LiveSnapshot, is_selected: &dyn Fn(&Name) -> bool) -> Vec
             kind: ProblemKind::Services,
             reason: Reason::WaitingForSlots.to_string(),
             message: format!("{workloads}: {remedy}"),
-            command: why(&first),
+            command: why(&first).to_string(),
             summary: format!("{who} cannot start while {workloads}"),
             remedy,
             who,
@@ -266,8 +293,8 @@ fn limit(snapshot: &LiveSnapshot, object: &LimitObject) -> Option<ProblemRow> {
     let key = &object.key;
     if let Some(quarantined) = condition(object, "Quarantined") {
         let command = match object.set_aside {
-            Some(_) => format!("sluice quarantine {} --end", qualified_args(key)),
-            None => format!("sluice get {}", qualified_args(key)),
+            Some(_) => changes::end_quarantine(key),
+            None => CommandLine::sluice("get").target(key),
         };
         return Some(of_limit(
             ProblemKind::Quarantine,
@@ -281,7 +308,7 @@ fn limit(snapshot: &LiveSnapshot, object: &LimitObject) -> Option<ProblemRow> {
         return None;
     }
     let full = condition(object, "OverCommitted")?;
-    let command = format!("sluice holders {}", qualified_args(key));
+    let command = CommandLine::sluice("holders").target(key);
     Some(of_limit(ProblemKind::Overcommitted, object, full, command))
 }
 
@@ -311,16 +338,19 @@ fn stuck_holder(snapshot: &LiveSnapshot, unhealthy: &Unhealthy) -> Option<Proble
         },
     };
 
-    let (_, command) = unhealthy.steps()?;
+    let remedy = unhealthy.remedy()?;
+    let command = remedy
+        .command
+        .unwrap_or_else(|| CommandLine::sluice("holders").target(key));
     Some(ProblemRow {
         kind: ProblemKind::Holder,
         who: format!("{} {}/{}", first.kind, first.namespace, first.name),
         first,
         reason: stall.name().to_owned(),
         message: unhealthy.message(),
-        command,
+        command: command.to_string(),
         summary: unhealthy.summary(),
-        remedy: unhealthy.fix()?,
+        remedy: remedy.advice,
     })
 }
 
@@ -334,7 +364,7 @@ fn unguarded(object: &LimitObject) -> Option<ProblemRow> {
             ProblemKind::Unguarded,
             object,
             missing,
-            "sluice check".to_owned(),
+            CommandLine::sluice("check"),
         )
     })
 }
@@ -349,18 +379,19 @@ fn of_limit(
     kind: ProblemKind,
     object: &LimitObject,
     condition: &Condition,
-    command: String,
+    command: CommandLine,
 ) -> ProblemRow {
     let key = &object.key;
+    let message = with_cluster_flags(&condition.message);
     ProblemRow {
         kind,
         who: key.to_string(),
         first: limit_link(key, Time(condition.since)),
         reason: condition.reason.to_string(),
-        message: condition.message.to_string(),
-        summary: format!("{key}: {}", condition.message),
+        summary: format!("{key}: {message}"),
+        message,
         remedy: run(&command),
-        command,
+        command: command.to_string(),
     }
 }
 
@@ -375,12 +406,14 @@ fn limit_link(key: &LimitKey, since: Time) -> RequestRow {
     }
 }
 
-fn run(command: &str) -> String {
+fn run(command: &CommandLine) -> String {
     format!("run `{command}`")
 }
 
-fn why(request: &RequestRow) -> String {
-    format!("sluice why {} -n {}", request.short(), request.namespace)
+fn why(request: &RequestRow) -> CommandLine {
+    CommandLine::sluice("why")
+        .arg(request.short())
+        .namespace(&request.namespace)
 }
 
 fn request_problem(snapshot: &LiveSnapshot, group: &BlockedRequests) -> Option<ProblemRow> {
@@ -408,7 +441,7 @@ fn request_problem(snapshot: &LiveSnapshot, group: &BlockedRequests) -> Option<P
         summary: format!("{who} cannot start: {}", status.message),
         remedy: run(&command),
         who,
-        command,
+        command: command.to_string(),
         reason: status.reason.into_owned(),
         message: status.message,
         first: row,
@@ -428,14 +461,20 @@ fn unresponsive_controller(live: &LiveSnapshot, namespace: Option<&str>) -> Opti
             && cluster.controllers.health_of(request_namespace) == ControllerHealth::Unknown
     });
 
-    let first = waiting.min_by_key(|it| it.view.arrival)?;
+    let has_known_cause = |uid: &Uid| {
+        let state = cluster.ledger.request_state(uid);
+        matches!(state, Some(RequestState::Waiting(Some(cause))) if cause.needs_attention())
+    };
+    let first = waiting
+        .filter(|request| !has_known_cause(&request.view.uid))
+        .min_by_key(|request| request.view.arrival)?;
     let status = request_status(cluster, &first.view.uid)?;
     (status.reason() == Reason::NoController).then(|| ProblemRow {
         kind: ProblemKind::Requests,
         summary: "no controller is responding to the waiting requests".to_owned(),
         remedy: "check the controller's pods and log".to_owned(),
         who: ALL_REQUESTS.to_owned(),
-        command: "sluice check".to_owned(),
+        command: CommandLine::sluice("check").to_string(),
         first: request_row::found(live, first),
         reason: status.reason.into_owned(),
         message: status.message,

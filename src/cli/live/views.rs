@@ -10,9 +10,8 @@ use super::problems::{ProblemRow, problems, watched_holders};
 use super::request::{RequestDetail, request_detail};
 use super::request_row::{self, ROWS_MAX, RequestRow};
 use super::search::{Matches, search};
-use crate::cli::args::target::qualified_args;
+use crate::cli::command_line::{CommandLine, changes};
 use crate::cli::output::format::Time;
-use crate::cli::query::model::command_line::{resume_name, set_names, set_slots};
 use crate::cli::query::model::request::{self, RequestInfo};
 use crate::cli::query::read::loaded;
 use crate::cli::query::report::mode::Inactive;
@@ -77,6 +76,9 @@ pub(in crate::cli) struct All {
     pub(in crate::cli) limits: Vec<LiveLimitRow>,
     /// The number of limits and locks omitted because of [`ROWS_MAX`].
     pub(in crate::cli) more: usize,
+    /// The command that creates a first limit. Only if there is none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    create: Option<String>,
 }
 
 /// The view of one limit or lock.
@@ -132,22 +134,22 @@ pub(in crate::cli) fn view(
 
 /// Returns the CLI commands that are equivalent to a view.
 pub(in crate::cli) fn commands(route: &Route, namespace: Option<&str>) -> Vec<String> {
-    match route {
+    let commands = match route {
         Route::All => vec![match namespace {
-            Some(namespace) => format!("sluice limits -n {namespace}"),
-            None => "sluice limits -A".to_owned(),
+            Some(namespace) => CommandLine::sluice("limits").namespace(namespace),
+            None => CommandLine::sluice("limits -A"),
         }],
         Route::Search(_) => Vec::new(),
-        Route::Limit(key) => {
-            let both = ["holders", "queue"];
-            both.map(|verb| format!("sluice {verb} {}", qualified_args(key)))
-                .to_vec()
-        }
+        Route::Limit(key) => vec![
+            CommandLine::sluice("holders").target(key),
+            CommandLine::sluice("queue").target(key),
+        ],
         Route::Request(kind, namespace, name) => {
             let name = request::short(*kind, name.as_str());
-            vec![format!("sluice why {name} -n {namespace}")]
+            vec![CommandLine::sluice("why").arg(name).namespace(namespace)]
         }
-    }
+    };
+    commands.iter().map(ToString::to_string).collect()
 }
 
 fn gone(object: &str) -> View {
@@ -182,6 +184,9 @@ fn all(snapshot: &LiveSnapshot, namespace: Option<&str>) -> All {
         waiting: arrivals.len(),
         since: arrivals.into_iter().min().map(Time),
         trouble,
+        create: limits
+            .is_empty()
+            .then(|| changes::create_example(namespace).to_string()),
         limits,
         more,
     }
@@ -231,48 +236,53 @@ fn limit(snapshot: &LiveSnapshot, object: &LimitObject) -> Limit {
         workers: lines.collect(),
         holders,
         queue: request_row::queue(snapshot, &object.key),
-        changes: changes(snapshot, object, row.mode),
+        changes: change_commands(snapshot, object, row.mode),
         line,
     }
 }
 
 /// Returns commands that modify a limit or lock. The page displays them but never runs them.
-fn changes(
+fn change_commands(
     snapshot: &LiveSnapshot,
     object: &LimitObject,
     mode: Option<&str>,
 ) -> Vec<(&'static str, String)> {
     let key = &object.key;
-    let cli_target = qualified_args(&object.key);
-    let mut changes = Vec::new();
+    let mut commands = Vec::new();
 
     if let (LimitKind::Limit, Some(spec)) = (key.kind, object.spec.read()) {
-        let more = spec.capacity.saturating_add(1);
         let names = spec.names.as_deref();
         if names.is_none_or(|it| it.in_service(spec.capacity).len() < it.list().len()) {
-            changes.push(("Add slots", set_slots(key, more)));
+            let effect = match spec.family {
+                Some(_) => "Add a slot to each worker without an override",
+                None => "Add slots",
+            };
+            commands.push((
+                effect,
+                changes::set_slots(key, spec.capacity.saturating_add(1)),
+            ));
         }
         if names.is_some() {
             let family = snapshot.cluster.family_of(key).unwrap_or(object);
-            let pause = format!("sluice pause {cli_target} --name NAME --reason WHY");
-            changes.push(("Change the slot names", set_names(&family.key)));
-            changes.push(("Pause a slot name", pause));
-            changes.push(("Resume a slot name", resume_name(key, "NAME")));
+            commands.push(("Change the slot names", changes::set_names(&family.key)));
+            commands.push(("Pause a slot name", changes::pause_name(key)));
+            commands.push((
+                "Resume a slot name",
+                changes::resume_name(key, None, "NAME"),
+            ));
         }
     }
 
     // A worker's mode can be changed only in its family.
     let mode_target = loaded::family_key(object).unwrap_or_else(|| key.clone());
-    let mode_target = qualified_args(&mode_target);
-    changes.push(match mode {
-        Some("Paused") => ("Resume granting", format!("sluice resume {mode_target}")),
-        Some("Disabled") => ("Enforce it again", format!("sluice resume {mode_target}")),
-        _ => ("Pause granting", format!("sluice pause {mode_target}")),
+    commands.push(match mode {
+        Some("Paused") => ("Resume granting", changes::resume(&mode_target)),
+        Some("Disabled") => ("Enforce it again", changes::resume(&mode_target)),
+        _ => ("Pause granting", changes::pause(&mode_target)),
     });
 
-    changes.push((
-        "Release the slots of a terminated holder",
-        format!("sluice release {cli_target} --holder NAME --force --reason WHY"),
-    ));
-    changes
+    commands
+        .into_iter()
+        .map(|(effect, command)| (effect, command.to_string()))
+        .collect()
 }

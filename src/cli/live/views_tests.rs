@@ -290,11 +290,7 @@ fn adjacent_pods_of_a_job_share_a_row() {
     let commands: Vec<_> = limit.changes.iter().map(|it| it.1.as_str()).collect();
     assert_eq!(
         commands,
-        [
-            "sluice set slots gpu 2 -n team",
-            "sluice pause gpu -n team",
-            "sluice release gpu -n team --holder NAME --force --reason WHY",
-        ]
+        ["sluice set slots gpu 2 -n team", "sluice pause gpu -n team",]
     );
 }
 

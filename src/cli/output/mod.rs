@@ -13,6 +13,7 @@ use std::io::{ErrorKind, Write as _};
 
 use serde::Serialize;
 
+use crate::cli::command_line::with_cluster_flags;
 use crate::cli::error::{CliError, render_error};
 use table::{printable, printable_json, truncate};
 
@@ -112,6 +113,7 @@ pub(super) fn print_notes(notes: &[String]) {
 /// Prints a `sluice:` diagnostic to stderr. Unlike `eprintln!`, this ignores write errors such as a
 /// full disk or a closed log pipe.
 pub(super) fn print_stderr(message: impl std::fmt::Display) {
+    let message = with_cluster_flags(&message.to_string());
     // Use a single write so that output from concurrent processes does not interleave.
     let _ = std::io::stderr().write_all(format!("sluice: {message}\n").as_bytes());
 }

@@ -95,11 +95,10 @@ async fn policies_replace_the_webhook_without_pruning() {
         wait_until_gating(&pods).await;
     }
     apply("", &configuration).await;
-    prints(
-        "sluice check",
-        "kubectl delete mutatingwebhookconfiguration sluice-gate",
-    )
-    .await;
+    let fix = "kubectl delete mutatingwebhookconfiguration sluice-gate";
+    prints("sluice check", fix).await;
+    shell.run(fix).await;
+    prints(selected, "schedulingGates").await;
 
     // Self-heal restores a binding while `switch-off` is running.
     let mut binding = [find(

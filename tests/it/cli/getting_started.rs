@@ -132,7 +132,10 @@ async fn commands_accept_the_names_that_they_print() {
     let name = claim.trim_start_matches("claim/");
     let stderr = fixture.assert_sluice_fails(&format!("release {name}"));
     assert!(
-        stderr.contains(&format!("`sluice release {claim}`")),
+        stderr.contains(&format!(
+            "`sluice release {claim} -n {}`",
+            fixture.namespace()
+        )),
         "{stderr}"
     );
     fixture.run_sluice(&format!("release {claim}"));

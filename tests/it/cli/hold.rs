@@ -13,7 +13,7 @@ use super::run::{send_signal, wait_for_line_in};
 use super::{column, output_json};
 use crate::support::tools::Process;
 use crate::support::{
-    Fixture, Output, Shell, TestNamespace, run_async, run_to_exit, three_names, tokens_of,
+    Fixture, Output, TestNamespace, run_async, run_to_exit, three_names, tokens_of,
 };
 
 /// Runs `sluice hold`, and checks its exit code and a part of its stderr.
@@ -182,7 +182,7 @@ async fn retry_keeps_waiting_if_the_earlier_command_is_cancelled() {
 }
 
 #[tokio::test]
-async fn denied_release_suggests_a_command_for_an_administrator() {
+async fn denied_release_refers_to_an_administrator() {
     let fixture = Fixture::with_limit("cli-hold-operator", "staging", 1).await;
     fixture.run_sluice("hold staging --for 1h --id demo");
     let rules =
@@ -190,9 +190,8 @@ async fn denied_release_suggests_a_command_for_an_administrator() {
     let other = fixture.create_user_with_rules(rules).await;
     let line = format!("release claim/demo --kubeconfig {}", other.display());
     let error = fixture.assert_sluice_fails(&line);
-    let command = error.split('`').find(|it| it.starts_with("sluice release"));
-    let shell = Shell::open(fixture.plane(), fixture.namespace()).await;
-    shell.run(command.expect(&error)).await;
+    assert!(error.contains("the sluice-admin role can force"), "{error}");
+    fixture.run_sluice("release staging --holder claim/demo --force --reason test");
     fixture.wait_for_holders("staging", []).await;
     fixture.finish().await;
 }

@@ -73,7 +73,7 @@ async fn release_without_a_controller_is_applied_later() {
     let stderr = fixture.assert_sluice_fails(release);
     assert!(
         stderr.contains("no controller has processed")
-            && stderr.contains("kubectl annotate climit/gpu"),
+            && stderr.contains("remove its uid from that annotation"),
         "{stderr}"
     );
     assert!(annotation(&fixture, "gpu").await.is_some());

@@ -163,7 +163,7 @@ async fn advice_unblocks_a_rolling_update() {
     // No update is in progress: there are just more replicas than slots.
     let (_, message) = why(&fixture, "deployment.apps/web");
     assert!(
-        message.contains("3 replicas but capacity for only 2"),
+        message.contains("capacity for only 2 of its replicas"),
         "{message}"
     );
 
@@ -212,11 +212,10 @@ async fn stateful_set_with_more_replicas_than_slots_is_recognised() {
     fixture.apply_json(set).await;
     fixture.wait_for_held_and_waiting("db", 1, 1).await;
     let (_, message) = why(&fixture, "sts/db");
-    let namespace = fixture.namespace();
-    let advice = format!(
-        "2 replicas but capacity for only 1; scale it down: `kubectl scale statefulset/db -n {namespace} --replicas=1`"
+    assert!(
+        message.contains("capacity for only 1 of its replicas"),
+        "{message}"
     );
-    assert!(message.contains(&advice), "{message}");
     fixture.run_kubectl("delete statefulset db");
     fixture.wait_for_holders("db", []).await;
     fixture.finish().await;

@@ -93,7 +93,7 @@ async fn errors_name_the_object_and_the_fix() {
         (
             "set slots lock/gpu 2",
             "has no slots".to_owned(),
-            "omit lock/",
+            "only limits have a size",
         ),
         (
             "get GPU",

@@ -117,6 +117,9 @@ async fn why_reports_a_holders_image_pull_failure() {
     let is_described = async || output(&fixture, "why b").contains("cannot be scheduled yet");
     fixture.wait_for("the holder's state", is_described).await;
     assert!(!output(&fixture, "why b").contains("kubectl delete"));
+    let cause = fixture.run_kubectl("get pod a -o jsonpath={.status.conditions[0].message}");
+    let text = output(&fixture, "why a");
+    assert_eq!(text.matches(&cause).count(), 1, "{cause}: {text}");
     fixture.create_ready_limit("licence", 1).await;
     let pod_ref = json!({"name": "a", "uid": fixture.get_pod("a").await.id()});
     let claim = fixture.claim("c").slots("licence", 1);
@@ -131,7 +134,7 @@ async fn why_reports_a_holders_image_pull_failure() {
     assert_eq!(why["reason"], "WaitingForSlots");
     let message = why["message"].as_str().unwrap();
     let problem = format!(
-        "and cannot pull its image (InvalidImageName): fix it, or run `kubectl delete pod a -n {}`",
+        "and cannot pull its image (InvalidImageName): fix it, or discard its unfinished work with `kubectl delete pod a -n {}`",
         fixture.namespace()
     );
     assert!(message.ends_with(&problem), "{message}");
@@ -159,9 +162,15 @@ async fn deleted_hold_is_reported_with_a_working_fix() {
         "release claim/freeze",
     ] {
         let text = output(&fixture, line);
-        for part in ["was deleted without a release", "expires within", &fix] {
+        for part in ["was deleted without a release", "expires within"] {
             assert!(text.contains(part), "{line}: no {part:?} in {text}");
         }
+        // The lease expires, so only a user who has asked for the release gets the command.
+        assert_eq!(
+            text.contains(&fix),
+            line.starts_with("release"),
+            "{line}: {text}"
+        );
     }
     fixture.run_sluice(&format!("release gpu {fix}"));
     fixture.wait_for_holders("gpu", ["b"]).await;
@@ -209,16 +218,16 @@ async fn released_holder_is_reported_while_it_runs() {
     let fixture = Fixture::with_limit("cli-released", "gpu", 1).await;
     fixture.pod("a").slots("gpu").create().await;
     fixture.wait_for_running("a").await;
-    let fix = format!("`kubectl delete pod a -n {}`", fixture.namespace());
+    let fix = "stop its work";
     for line in [
         "release gpu --holder a --force --reason test",
         "holders gpu",
         "check",
     ] {
         let text = output(&fixture, line);
-        assert!(text.contains(&fix), "{line}: {text}");
+        assert!(text.contains(fix), "{line}: {text}");
     }
     fixture.run_kubectl("delete pod a");
-    assert!(!output(&fixture, "holders gpu").contains(&fix));
+    assert!(!output(&fixture, "holders gpu").contains(fix));
     fixture.finish().await;
 }

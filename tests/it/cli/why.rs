@@ -183,7 +183,7 @@ async fn mistakes_in_names_and_annotations_are_explained() {
     let note = both["notes"].to_string();
     assert!(note.contains("`sluice why lock/warehouse -n "), "{note}");
     let error = fixture.assert_sluice_fails("holders claim/hold-1");
-    assert!(error.contains("`sluice why claim/hold-1`"), "{error}");
+    assert!(error.contains("`sluice why claim/hold-1 -n "), "{error}");
 
     let misspelt = fixture
         .pod("web")

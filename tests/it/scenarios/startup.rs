@@ -73,7 +73,7 @@ async fn replica_that_waits_for_its_siblings_gets_no_advice_to_scale_down() {
     fixture.wait_for_held_and_waiting("warmup", 1, 1).await;
     let why = fixture.run_sluice("why deploy/web");
     assert!(
-        why.contains("is full") && !why.contains("kubectl scale"),
+        why.contains("is full") && !why.contains("capacity for only"),
         "{why}"
     );
     fixture.run_kubectl("delete deployment web");

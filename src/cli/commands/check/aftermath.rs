@@ -77,7 +77,7 @@ pub(super) fn disabled(limits: &[LimitObject]) -> Option<Finding> {
                 "mode Disabled, so nothing is limited: {}",
                 join_truncated(&names)
             ),
-            "run `sluice resume KEY -n NAMESPACE` once the limit should apply again",
+            "resume each one once it should apply again",
         )
     })
 }
@@ -112,8 +112,7 @@ pub(super) async fn backoffs(context: &CheckContext) -> Option<Finding> {
                 "waiting to retry pods that were denied while the webhook was unreachable: {}",
                 join_truncated(&workloads)
             ),
-            "once a controller is ready, they retry within 17 minutes; for a Deployment, \
-             `kubectl rollout restart` skips that delay",
+            "once a controller is ready, they retry within 17 minutes",
         )
     })
 }

@@ -1,8 +1,7 @@
 //! Reports the problems that `sluice ui` lists under *Needs attention*. Tested in
 //! `tests/it/cli/views`.
 
-use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use super::finding::{CheckStatus, read_failure};
 use super::{CheckContext, Finding, holders};
@@ -14,14 +13,11 @@ use crate::cli::query::model::visibility::HiddenRequests;
 use crate::cli::query::read::events;
 use crate::cli::query::read::snapshot::Snapshot;
 use crate::cli::query::read::unhealthy::DESCRIBED_MAX;
-use crate::cli::query::report::explain::rollout;
+use crate::cli::query::report::explain::deadlocks::{self, ROLLOUTS_MAX};
 use crate::ledger::LimitObject;
-use crate::ledger::bounds::COUNTED_WITHIN;
 
 const REQUESTS: &str = "requests";
 const SERVICES: &str = "services";
-/// The maximum number of rollouts to inspect. Each costs several API requests.
-const ROLLOUTS_MAX: usize = 20;
 
 /// Returns a warning for each problem, and a finding for any part that could not be read.
 pub(super) async fn check(context: &CheckContext, limits: &[LimitObject]) -> Vec<Finding> {
@@ -37,9 +33,11 @@ pub(super) async fn check(context: &CheckContext, limits: &[LimitObject]) -> Vec
     };
     load_rejections(&server, &mut snapshot).await;
 
-    let snapshot = LiveSnapshot::new(snapshot, History::default());
+    let snapshot = LiveSnapshot {
+        deadlocks: deadlocks::find(&server.client, &snapshot).await,
+        ..LiveSnapshot::new(snapshot, History::default())
+    };
     let mut findings = findings(problems(&snapshot, &stuck, None));
-    findings.extend(deadlocked_rollouts(&server, &snapshot.cluster).await);
     findings.extend(unread);
 
     let visibility = &snapshot.cluster.visibility;
@@ -48,41 +46,6 @@ pub(super) async fn check(context: &CheckContext, limits: &[LimitObject]) -> Vec
             result: CheckStatus::Unknown,
             ..Finding::ok(REQUESTS, visibility.notes.join("; "))
         });
-    }
-    findings
-}
-
-/// Returns a warning for each of the first Deployments whose update cannot finish.
-async fn deadlocked_rollouts(server: &Server, snapshot: &Snapshot) -> Vec<Finding> {
-    let mut workloads = BTreeSet::new();
-    let mut candidates = Vec::new();
-    for (view, limit) in snapshot.ledger.waiting_requests() {
-        if let Some(limit) = limit
-            && let Some(owner) = &view.owner
-            && snapshot.now.since(view.arrival) >= COUNTED_WITHIN
-            && workloads.insert((&view.namespace, &owner.name))
-            && snapshot
-                .ledger
-                .workload_capacity(&view.uid, &limit)
-                .is_some_and(|capacity| capacity.is_exhausted())
-        {
-            candidates.extend(snapshot.requests.get(&view.uid));
-        }
-    }
-    // Standby replicas have usually waited longer than a rollout.
-    candidates.sort_by_key(|pod| Reverse(pod.view.arrival));
-
-    let mut findings = Vec::new();
-    for pod in candidates.into_iter().take(ROLLOUTS_MAX) {
-        if let Some(diagnosis) = rollout::diagnose(server, pod, snapshot).await
-            && diagnosis.is_deadlock
-        {
-            let problem = format!(
-                "the rollout of pod {}/{} is deadlocked",
-                pod.view.namespace, pod.view.name
-            );
-            findings.push(Finding::warning(SERVICES, problem, diagnosis.advice));
-        }
     }
     findings
 }
@@ -112,26 +75,34 @@ fn check_name(kind: ProblemKind) -> Option<&'static str> {
         ProblemKind::Pause => Some("paused"),
         ProblemKind::Requests => Some(REQUESTS),
         ProblemKind::Holder => Some(holders::CHECK),
-        ProblemKind::Services => Some(SERVICES),
+        ProblemKind::Rollout | ProblemKind::Services => Some(SERVICES),
         ProblemKind::Overcommitted => Some("capacity"),
         // These fail the checks `limits` and `policies` instead, which sets the exit code.
         ProblemKind::Quarantine | ProblemKind::Unguarded => None,
     }
 }
 
-/// Describes the first [`DESCRIBED_MAX`] problems of each check, and counts the others.
+/// Describes all rollouts and the first [`DESCRIBED_MAX`] other problems of each check, and counts
+/// the rest.
 fn findings(problems: Vec<ProblemRow>) -> Vec<Finding> {
-    let mut by_check: BTreeMap<&'static str, Vec<ProblemRow>> = BTreeMap::new();
+    let mut by_check: BTreeMap<(&'static str, usize), Vec<ProblemRow>> = BTreeMap::new();
     for problem in problems {
         if let Some(check) = check_name(problem.kind) {
-            by_check.entry(check).or_default().push(problem);
+            let described_max = match problem.kind {
+                ProblemKind::Rollout => ROLLOUTS_MAX,
+                _ => DESCRIBED_MAX,
+            };
+            by_check
+                .entry((check, described_max))
+                .or_default()
+                .push(problem);
         }
     }
 
     let mut findings = Vec::new();
-    for (check, problems) in by_check {
-        let more = problems.len().saturating_sub(DESCRIBED_MAX);
-        for problem in problems.into_iter().take(DESCRIBED_MAX) {
+    for ((check, described_max), problems) in by_check {
+        let more = problems.len().saturating_sub(described_max);
+        for problem in problems.into_iter().take(described_max) {
             findings.push(Finding::warning(check, problem.summary, problem.remedy));
         }
         if more > 0 {

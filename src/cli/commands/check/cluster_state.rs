@@ -10,11 +10,10 @@ use super::finding::{join_truncated, read_failure};
 use super::{CheckContext, Finding, ignored_limits};
 use crate::api::{self, names, served};
 use crate::apiserver;
+use crate::cli::command_line::{CommandLine, changes};
 use crate::cli::objects::list_as;
 use crate::cli::output::format;
-use crate::cli::query::read::controller_health::{
-    ControllerHealth, Controllers, ungate_command, unserved_message,
-};
+use crate::cli::query::read::controller_health::{ControllerHealth, Controllers, unserved_message};
 use crate::cli::query::read::snapshot::{self, Snapshot};
 use crate::cli::query::read::{limits, requests};
 use crate::controller::translate::{self, PodWire};
@@ -46,7 +45,10 @@ pub(super) async fn crds(context: &CheckContext) -> Finding {
         let conditions = found.status.iter().flat_map(|it| &it.conditions).flatten();
         let mut established = conditions.filter(|it| it.type_ == "Established");
         if !established.any(|it| it.status == "True") {
-            let remedy = format!("run `kubectl describe crd {name}` for details");
+            let remedy = format!(
+                "run `{}` for details",
+                CommandLine::kubectl("describe crd").arg(&name)
+            );
             return Finding::failed("crds", format!("{name} is not served"), remedy);
         }
 
@@ -127,13 +129,10 @@ fn limits(limits: &[LimitObject]) -> Finding {
             "quarantined and not granting: {}",
             join_truncated(&quarantined)
         ),
-        // `--end` has no effect on a quarantine that the controller imposed.
-        if limits.iter().any(|it| it.set_aside.is_some()) {
-            "run `sluice get KEY -n NAMESPACE` to see why, and `sluice quarantine KEY -n \
-             NAMESPACE --end` to end the quarantine"
-        } else {
-            "run `sluice get KEY -n NAMESPACE` to see why"
-        },
+        format!(
+            "run `{}` for the cause and the fix",
+            CommandLine::sluice("get KEY -n NAMESPACE")
+        ),
     )
 }
 
@@ -159,7 +158,7 @@ fn unguarded(limit: &LimitObject) -> Option<Finding> {
         ),
         "PoliciesMissing" => (
             "policies",
-            "reinstall the policies: run `helm upgrade` with your values, or apply `install.yaml`",
+            "reinstall the policies: upgrade the Helm release with your values, or apply install.yaml",
         ),
         _ => ("policies", "check the controller log"),
     };
@@ -231,7 +230,7 @@ fn gated_in_unserved(namespaces: &BTreeSet<String>) -> Finding {
         ),
         format!(
             "run `{}` to start them without slots",
-            ungate_command(&names.join(","))
+            changes::ungate(&names.join(","))
         ),
     )
 }
@@ -259,7 +258,10 @@ fn bypassed_admission(snapshot: &Snapshot, pods: &[RequestView]) -> Option<Findi
         return None;
     }
 
-    let more = "run `sluice why POD -n NAMESPACE` for details";
+    let more = format!(
+        "run `{}` for details",
+        CommandLine::sluice("why POD -n NAMESPACE")
+    );
     if never.is_empty() {
         return Some(Finding::warning(
             "pods",
@@ -302,7 +304,6 @@ fn is_uncounted(pod: &PodWire, holders: &BTreeSet<Uid>) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use kube::api::DynamicObject;
     use serde_json::json;
 
     use super::*;
@@ -375,14 +376,13 @@ mod tests {
     }
 
     #[test]
-    fn only_manual_quarantine_suggests_end_flag() {
+    fn quarantine_leads_to_its_cause_instead_of_a_change() {
         let mut limit = fixtures::limit("gpu", json!({"slots": 1}), &[]);
         limit.data["status"]["conditions"] = json!([{"type": "Quarantined", "status": "True", "reason": "WritesRefused",
             "message": "why", "lastTransitionTime": "2026-11-21T09:00:00Z"}]);
-        let remedy = |limit: &DynamicObject| limits(&[fixtures::read(limit)]).remedy.unwrap();
-        assert!(!remedy(&limit).contains("--end"));
-        let annotation = (names::QUARANTINE.to_owned(), "drill".to_owned());
-        limit.annotations_mut().extend([annotation]);
-        assert!(remedy(&limit).contains("--end"));
+        assert_eq!(
+            limits(&[fixtures::read(&limit)]).remedy.unwrap(),
+            "run `sluice get KEY -n NAMESPACE` for the cause and the fix"
+        );
     }
 }

@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use kube::ResourceExt as _;
 
 use super::{CheckContext, Finding};
+use crate::cli::command_line::CommandLine;
 use crate::cli::objects::namespaced_name;
 use crate::cli::output::format;
 pub(super) use crate::cli::query::read::controller_health::Release;
@@ -90,8 +91,9 @@ impl Release {
         let found =
             format!("{ready} of {desired} replicas of Deployment {place} are ready{served}");
         let remedy = format!(
-            "run `kubectl -n {} describe deployment,pod` and check the logs of {}",
-            self.deployment.namespace().unwrap_or_default(),
+            "run `{}` and check the logs of {}",
+            CommandLine::kubectl("describe deployment,pod")
+                .namespace(self.deployment.namespace().unwrap_or_default()),
             self.deployment.name_any()
         );
 

@@ -9,14 +9,10 @@ pub(super) fn unmatched_settings(limits: &[LimitObject]) -> impl Iterator<Item =
     let findings = limits.iter().filter_map(|limit| {
         let key = &limit.key;
         let warning = limit.unmatched_setting.as_ref()?;
-        let remedy = format!(
-            "run `kubectl edit climit {} -n {}`",
-            key.name, key.namespace
-        );
         Some(Finding::warning(
             "families",
             format!("{key}: {warning}"),
-            remedy,
+            "correct that field of the family",
         ))
     });
     findings.take(DESCRIBED_MAX)

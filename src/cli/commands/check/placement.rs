@@ -56,7 +56,7 @@ async fn shared_node(context: &CheckContext, release: &Release) -> kube::Result<
                 "all replicas of Deployment {namespace}/{name} run on node {node}, so nothing \
                  is granted for minutes if it fails"
             ),
-            format!("spread them with `kubectl rollout restart deployment/{name} -n {namespace}`"),
+            "restart the Deployment to spread them, which causes a brief failover",
         )
     }))
 }

@@ -15,6 +15,7 @@ use super::finding::{join_truncated, read_failure};
 use super::{CheckContext, Finding};
 use crate::api::names;
 use crate::api::request::{self, Amount, Mention, MentionKind};
+use crate::cli::command_line::CommandLine;
 use crate::cli::error::CliError;
 use crate::cli::objects::list_matching;
 use crate::cli::output::format;
@@ -287,7 +288,10 @@ fn evaluate(rule: &str, missing: &[String], pods: &RulePods, snapshot: &Snapshot
                 "{found}, and these cannot start: {}",
                 join_truncated(blocked)
             ),
-            "run `sluice why POD -n NAMESPACE` for the fix; if the rule has changed since, delete the pods",
+            format!(
+                "run `{}` for the fix; if the rule has changed since, delete the pods",
+                CommandLine::sluice("why POD -n NAMESPACE")
+            ),
         ),
     }
 }

@@ -6,6 +6,7 @@ use kube::api::{Api, DynamicObject};
 
 use crate::apiserver;
 use crate::cli::args::Server;
+use crate::cli::command_line::changes;
 use crate::cli::objects::list_all;
 use crate::cli::query::read::limits;
 use crate::cli::query::report::mode::Inactive;
@@ -43,7 +44,8 @@ pub(super) async fn warnings(
         if key.parent().is_some_and(|(family, _)| family == *target) {
             warnings.push(format!(
                 "{key} already exists and is Disabled, so this family does not limit that worker; \
-                 run `kubectl delete climit {name} -n {namespace}`"
+                 run `{}`",
+                changes::delete_limit("climit", &key)
             ));
         }
     }

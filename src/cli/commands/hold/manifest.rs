@@ -8,6 +8,7 @@ use crate::api::request::Amount;
 use crate::api::status::LockMode;
 use crate::cli::acquisition::keys::key;
 use crate::cli::acquisition::request_args::ValidatedRequest;
+use crate::cli::command_line::CommandLine;
 use crate::cli::error::{CliError, with_exit_code};
 use crate::cli::exit;
 use crate::client::convert::claim_mentions;
@@ -106,8 +107,10 @@ pub(super) fn ensure_same_hold(
     Err(with_exit_code(
         exit::REFUSED,
         format!(
-            "claim/{name} already exists and {difference}; use another --id, or inspect it with \
-             `sluice why claim/{name} -n {namespace}`"
+            "claim/{name} already exists and {difference}; use another --id, or inspect it with `{}`",
+            CommandLine::sluice("why")
+                .arg(format_args!("claim/{name}"))
+                .namespace(namespace)
         ),
     ))
 }

@@ -20,6 +20,7 @@ use crate::cli::acquisition::held::RELEASE_TIMEOUT;
 use crate::cli::acquisition::request_args::{ValidatedRequest, limit_key};
 use crate::cli::acquisition::warnings;
 use crate::cli::args::{ObjectName, Scope};
+use crate::cli::command_line::changes;
 use crate::cli::error::{CliError, with_exit_code};
 use crate::cli::exit;
 use crate::cli::process::signals::Signals;
@@ -478,8 +479,8 @@ impl<'a> Waiter<'a> {
         }
 
         let remedy = format!(
-            "claim/{name} may still be waiting or held; run `sluice release claim/{name} -n {}`",
-            claims.namespace(),
+            "claim/{name} may still be waiting or held; run `{}`",
+            changes::release_claim(&self.name, claims.namespace()),
             name = self.name
         );
         match error {

@@ -9,11 +9,11 @@ use serde_json::{Map, Value, json};
 
 use crate::api::ConcurrencyLimitSpec;
 use crate::api::slot_names::{SlotNames, split_paused_key};
-use crate::cli::args::target::qualified_args;
 use crate::cli::args::{Scope, Server, TargetArgs};
+use crate::cli::command_line::{CommandLine, changes};
 use crate::cli::error::CliError;
 use crate::cli::output;
-use crate::cli::query::model::{command_line, leases};
+use crate::cli::query::model::leases;
 use crate::cli::query::read::{family, limits};
 use crate::cli::query::report::named_slots;
 use crate::controller::translate;
@@ -107,7 +107,7 @@ impl PauseTarget {
         let names = SlotNames::parse(&spec.slot_names).map_err(|_| {
             CliError::Usage(format!(
                 "{store} has no slot names; remove --name, or add names with `{}`",
-                command_line::set_names(&store)
+                changes::set_names(&store)
             ))
         })?;
 
@@ -146,7 +146,7 @@ impl PauseTarget {
                 "name {name} of {} is {state}{}; to resume, run `{}`",
                 self.key,
                 self.describe_holders(name),
-                command_line::resume_name(&self.key, name)
+                changes::resume_name(&self.key, None, name)
             ));
         }
 
@@ -171,7 +171,7 @@ impl PauseTarget {
                 return Err(CliError::Conflict(format!(
                     "name {name} is paused for all workers of {}, so nothing was changed; run `{}` first",
                     self.store,
-                    command_line::resume_name(&self.store, name)
+                    changes::resume_name(&self.store, None, name)
                 )));
             }
 
@@ -195,11 +195,9 @@ impl PauseTarget {
                 .push(format!("name {name} of {key} is {state}"));
             if !workers.is_empty() {
                 change.notes.push(format!(
-                    "name {name} is still paused for {}; to resume it there, run `sluice resume \
-                     {}:WORKER --name {name} -n {}`",
+                    "name {name} is still paused for {}; to resume it there, run `{}`",
                     named_slots::summary(&workers),
-                    key.short(),
-                    key.namespace
+                    changes::resume_name(key, Some("WORKER"), name)
                 ));
             }
         }
@@ -233,8 +231,8 @@ impl PauseTarget {
     fn describe_holders(&self, name: &str) -> String {
         if self.worker.is_none() && self.spec.per_worker.is_some() {
             return format!(
-                " for all workers; current holders keep it (see `sluice get {}`)",
-                qualified_args(&self.key)
+                " for all workers; current holders keep it (see `{}`)",
+                CommandLine::sluice("get").target(&self.key)
             );
         }
 

@@ -6,8 +6,8 @@ use kube::api::{Api, DynamicObject};
 use serde_json::json;
 
 use crate::apiserver;
-use crate::cli::args::target::qualified_args;
 use crate::cli::args::{ObjectName, Server};
+use crate::cli::command_line::{CommandLine, changes, manual};
 use crate::cli::commands::acquire::release_notice;
 use crate::cli::error::{CliError, failed};
 use crate::cli::objects::patch_json;
@@ -17,7 +17,7 @@ use crate::cli::query::model::leases;
 use crate::cli::query::model::request::{self, RequestInfo};
 use crate::cli::query::read::{claims, limits, requests};
 use crate::client::store::Retryable as _;
-use crate::ledger::{ClaimView, HolderKind, Stall};
+use crate::ledger::{ClaimView, HolderKind};
 
 /// Releases the named claim and waits for the controller to free its slots.
 pub(super) async fn release(
@@ -96,9 +96,9 @@ async fn report_missing(
         Some(error) => Err(error),
         None if is_expected => output::print_line(&format!("{label} does not exist")),
         None => Err(CliError::Missing(format!(
-            "{label} does not exist, and may already have been released; use `kubectl get \
-             slotclaims -n {}` to list claims, or add --ignore-not-found",
-            server.namespace
+            "{label} does not exist, and may already have been released; use `{}` to list \
+             claims, or add --ignore-not-found",
+            CommandLine::kubectl("get slotclaims").namespace(&server.namespace)
         ))),
     }
 }
@@ -134,26 +134,17 @@ fn still_held(error: &CliError, is_stopped: bool, claim: Option<&ClaimView>) -> 
     ))
 }
 
-/// Adds to a denial the command with which an operator can free the slots of another user's claim.
+/// Adds to a denial that an administrator can free the slots of another user's claim. The command
+/// would need other credentials.
 fn denied(error: CliError, claim: &RequestInfo, label: &str) -> CliError {
-    let leases = claim.view.granted.iter().flat_map(|it| it.leases.iter());
-    let commands = leases.map(|lease| {
-        format!(
-            "`sluice release {} --holder {} --force --reason TEXT`",
-            qualified_args(&lease.limit),
-            claim.view.uid
-        )
-    });
-
-    let commands: Vec<String> = commands.collect();
-    if commands.is_empty() {
-        error
-    } else {
-        CliError::Unfinished(format!(
-            "{error}\nWith the sluice-admin role, you can free the slots of {label} without its owner: run {}",
-            commands.join(" and ")
-        ))
+    if claim.view.granted.is_none() {
+        return error;
     }
+    CliError::Unfinished(format!(
+        "{error}\nA user with the sluice-admin role can force the release of {label}, which may \
+         not stop its work; see {}",
+        manual("runbook.md#a-lock-is-stuck")
+    ))
 }
 
 /// Returns an error if a claim that does not exist was deleted without a release, so that its
@@ -172,8 +163,12 @@ async fn deleted_while_held(server: &Server, name: &str, label: &str) -> Option<
     let held = leases.map(|(limit, lease)| {
         let expiry = lease.describe_expiry();
         let expiry = expiry.map_or_else(String::new, |it| format!(" (its lease {it})"));
-        let remedy = Stall::ClaimDeleted.remedy(&limit.key, lease);
-        format!("still holds {}{expiry}: {remedy}", limit.key)
+        format!(
+            "still holds {}{expiry}: make sure that its work has stopped, or that will overlap \
+             with the next holder, then run `{}`",
+            limit.key,
+            changes::force_release(&limit.key, lease, "claim was deleted")
+        )
     });
     let held: Vec<String> = held.collect();
     (!held.is_empty()).then(|| {

@@ -8,9 +8,10 @@ use crate::api::ConcurrencyLimitSpec;
 use crate::api::slot_names::{SlotNames, check_key};
 use crate::cli::acquisition::warnings;
 use crate::cli::args::{Scope, TargetArgs};
+use crate::cli::command_line::changes;
 use crate::cli::error::CliError;
 use crate::cli::output::{self, format};
-use crate::cli::query::model::{command_line, leases};
+use crate::cli::query::model::leases;
 use crate::cli::query::read::loaded::LoadedLimit;
 use crate::cli::query::read::{family, limits};
 use crate::cli::query::report::named_slots;
@@ -54,7 +55,7 @@ pub(super) async fn run(arguments: Arguments) -> Result<(), CliError> {
     if let Some(family) = family::family(&server, &target, object.as_ref()).await? {
         return Err(CliError::Conflict(format!(
             "{target} has the names of its family; use `{}` to change them for all workers",
-            command_line::set_names(&family.target)
+            changes::set_names(&family.target)
         )));
     }
     let Some(object) = object else {

@@ -5,7 +5,7 @@ use serde::Serialize;
 
 use crate::cli::args::Server;
 use crate::cli::args::kind;
-use crate::cli::args::target::qualified_args;
+use crate::cli::command_line::CommandLine;
 use crate::cli::error::CliError;
 use crate::cli::output::format;
 use crate::cli::output::table::printable;
@@ -94,11 +94,11 @@ pub(super) async fn run(
         output::print_notes(&explanation.notes);
         let mut lines: Vec<String> = lines.iter().map(|it| printable(it)).collect();
         lines.extend(holds::lines(&explanation.holds, now));
-        let cli_target = qualified_args(key);
         format!(
-            "{label}: {heading}\n{}\nrun `sluice holders {cli_target}` to list the holders, or \
-             `sluice queue {cli_target}` to list the queue\n",
-            lines.join("\n")
+            "{label}: {heading}\n{}\nrun `{}` to list the holders, or `{}` to list the queue\n",
+            lines.join("\n"),
+            CommandLine::sluice("holders").target(key),
+            CommandLine::sluice("queue").target(key)
         )
     })
 }

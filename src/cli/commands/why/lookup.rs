@@ -1,12 +1,15 @@
 //! Resolves the argument of `sluice why` to a pod, a claim, a Job, a representative pod of a
 //! workload, or a limit or lock.
 
+use std::cmp::Reverse;
+
 use jiff::Timestamp;
 use kube::ResourceExt as _;
 use kube::api::{DynamicObject, ListParams};
 
 use crate::apiserver;
-use crate::cli::args::{Server, kind, target};
+use crate::cli::args::{Server, target};
+use crate::cli::command_line::{CommandLine, changes};
 use crate::cli::error::{CliError, failed};
 use crate::cli::objects::{list_as, list_matching};
 use crate::cli::output::format;
@@ -15,7 +18,7 @@ use crate::cli::query::model::workload::{CRON_JOB, PIPELINE_RUN, SCALED_JOB, Wor
 use crate::cli::query::read::{claims, family, jobs, limits, pods, requests};
 use crate::cli::query::report::explain::holders;
 use crate::controller::translate::{ExternalController, LeftAlone, MetaOnly, MetaWire};
-use crate::ledger::{HolderKind, LimitKey, LimitKind, Version};
+use crate::ledger::{HolderKind, LimitKey, Micros, Version};
 
 /// The object to explain.
 pub(super) enum WhyTarget<'a> {
@@ -104,10 +107,11 @@ impl PodFallback {
         let name = &workload.name;
         match self {
             Self::Missing => format!(
-                "{workload} does not exist in namespace {namespace}; run `kubectl get jobs` to \
+                "{workload} does not exist in namespace {namespace}; run `{}` to \
                  list Jobs, or use -n to select another namespace. A deleted Job keeps its \
                  slots until its pods have terminated, and is listed by `sluice holders` until \
-                 then"
+                 then",
+                CommandLine::kubectl("get jobs").namespace(namespace)
             ),
             Self::LeftAlone {
                 why: LeftAlone::AsksNothing | LeftAlone::TemplateAsks,
@@ -119,7 +123,10 @@ impl PodFallback {
                     ExternalController::Owner => "the controller that owns it will start it",
                 };
                 format!(
-                    "{workload} is suspended: {starter}; run `kubectl describe job {name} -n {namespace}` for details"
+                    "{workload} is suspended: {starter}; run `{}` for details",
+                    CommandLine::kubectl("describe job")
+                        .arg(name)
+                        .namespace(namespace)
                 )
             }
             Self::LeftAlone {
@@ -127,10 +134,9 @@ impl PodFallback {
                 suspended: true,
                 starter: None,
             } => format!(
-                "{workload} is suspended, and Sluice does not start it: {}. To start it: \
-                 kubectl patch job {name} -n {namespace} -p \
-                 '{{\"spec\":{{\"suspend\":false}}}}'",
-                why.sentence()
+                "{workload} is suspended, and Sluice does not start it: {}. To start it, run `{}`",
+                why.sentence(),
+                changes::resume_job(name, namespace)
             ),
             Self::LeftAlone {
                 why: why @ (LeftAlone::Kueue | LeftAlone::Owned),
@@ -147,17 +153,24 @@ impl PodFallback {
 
 /// Points to where a workload's controller reports why it has not created a pod.
 fn missing_pod_advice(workload: &Workload, namespace: &str) -> String {
-    let describe = format!("`kubectl describe {} -n {namespace}`", workload.qualified());
+    let describe = CommandLine::kubectl("describe").arg(workload.qualified());
+    let describe = format!("`{}`", describe.namespace(namespace));
     let events = format!(
-        "if they are denied, `kubectl get events -n {namespace} --field-selector \
-         reason=FailedCreate` has the cause"
+        "if they are denied, `{}` has the cause",
+        CommandLine::kubectl("get events")
+            .namespace(namespace)
+            .option("--field-selector", "reason=FailedCreate")
     );
 
     match workload.kind {
         PIPELINE_RUN => format!(
-            "its status and that of its TaskRuns have the cause: run {describe} and `kubectl \
-             describe taskruns.tekton.dev -n {namespace} -l tekton.dev/pipelineRun={}`",
-            workload.name
+            "its status and that of its TaskRuns have the cause: run {describe} and `{}`",
+            CommandLine::kubectl("describe taskruns.tekton.dev")
+                .namespace(namespace)
+                .option(
+                    "-l",
+                    format_args!("tekton.dev/pipelineRun={}", workload.name)
+                )
         ),
         SCALED_JOB => format!("{events}. Otherwise run {describe} to see if a trigger is active"),
         // Workflow engines emit no FailedCreate events.
@@ -191,8 +204,42 @@ async fn read_job(
     jobs::read(&object, &classes, priority_max).map_err(|_| PodFallback::Unknown)
 }
 
-/// Reads a representative pod of a workload: the longest-waiting one, else one that has not
-/// terminated, else any. For a Job that requests slots as a whole, reads the Job itself.
+/// Reads the Job of a pod without a request, if it requested slots as a whole and has finished. A
+/// snapshot has only unfinished Jobs.
+pub(super) async fn finished_whole_job(server: &Server, pod: &RequestInfo) -> Option<RequestInfo> {
+    let owner = pod.workload.as_ref()?;
+    if pod.has_request || owner.kind != "Job" {
+        return None;
+    }
+    let job = read_job(server, &owner.name, None).await.ok()?;
+    request::is_terminal(&job.phase).then_some(job)
+}
+
+/// How well a pod represents its workload. The lowest is displayed.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum Relevance {
+    Waiting(Micros, Version),
+    Running(Micros, Version),
+    /// Pods from an earlier template may have no request.
+    WithoutRequest(Micros, Version),
+    /// The last attempt decides the outcome.
+    Finished(Reverse<(Micros, Version)>),
+}
+
+impl Relevance {
+    fn of(pod: &RequestInfo) -> Self {
+        let arrival = pod.view.arrival;
+        let version = pod.view.version;
+        match pod.phase.as_str() {
+            "Gated" => Self::Waiting(arrival, version),
+            phase if request::is_terminal(phase) => Self::Finished(Reverse((arrival, version))),
+            _ if pod.has_request => Self::Running(arrival, version),
+            _ => Self::WithoutRequest(arrival, version),
+        }
+    }
+}
+
+/// Reads the most [relevant](Relevance) pod of a workload. For a Job that requests slots as a whole, reads the Job itself.
 async fn read_workload(
     server: &Server,
     workload: &Workload,
@@ -209,7 +256,7 @@ async fn read_workload(
 
     let mut count = 0_usize;
     let mut waiting = 0_usize;
-    let mut best: Option<((u8, u64, Version), RequestInfo)> = None;
+    let mut best: Option<(Relevance, RequestInfo)> = None;
     let visit = |object: DynamicObject| {
         let Ok(pod) = pods::read(&object, priority_max) else {
             return;
@@ -221,14 +268,8 @@ async fn read_workload(
         }
 
         count = count.saturating_add(1);
-        let order = match pod.phase.as_str() {
-            "Gated" => 0,
-            phase if request::is_terminal(phase) => 3,
-            // Prefer pods with a request, since pods from an earlier template may have none.
-            _ => 2_u8.saturating_sub(u8::from(pod.has_request)),
-        };
-        waiting = waiting.saturating_add(usize::from(order == 0));
-        let order = (order, pod.view.arrival.0, pod.view.version);
+        let order = Relevance::of(&pod);
+        waiting = waiting.saturating_add(usize::from(matches!(order, Relevance::Waiting(..))));
         if best.as_ref().is_none_or(|(least, _)| order < *least) {
             best = Some((order, pod));
         }
@@ -286,9 +327,10 @@ async fn newest_job(server: &Server, cron: &Workload) -> Result<Workload, CliErr
     list_matching(&api, "jobs", ListParams::default(), is_owned, visit).await?;
     let (_, name) = newest.ok_or_else(|| {
         CliError::Missing(format!(
-            "{cron} has no Jobs in namespace {}; run `kubectl get cronjobs` to list CronJobs, \
+            "{cron} has no Jobs in namespace {}; run `{}` to list CronJobs, \
              or use -n to select another namespace",
-            server.namespace
+            server.namespace,
+            CommandLine::kubectl("get cronjobs").namespace(&server.namespace)
         ))
     })?;
     Ok(Workload { kind: "Job", name })
@@ -373,11 +415,8 @@ async fn find_limit(server: &Server, name: &str, note: Option<String>) -> Option
     let mut notes: Vec<String> = note.into_iter().collect();
     match (of_limit, of_lock) {
         (Ok(Some(_)), Ok(Some(_))) => {
-            let prefix = kind::short(LimitKind::Lock);
-            let namespace = &server.namespace;
-            notes.push(format!(
-                "{lock} exists too: run `sluice why {prefix}/{name} -n {namespace}`"
-            ));
+            let why = CommandLine::sluice("why").target(&lock);
+            notes.push(format!("{lock} exists too: run `{why}`"));
             Some(Found::Limit(key, notes))
         }
         (Ok(Some(_)), _) => Some(Found::Limit(key, notes)),
@@ -396,9 +435,10 @@ async fn find_other(
     if kind.is_none() {
         let hint = find_workload(server, name).await.map(|workload| {
             format!(
-                "no pod or claim {namespace}/{name} was found, but {workload} exists: run \
-                 `sluice why {} -n {namespace}`",
-                workload.short()
+                "no pod or claim {namespace}/{name} was found, but {workload} exists: run `{}`",
+                CommandLine::sluice("why")
+                    .arg(workload.short())
+                    .namespace(namespace)
             )
         });
         if let Some(limit) = find_limit(server, name, hint.clone()).await {
@@ -433,8 +473,9 @@ async fn find_other(
         ),
     };
     Err(CliError::Missing(format!(
-        "{what} {namespace}/{name} does not exist; run `kubectl get {plural} -n {namespace}` to \
-         list them, or use -n to select another namespace{ended}"
+        "{what} {namespace}/{name} does not exist; run `{}` to list them, or use -n to select \
+         another namespace{ended}",
+        CommandLine::kubectl("get").arg(plural).namespace(namespace)
     )))
 }
 
@@ -455,7 +496,10 @@ async fn read_pod(
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
+    use crate::cli::fixtures;
 
     #[test]
     fn podless_job_message_names_its_controller() {
@@ -500,6 +544,22 @@ mod tests {
             let text = fallback.without_pods(&job, "team");
             assert!(text.starts_with(expected), "{text}");
         }
+    }
+
+    #[test]
+    fn workload_is_represented_by_its_oldest_waiter_or_its_last_attempt() {
+        let pod = |minute, phase: &str| {
+            let mut pod = fixtures::waiting("a", minute, json!({"sluice.dev/slots": "db"}));
+            pod.data["status"]["phase"] = phase.into();
+            Relevance::of(&fixtures::pod(&pod))
+        };
+        let pods = [
+            pod(3, "Pending"),
+            pod(4, "Pending"),
+            pod(2, "Succeeded"),
+            pod(1, "Failed"),
+        ];
+        assert!(pods.is_sorted());
     }
 
     #[test]

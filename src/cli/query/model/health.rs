@@ -44,6 +44,10 @@ pub(in crate::cli) struct Problem {
     /// Human-readable predicate, such as `is in CrashLoopBackOff`.
     pub(in crate::cli) description: String,
     pub(in crate::cli) location: StallLocation,
+    /// The controller that would replace the holder, such as `Job render`.
+    pub(in crate::cli) owner: Option<String>,
+    /// Whether that controller is a Job, whose template cannot be corrected.
+    pub(in crate::cli) is_owned_by_job: bool,
 }
 
 impl Problem {
@@ -68,6 +72,20 @@ impl Problem {
             stall: None,
             description,
             location: StallLocation::default(),
+            owner: None,
+            is_owned_by_job: false,
+        }
+    }
+
+    /// Sets the owner to that of `holder`.
+    pub(in crate::cli) fn with_owner_of(self, holder: &RequestInfo) -> Self {
+        Self {
+            owner: holder.owner.clone(),
+            is_owned_by_job: holder
+                .workload
+                .as_ref()
+                .is_some_and(|owner| owner.kind == "Job"),
+            ..self
         }
     }
 }
@@ -91,7 +109,7 @@ pub(in crate::cli) fn diagnose(
     if !view.is_gate_open() {
         let description =
             "has not started, probably because a policy or webhook rejects its updates";
-        return Some(Problem::stuck(stall?, description));
+        return Some(Problem::stuck(stall?, description).with_owner_of(holder));
     }
 
     let state = match is_node_ready {
@@ -145,7 +163,7 @@ pub(in crate::cli) fn diagnose(
     };
     Some(Problem {
         location,
-        ..Problem::stuck(stall, description)
+        ..Problem::stuck(stall, description).with_owner_of(holder)
     })
 }
 

@@ -2,16 +2,15 @@
 //!
 //! - [`request`]: a parsed pod, claim or Job. [`workload`]: the owners of pods.
 //! - [`health`]: the problem of a holder that has terminated, cannot start, or is on a node that is
-//!   not ready.
+//!   not ready. [`stall_remedy`]: how to free its slots.
 //! - [`leases`]: the holders and the usage of a limit or lock.
 //! - [`lock_names`]: the names of locks that were created on demand.
 //! - [`visibility`]: the data that the user does not have permission to read.
-//! - [`command_line`]: the text of suggested commands.
 
-pub(in crate::cli) mod command_line;
 pub(in crate::cli) mod health;
 pub(in crate::cli) mod leases;
 pub(in crate::cli) mod lock_names;
 pub(in crate::cli) mod request;
+pub(in crate::cli) mod stall_remedy;
 pub(in crate::cli) mod visibility;
 pub(in crate::cli) mod workload;

@@ -18,6 +18,7 @@ use kube::core::GroupVersionKind;
 
 use crate::apiserver;
 use crate::cli::args::Server;
+use crate::cli::command_line::{CommandLine, changes};
 use crate::cli::output::format;
 use crate::client::ServerClock;
 use crate::election::{self, Record};
@@ -112,7 +113,7 @@ impl Controllers {
             warnings.push(format!(
                 "{}; run `{}` to start the waiting pods without slots",
                 unserved_message(&unserved.join(", ")),
-                ungate_command(&unserved.join(","))
+                changes::ungate(&unserved.join(","))
             ));
         }
         warnings
@@ -147,7 +148,10 @@ pub(in crate::cli) fn no_leader_message(since: Option<Micros>) -> String {
             "nothing is being granted because no controller has ever been elected leader".to_owned()
         }
     };
-    format!("{since}; run `sluice check` to diagnose")
+    format!(
+        "{since}; run `{}` to diagnose",
+        CommandLine::sluice("check")
+    )
 }
 
 /// Formats the warning that no controller serves one or more namespaces.
@@ -156,11 +160,6 @@ pub(in crate::cli) fn unserved_message(namespaces: &str) -> String {
         "no controller serves namespace {namespaces} (see the chart's controller.namespaces), \
          so nothing is granted or counted there"
     )
-}
-
-/// Returns the command that starts the waiting pods in these namespaces without slots.
-pub(in crate::cli) fn ungate_command(namespaces: &str) -> String {
-    format!("sluice ungate-all --namespaces {namespaces}")
 }
 
 /// Returns whether `reason` means that no controller is handling the request.

@@ -40,7 +40,10 @@ pub(super) async fn inspect(
             // The pods of a deleted Job retain its slots.
             Some(_) | None => of_pods(client, &namespace, &uid, now).await,
         };
-        Some((uid, problem?))
+        Some(match &job {
+            Some(job) => (uid, problem?.with_owner_of(job)),
+            None => (uid, problem?),
+        })
     });
     let problems: Vec<_> = stream::iter(reads)
         .buffer_unordered(READS_MAX)

@@ -13,11 +13,12 @@ use crate::api::{ConcurrencyLimitSpec, worker};
 use crate::apiserver;
 use crate::cli::args::Server;
 use crate::cli::args::{connection, kind, lock_name};
+use crate::cli::command_line::{CommandLine, changes};
 use crate::cli::error::{CliError, failed};
 use crate::cli::objects::{list_all, list_pages};
 use crate::cli::query::model::lock_names::LockNames;
+use crate::cli::query::model::request;
 use crate::cli::query::model::workload::Workload;
-use crate::cli::query::model::{command_line, request};
 use crate::client::ServerClock;
 use crate::client::store::Retry;
 use crate::controller::translate;
@@ -134,6 +135,7 @@ pub(in crate::cli) async fn find(
 pub(in crate::cli) async fn missing(server: &Server, target: &LimitKey) -> CliError {
     let other = target.other_kind();
     let namespace = &target.namespace;
+    let list = CommandLine::sluice("limits").namespace(namespace);
     let remedy = if let Ok(Some(_)) = find(server, &other).await {
         format!(
             "there is a {} with that name: use {}/{}",
@@ -151,8 +153,11 @@ pub(in crate::cli) async fn missing(server: &Server, target: &LimitKey) -> CliEr
         let typed = format!("{namespace}/{name}");
         if request::parse_name(&typed).is_some() || Workload::parse(&typed).is_some() {
             format!(
-                "this command takes a limit or lock; run `sluice why {typed}` to see what \
-                 {typed} holds or is waiting for"
+                "this command takes a limit or lock; run `{}` to see what {typed} holds or is \
+                 waiting for",
+                CommandLine::sluice("why")
+                    .arg(&typed)
+                    .namespace(&server.namespace)
             )
         } else {
             format!(
@@ -177,17 +182,10 @@ pub(in crate::cli) async fn missing(server: &Server, target: &LimitKey) -> CliEr
     } else if let Some(hint) = worker::advice_without_family(&target.text()) {
         hint
     } else if let Some(candidate) = find_similar(server, target).await {
-        format!(
-            "did you mean {candidate}? Run `sluice limits -n {namespace}` to list limits and locks"
-        )
+        format!("did you mean {candidate}? Run `{list}` to list limits and locks")
     } else {
-        let create = match target.kind {
-            LimitKind::Limit => command_line::create_limit(target, false, ""),
-            LimitKind::Lock => format!("sluice create {} -n {namespace}", target.short()),
-        };
-        format!(
-            "run `sluice limits -n {namespace}` to list limits and locks, or `{create}` to create it"
-        )
+        let create = changes::create(target, false, false);
+        format!("run `{list}` to list limits and locks, or `{create}` to create it")
     };
 
     let written = worker::with_names(&target.to_string());
@@ -296,7 +294,8 @@ async fn find_similar(server: &Server, target: &LimitKey) -> Option<String> {
 /// Builds the error for a current namespace that does not exist.
 pub(in crate::cli) fn no_namespace(name: &str) -> CliError {
     CliError::Missing(format!(
-        "namespace {name} does not exist; run `kubectl get namespaces` to list them, and select one with -n"
+        "namespace {name} does not exist; run `{}` to list them, and select one with -n",
+        CommandLine::kubectl("get namespaces")
     ))
 }
 
@@ -366,7 +365,7 @@ pub(in crate::cli) fn typed_spec(
 ) -> Result<ConcurrencyLimitSpec, CliError> {
     serde_json::from_value(object.data["spec"].clone()).map_err(|cause| {
         CliError::Conflict(format!(
-            "cannot parse the spec of {target}: {cause}; correct it with `kubectl edit`, or upgrade `sluice`"
+            "cannot parse the spec of {target}: {cause}; correct it, or upgrade `sluice`"
         ))
     })
 }

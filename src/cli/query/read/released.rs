@@ -10,20 +10,9 @@ use crate::cli::objects::list_matching;
 use crate::controller::translate::MetaWire;
 use crate::ledger::{End, HolderKind, LimitObject, RequestView, Uid};
 
-/// Returns the command that terminates a holder which is running, or can run again.
-pub(in crate::cli) fn delete_command(holder: &RequestView) -> Option<String> {
-    let can_run = holder.claim.is_none()
-        && holder.is_gate_open()
-        && holder.end() == End::Live
-        && !holder.deleting;
-    can_run.then(|| {
-        format!(
-            "kubectl delete {} {} -n {}",
-            holder.kind().word(),
-            holder.name,
-            holder.namespace
-        )
-    })
+/// Returns whether a pod or Job is running, or can run again.
+pub(in crate::cli) fn can_run(holder: &RequestView) -> bool {
+    holder.claim.is_none() && holder.is_gate_open() && holder.end() == End::Live && !holder.deleting
 }
 
 /// Returns the problem and the fix for each such holder of these limits. The annotation has only
@@ -74,8 +63,10 @@ fn describe(limit: &LimitObject, holder: &RequestView) -> Option<(String, String
         "{kind} {namespace}/{name} was released from {}, and is still running without being counted",
         limit.key
     );
-    Some((
-        problem,
-        format!("to stop it, run `{}`", delete_command(holder)?),
-    ))
+    can_run(holder).then(|| {
+        (
+            problem,
+            format!("let it finish, or delete the {kind} to stop its work"),
+        )
+    })
 }

@@ -18,6 +18,7 @@ use crate::apiserver;
 use crate::cli::query::model::health::{self, Problem, Severity};
 use crate::cli::query::model::leases;
 use crate::cli::query::model::request::{self, HolderInfo, ObjectKeys};
+use crate::cli::query::model::stall_remedy::Remedy;
 use crate::controller::translate;
 use crate::ledger::{
     End, HolderKind, Lease, LimitKey, LimitObject, Micros, Name, ReleasePolicy, Span, Stall, Uid,
@@ -92,30 +93,24 @@ impl Unhealthy {
         stall.filter(|it| *it != Stall::Unconfirmed || self.needs_proof || self.is_unserved)
     }
 
-    /// Returns what to do first, and the command that frees the slots of a stuck holder.
-    pub(in crate::cli) fn steps(&self) -> Option<(&'static str, String)> {
+    /// Returns how to free the slots of a stuck holder.
+    pub(in crate::cli) fn remedy(&self) -> Option<Remedy> {
         if self.is_unserved {
-            return Some(
-                self.lease
-                    .release_steps(&self.limit, "namespace is not served"),
-            );
+            let reason = "namespace is not served";
+            return Some(Remedy::release(&self.limit, &self.lease, reason));
         }
-        Some(
-            self.stall()?
-                .steps(&self.limit, &self.lease, &self.problem.location),
-        )
+        Some(Remedy::of(
+            self.stall()?,
+            &self.problem,
+            &self.limit,
+            &self.lease,
+        ))
     }
 
-    /// Formats [`Self::steps`] as one instruction.
-    pub(in crate::cli) fn fix(&self) -> Option<String> {
-        let (advice, command) = self.steps()?;
-        Some(format!("{advice} run `{command}`"))
-    }
-
-    /// Returns the summary, followed by the fix if there is one.
+    /// Returns the summary, followed by the remedy if there is one.
     pub(in crate::cli) fn message(&self) -> String {
-        match self.fix() {
-            Some(fix) => format!("{}: {fix}", self.summary()),
+        match self.remedy() {
+            Some(remedy) => format!("{}: {}", self.summary(), remedy.advice),
             None => self.summary(),
         }
     }

@@ -5,7 +5,7 @@
 use kube::api::DynamicObject;
 
 use crate::cli::args::Server;
-use crate::cli::args::target::qualified_args;
+use crate::cli::command_line::{CommandLine, changes};
 use crate::cli::output::format;
 use crate::cli::query::read::snapshot::Snapshot;
 use crate::cli::query::read::{limits, loaded};
@@ -65,8 +65,8 @@ impl Inactive {
     }
 
     /// Returns the command that makes the limit or lock `Active`.
-    pub(in crate::cli) fn command(&self) -> String {
-        format!("sluice resume {}", qualified_args(&self.key))
+    pub(in crate::cli) fn command(&self) -> CommandLine {
+        changes::resume(&self.key)
     }
 
     /// Returns the state as a predicate, such as `is paused (since 2026-11-21 10:00:00 UTC)`.

@@ -4,10 +4,10 @@ use schemars::JsonSchema;
 use serde::Serialize;
 
 use crate::api::slot_names::{compact, split_paused_key};
-use crate::cli::args::target::qualified_args;
+use crate::cli::command_line::changes;
 use crate::cli::output::format;
 use crate::cli::output::table::{Cell, Columns, Tone};
-use crate::cli::query::model::{command_line, leases};
+use crate::cli::query::model::leases;
 use crate::ledger::{Lease, LimitObject, Name, NamedSlot, NamedSlots};
 
 /// The maximum number of names that one message or cell lists.
@@ -121,15 +121,10 @@ pub(in crate::cli) fn spec_notes(limit: &LimitObject) -> Vec<String> {
     let unlisted = partition_paused(limit).1.into_iter().take(LISTED_MAX);
     let unlisted = unlisted.map(|pause| {
         let key = &limit.key;
-        let name = &pause.name;
-        let cli_target = match &pause.worker {
-            Some(worker) => format!("{}:{worker} -n {}", key.short(), key.namespace),
-            None => qualified_args(key),
-        };
         format!(
-            "{key} pauses {}, which is not one of its names; to remove the entry, run `sluice \
-             resume {cli_target} --name {name}`",
-            pause.label()
+            "{key} pauses {}, which is not one of its names; to remove the entry, run `{}`",
+            pause.label(),
+            changes::resume_name(key, pause.worker.as_deref(), &pause.name)
         )
     });
     unused_note(limit).into_iter().chain(unlisted).collect()
@@ -157,7 +152,7 @@ pub(in crate::cli) fn unused_note(limit: &LimitObject) -> Option<String> {
         format::counted(count, "name"),
         format::counted(spec.capacity, "slot"),
         summary(&unused),
-        command_line::set_slots(&limit.key, count)
+        changes::set_slots(&limit.key, count)
     ))
 }
 
@@ -343,7 +338,7 @@ mod tests {
                 "limit team/gpu has 3 names but 1 slot, so birch, cedar are unused; to use \
                  them, run `sluice set slots gpu 3 -n team`",
                 "limit team/gpu pauses brich, which is not one of its names; to remove the \
-                 entry, run `sluice resume gpu -n team --name brich`",
+                 entry, run `sluice resume gpu --name brich -n team`",
                 "limit team/gpu has paused names: amber (disk full)",
             ]
         );

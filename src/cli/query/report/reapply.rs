@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use crate::cli::command_line::changes;
 use crate::cli::output::table::printable;
 
 /// Returns how to reapply the release that installed an object with these annotations.
@@ -16,8 +17,6 @@ pub(in crate::cli) fn advice(annotations: &BTreeMap<String, String>) -> String {
 
 /// Returns the command that reapplies a Helm release with its current values.
 pub(in crate::cli) fn helm_upgrade(release: &str, namespace: &str) -> String {
-    format!(
-        "`helm upgrade {release} CHART -n {namespace} --reset-then-reuse-values` (with Helm 4, add \
-         --force-conflicts)"
-    )
+    let command = changes::helm_upgrade(release, namespace);
+    format!("`{command}` (with Helm 4, add --force-conflicts)")
 }

@@ -7,6 +7,7 @@
 use super::mode::Inactive;
 use super::overdue;
 use crate::api::ConditionType;
+use crate::cli::command_line::with_cluster_flags;
 use crate::cli::query::read::controller_health::{
     ControllerHealth, is_controller_absent, no_leader_message, unserved_message,
 };
@@ -30,7 +31,9 @@ pub(in crate::cli) fn read_status(
     uid: &Uid,
 ) -> Option<RequestStatus> {
     let (namespace, controller_health) = controller_health(snapshot, uid);
-    let status = observed_status(snapshot, reader, uid, &controller_health)?;
+    let mut status = observed_status(snapshot, reader, uid, &controller_health)?;
+    status.message = with_cluster_flags(&status.message);
+    status.brief = with_cluster_flags(&status.brief);
 
     Some(match controller_health {
         _ if status.phase() == RequestPhase::Held => status,
@@ -251,8 +254,13 @@ fn unresponsive_message(controller_health: &ControllerHealth) -> &'static str {
 ///
 /// That is the case if the request has waited longer than [`COUNTED_WITHIN`], but the status of its
 /// blocking limit or lock has neither a waiting count nor a lease for it. If no single limit blocks
-/// the request, this must hold for all of its limits.
+/// the request, this must hold for all of its limits. A cause that needs attention outranks this
+/// inference, because a healthy controller does not count every such request.
 fn is_unresponsive(snapshot: &Snapshot, uid: &Uid, status: &RequestStatus) -> bool {
+    if status.needs_attention {
+        return false;
+    }
+
     let counts = |limit: &LimitObject| {
         let stored = limit.status.read();
         stored.is_none_or(|it| it.waiting > 0 || it.entries().any(|lease| lease.uid == *uid))

@@ -6,6 +6,7 @@ use serde::Serialize;
 
 use super::holds;
 use super::named_slots::{self, PausedName};
+use crate::cli::command_line::with_cluster_flags;
 use crate::cli::output::format::{self, Time};
 use crate::cli::output::table::{Cell, Columns, Tone};
 use crate::cli::query::model::leases;
@@ -170,7 +171,7 @@ pub(in crate::cli) fn limit(limit: &LimitObject) -> LimitRow {
         mode: spec.map(|spec| spec.mode.as_str()),
         ready: ready.map(|it| it.holds),
         reason: ready.map(|it| it.reason.to_string()).unwrap_or_default(),
-        message: ready.map_or(broken, |it| it.message.to_string()),
+        message: ready.map_or(broken, |ready| with_cluster_flags(&ready.message)),
     }
 }
 
@@ -228,11 +229,6 @@ impl LimitRow {
         self.ready = None;
         self.reason = reason.to_string();
         self
-    }
-
-    /// Returns the key in command-line form.
-    pub(in crate::cli) fn short(&self) -> String {
-        format::short(self.kind, &self.key)
     }
 
     /// Returns `3` for a limit, `3/worker` for a family, and `-` for a lock.

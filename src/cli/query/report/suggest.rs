@@ -6,18 +6,20 @@
 
 use super::named_slots;
 use crate::api::names;
-use crate::cli::args::target::qualified_args;
-use crate::cli::query::model::command_line::{create_limit, resume_name, set_names};
-use crate::cli::query::read::controller_health::ungate_command;
+use crate::cli::command_line::{CommandLine, changes};
 use crate::cli::query::read::snapshot::Snapshot;
 use crate::ledger::{HolderKind, LimitKey, LimitKind, LimitObject, Reason, Uid};
 
 /// Returns the command that resolves `reason`, if a single command does.
-pub(in crate::cli) fn command(reason: Reason, uid: &Uid, snapshot: &Snapshot) -> Option<String> {
+pub(in crate::cli) fn command(
+    reason: Reason,
+    uid: &Uid,
+    snapshot: &Snapshot,
+) -> Option<CommandLine> {
     let view = snapshot.requests.get(uid).map(|it| &it.view);
     if reason == Reason::NamespaceNotServed {
         let waits = view.filter(|it| !it.is_gate_open() && it.kind() != HolderKind::Claim)?;
-        return Some(ungate_command(waits.namespace.as_str()));
+        return Some(changes::ungate(waits.namespace.as_str()));
     }
 
     let status = snapshot.ledger.told(uid, |_| true)?;
@@ -31,23 +33,22 @@ pub(in crate::cli) fn command(reason: Reason, uid: &Uid, snapshot: &Snapshot) ->
     match reason {
         Reason::LimitNotFound if snapshot.ledger.is_mistaken(key, namespace) => None,
         Reason::LimitNotFound if has_controller_hint(snapshot, uid, key, &status.message) => None,
-        Reason::LimitNotFound if key.kind == LimitKind::Lock => {
-            Some(format!("sluice create {}", qualified_args(key)))
-        }
         Reason::LimitNotFound => {
             let demand = snapshot.ledger.demand(uid);
-            let decay = if demand.iter().any(|it| it.0 == *key && it.1.is_rate()) {
-                " --decay SLOTS/PERIOD"
-            } else {
-                ""
-            };
+            let is_rate = demand
+                .iter()
+                .any(|(limit, amount)| limit == key && amount.is_rate());
             // With several limits, the label does not reveal which one is per worker.
             let limits = demand.iter().filter(|it| it.0.kind == LimitKind::Limit);
             let has_worker = view.is_some_and(|it| it.labels.get(names::WORKER).is_some());
-            Some(create_limit(key, has_worker && limits.count() == 1, decay))
+            Some(changes::create(
+                key,
+                has_worker && limits.count() == 1,
+                is_rate,
+            ))
         }
         Reason::LimitQuarantined if limit.is_some_and(|it| it.set_aside.is_some()) => {
-            Some(format!("sluice quarantine {} --end", qualified_args(key)))
+            Some(changes::end_quarantine(key))
         }
         Reason::NamesPaused => {
             let (name, _) = limit?.spec.read()?.paused_names().next()?;
@@ -56,10 +57,16 @@ pub(in crate::cli) fn command(reason: Reason, uid: &Uid, snapshot: &Snapshot) ->
                 named_slots::of(family).is_some_and(|it| it.paused().contains_key(name))
             };
             let family = snapshot.family_of(key).filter(pauses);
-            Some(resume_name(family.map_or(key, |it| &it.key), name.as_str()))
+            Some(changes::resume_name(
+                family.map_or(key, |family| &family.key),
+                None,
+                name.as_str(),
+            ))
         }
-        Reason::UnnamedHolders => Some(format!("sluice holders {}", qualified_args(key))),
-        Reason::NamesMissing => Some(set_names(snapshot.family_of(key).map_or(key, |it| &it.key))),
+        Reason::UnnamedHolders => Some(CommandLine::sluice("holders").target(key)),
+        Reason::NamesMissing => Some(changes::set_names(
+            snapshot.family_of(key).map_or(key, |it| &it.key),
+        )),
         _ => None,
     }
 }

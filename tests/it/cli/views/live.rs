@@ -18,7 +18,7 @@ const COLUMNS: usize = 200;
 const ROWS: usize = 60;
 
 /// Returns the first view that the server sends for a path.
-async fn view(page: &Page, path: &str) -> Value {
+pub(in crate::cli) async fn view(page: &Page, path: &str) -> Value {
     let request = http::Request::get(format!("/view/{path}"))
         .header("host", "localhost")
         .header("authorization", format!("Bearer {}", page.token))
@@ -173,4 +173,42 @@ fn render(output: &str) -> Vec<String> {
         }
     }
     screen.into_iter().map(String::from_iter).collect()
+}
+
+#[tokio::test]
+async fn overview_reads_nothing_more_until_a_pod_waits() {
+    let fixture = Fixture::builder("live-reads")
+        .on_api_server()
+        .await
+        .start()
+        .await;
+    fixture.create_ready_limit("db", 1).await;
+    fixture.create_granted_pod("first", "db").await;
+    let reads = || -> u64 {
+        let metrics = fixture.run_kubectl("get --raw /metrics");
+        let series = metrics.lines().filter(|line| {
+            line.starts_with("apiserver_request_total{")
+                && line.contains("resource=\"events\"")
+                && line.contains("verb=\"LIST\"")
+        });
+        series
+            .map(|line| line.rsplit(' ').next().unwrap().parse::<u64>().unwrap())
+            .sum()
+    };
+
+    let page = Page::open(&mut fixture.sluice_command("ui")).unwrap();
+    let before = reads();
+    view(&page, "").await;
+    fixture.create_ready_limit("later", 1).await;
+    let is_updated = async || {
+        view(&page, "").await["limits"]
+            .to_string()
+            .contains("later")
+    };
+    fixture.wait_for("the second limit", is_updated).await;
+    assert_eq!(reads(), before);
+
+    fixture.pod("second").slots("db").create().await;
+    let has_read = async || view(&page, "").await["waiting"] == 1 && reads() > before;
+    fixture.wait_for("a list of events", has_read).await;
 }

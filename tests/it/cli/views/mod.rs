@@ -10,6 +10,8 @@ mod live;
 mod reasons;
 mod shapes;
 
+pub(super) use live::view;
+
 use std::fmt::Debug;
 use std::sync::Mutex;
 use std::time::{Duration, Instant};

@@ -53,6 +53,7 @@ impl Case {
             Reason::NoDecay => (json!({}), &[], 1),
             Reason::TooManyWorkers => (family, &[(1, "other")], 1),
             Reason::WorkerUnknown | Reason::LimitNotCreated | Reason::NameTaken => (family, &[], 1),
+            Reason::PodsOnly => (json!({"releasePolicy": "Confirmed"}), &[], 0),
             Reason::AbortRefused => (family, &[], 0),
             Reason::RevealRefused | Reason::OtherGates => (json!({}), &[], 0),
 
@@ -65,14 +66,13 @@ impl Case {
             | Reason::SlotTimeout
             | Reason::Superseded => return None,
             // The CLI derives these from the same objects and code as the controller, and each
-            // needs a setup that the test of its feature has.
+            // needs a setup that the test of its feature has. `explain/reason_tests.rs` skips none.
             Reason::BackingOff
             | Reason::BadAnnotation
             | Reason::LeasesFull
             | Reason::LimitQuarantined
             | Reason::NamesMissing
             | Reason::NamespaceNotAllowed
-            | Reason::PodsOnly
             | Reason::UnnamedHolders => return None,
             // These exist only in the controller's memory, so the CLI refers to its log.
             Reason::TooManyRequests | Reason::ControllerError => return None,
@@ -93,6 +93,14 @@ impl Case {
 
     fn name(&self) -> String {
         self.reason.as_str().to_lowercase()
+    }
+
+    /// Returns the request in kubectl's notation.
+    fn subject(&self) -> String {
+        match self.reason {
+            Reason::PodsOnly => format!("job/{}", self.name()),
+            _ => format!("pod/{}", self.name()),
+        }
     }
 
     /// Returns whether the manual lists the reason under "Action needed".
@@ -120,6 +128,13 @@ impl Case {
             fixture.wait_for_granted(&format!("{name}-0")).await;
         }
 
+        if self.reason == Reason::PodsOnly {
+            let metadata = json!({"name": name, "labels": {names::MANAGED: "true"}, "annotations": {names::SLOTS: name}});
+            let spec = json!({"suspend": true, "template": fixture.pod("").ungated().template()});
+            let job = json!({"apiVersion": "batch/v1", "kind": "Job", "metadata": metadata, "spec": spec});
+            return fixture.apply_json(job).await;
+        }
+
         let pod = fixture.pod(&name);
         let pod = match self.reason {
             Reason::NoDecay => pod.annotation(names::RATE_LIMITS, &name),
@@ -140,7 +155,7 @@ impl Case {
     async fn compare(&self, fixture: &Fixture, found: &Differences) {
         let name = self.name();
         let reason = json!(self.reason.as_str());
-        let why = output_json(fixture, &format!("why pod/{name}"));
+        let why = output_json(fixture, &format!("why {}", self.subject()));
         found.equal(
             &format!("why {name}"),
             &[&why["state"], &why["reason"]],
@@ -197,15 +212,18 @@ async fn reported_by_check(fixture: &Fixture, cases: &[Case]) -> BTreeSet<String
     let mut reported = BTreeSet::new();
     loop {
         let Output { stdout: output, .. } = run_to_exit(&mut fixture.bare_sluice_command("check"));
-        let names = cases.iter().map(Case::name);
-        let names =
-            Vec::from_iter(names.filter(|name| output.contains(&format!("/{name} cannot start"))));
-        if names.is_empty() {
+        let is_blocked = |case: &&Case| output.contains(&format!("/{} cannot start", case.name()));
+        let blocked = Vec::from_iter(cases.iter().filter(is_blocked));
+        if blocked.is_empty() {
             return reported;
         }
-        for name in names {
-            fixture.delete_pod(&name).await;
-            assert!(reported.insert(name), "{output}");
+        for case in blocked {
+            if case.reason == Reason::PodsOnly {
+                fixture.run_kubectl(&format!("delete {}", case.subject()));
+            } else {
+                fixture.delete_pod(&case.name()).await;
+            }
+            assert!(reported.insert(case.name()), "{output}");
         }
     }
 }

@@ -168,11 +168,11 @@ function idle(limits, isCalm) {
   return isCalm || limits.length <= 10 ? rows : h("details", {}, h("summary", {}, `${limits.length} limits and locks without a queue`), rows);
 }
 
-function all({ limits, trouble, waiting, since, more: rest }) {
+function all({ limits, trouble, waiting, since, create, more: rest }) {
   limits = steady(limits);
   const queued = limits.filter(it => it.blocked), quiet = limits.filter(it => !it.blocked);
   const title = waiting ? [`${waiting} waiting for slots, the longest for `, age(since)] : [limits.length ? "Nothing is waiting for slots" : "No limits or locks found"];
-  return ["All limits", h("h1", {}, title), !limits.length && h("p", {}, "Create a limit with: ", command("sluice create matlab --slots 3")),
+  return ["All limits", h("h1", {}, title), !limits.length && h("p", {}, "Create a limit with: ", command(create)),
     troubles(trouble), limitTable("With a queue", "busy", queued), idle(quiet, queued.length === 0), more(rest, "limits and locks")];
 }
 

@@ -1,6 +1,7 @@
 //! Collects the advice about one request that needs further API requests.
 
-use super::{Explanation, holders, rollout, template};
+use super::rollout::Inspector;
+use super::{Explanation, holders, template};
 use crate::cli::args::Server;
 use crate::cli::query::model::request::RequestInfo;
 use crate::cli::query::read::snapshot::Snapshot;
@@ -21,9 +22,10 @@ impl Advice {
         request: &RequestInfo,
         snapshot: &Snapshot,
     ) -> Self {
+        let mut inspector = Inspector::new(&server.client, snapshot);
         let (outdated, rollout, blocking) = tokio::join!(
             template::outdated(server, request, snapshot),
-            rollout::diagnose(server, request, snapshot),
+            inspector.diagnose(request),
             holders::blocking(server, request, snapshot),
         );
 
@@ -32,7 +34,7 @@ impl Advice {
         let clauses = outdated.into_iter().chain(rollout).chain(blocking);
         Self {
             clauses: clauses.collect(),
-            command,
+            command: command.flatten().map(|command| command.to_string()),
         }
     }
 

@@ -4,6 +4,7 @@
 //! step can also wait for a claim while its pod requests nothing.
 
 use super::state::State;
+use crate::cli::command_line::CommandLine;
 use crate::cli::query::model::leases;
 use crate::cli::query::model::request::{self, RequestInfo};
 use crate::cli::query::model::workload::{PIPELINE_RUN, Workload};
@@ -95,14 +96,20 @@ pub(super) fn waiting_step(pod: &RequestInfo, state: State, snapshot: &Snapshot)
         .filter(|it| it.view.claim.is_some());
     if let Some(claim) = claims.find(|it| !it.view.is_gate_open() && run.contains(it)) {
         return Some(format!(
-            "a claim of {} is waiting: run `sluice why claim/{} -n {namespace}`",
-            run.workload, claim.view.name
+            "a claim of {} is waiting: run `{}`",
+            run.workload,
+            CommandLine::sluice("why")
+                .arg(format_args!("claim/{}", claim.view.name))
+                .namespace(namespace)
         ));
     }
     Some(format!(
         "if a step acquires slots itself, as `sluice hold` does, its log explains the wait: run \
-         `kubectl logs {} -n {namespace} --all-containers`",
-        pod.view.name
+         `{}`",
+        CommandLine::kubectl("logs")
+            .arg(&pod.view.name)
+            .namespace(namespace)
+            .arg("--all-containers")
     ))
 }
 

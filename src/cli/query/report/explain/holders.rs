@@ -60,6 +60,16 @@ pub(in crate::cli) async fn add_to_holder(
     {
         explanation.reason = Reason::AwaitingProof.as_str().into();
     }
+
+    // Each limit reports the same problem, unless it needs a separate release.
+    let mut described = BTreeSet::new();
+    found.retain(|holder| holder.needs_proof || described.insert(holder.lease.uid.clone()));
+    // The message already quotes the scheduler.
+    if pod.unscheduled.is_some() {
+        let own = found.extract_if(.., |holder| is_own(holder) && !holder.needs_proof);
+        let remedies = own.filter_map(|holder| Some(holder.remedy()?.advice));
+        explanation.append(&Vec::from_iter(remedies));
+    }
     explanation.append(&unhealthy::messages(&found));
 }
 

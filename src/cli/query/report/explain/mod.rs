@@ -2,9 +2,10 @@
 
 pub(in crate::cli) mod advice;
 mod classify;
+pub(in crate::cli) mod deadlocks;
 mod engine_run;
 pub(in crate::cli) mod holders;
-pub(in crate::cli) mod rollout;
+mod rollout;
 mod rollout_remedy;
 mod state;
 pub(in crate::cli) mod template;
@@ -14,6 +15,7 @@ use std::borrow::Cow;
 use schemars::JsonSchema;
 use serde::Serialize;
 
+use crate::cli::command_line::CommandLine;
 use crate::cli::output::format::{self, Time};
 use crate::cli::output::table::Tone;
 use crate::cli::query::model::leases;
@@ -83,6 +85,9 @@ pub(in crate::cli) struct Explanation {
     /// The description of the object itself, if it is a hold.
     #[serde(skip)]
     pub(in crate::cli) own_hold: Option<Hold>,
+    /// The Job of a pod, if the Job requests slots as a whole and the pod requests nothing.
+    #[serde(skip)]
+    whole_job: Option<String>,
     /// Warnings, such as data that could not be read.
     pub(in crate::cli) notes: Vec<String>,
 }
@@ -165,6 +170,19 @@ pub(in crate::cli) struct LimitDetail {
 /// Builds the explanation for a pod, claim or Job.
 pub(in crate::cli) fn explain(pod: &RequestInfo, snapshot: &Snapshot) -> Explanation {
     let (state, reason, mut message) = classify(pod, snapshot);
+    let whole_job = whole_job(pod, state, snapshot);
+    if let Some(job) = &whole_job {
+        let why = CommandLine::sluice("why").arg(format_args!("job/{job}"));
+        message = format!(
+            "Job {job} requests the slots for all its pods, so the pod needs no request: run `{}`",
+            why.namespace(&pod.view.namespace)
+        );
+        message.extend(
+            pod.unscheduled
+                .iter()
+                .map(|cause| format!("; the pod is unschedulable: {cause}")),
+        );
+    }
     if let Some(unknown) = &pod.unknown_annotation {
         message = format!("{message}; {unknown}");
     }
@@ -182,13 +200,18 @@ pub(in crate::cli) fn explain(pod: &RequestInfo, snapshot: &Snapshot) -> Explana
         message = format!("{message}; {clause}");
     }
 
+    let command = suggest::command(Reason::parse(&reason), &view.uid, snapshot);
+    if command.is_some() && Reason::parse(&reason) == Reason::NamespaceNotServed {
+        message.push_str("; the suggested command starts all its waiting pods without slots");
+    }
+
     Explanation {
         kind: request::kind(view.kind()),
         namespace: view.namespace.to_string(),
         name: view.name.to_string(),
         uid: view.uid.to_string(),
         state,
-        command: suggest::command(Reason::parse(&reason), &view.uid, snapshot),
+        command: command.as_ref().map(ToString::to_string),
         overtakable: Overtakable::of(snapshot, &view.uid, Reason::parse(&reason)),
         overtaking_rule: is_blocked_by_holders(Reason::parse(&reason))
             .then(|| snapshot.ledger.overtaking_rule(&view.uid))
@@ -205,8 +228,24 @@ pub(in crate::cli) fn explain(pod: &RequestInfo, snapshot: &Snapshot) -> Explana
         limits: limit_details(pod, snapshot),
         holds: full.map_or_else(Vec::new, |key| holds::of_limit(snapshot, &key)),
         own_hold: Hold::of(pod, snapshot.now),
+        whole_job,
         notes: snapshot.visibility.notes.clone(),
     }
+}
+
+/// Returns the name of the whole Job that owns a pod without a request.
+fn whole_job(pod: &RequestInfo, state: State, snapshot: &Snapshot) -> Option<String> {
+    let job = pod.workload.as_ref()?;
+    if state != State::NotOurs || job.kind != "Job" {
+        return None;
+    }
+    let is_whole = snapshot.requests.values().any(|other| {
+        other.has_request
+            && other.view.kind() == HolderKind::Job
+            && other.view.namespace == pod.view.namespace
+            && other.view.name.as_str() == job.name
+    });
+    is_whole.then(|| job.name.clone())
 }
 
 /// Reports a pod that is waiting for a limit that its own Job holds as a whole.
@@ -301,9 +340,14 @@ pub(in crate::cli) fn describe_state(
         }
         State::Held => (format!("is not waiting ({})", pod.phase), Tone::Good),
         State::Ended => (format!("has finished ({})", pod.phase), Tone::Plain),
+        State::NotOurs if let Some(job) = &explanation.whole_job => {
+            (format!("belongs to the whole Job {job}"), Tone::Plain)
+        }
         State::NotOurs => ("is not managed by Sluice".to_owned(), Tone::Plain),
     }
 }
 
+#[cfg(test)]
+mod reason_tests;
 #[cfg(test)]
 mod tests;

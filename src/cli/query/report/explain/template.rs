@@ -1,8 +1,8 @@
 //! Compares a request with the template that it was created from.
 //!
 //! Users correct a request in the template, but most workloads replace a pod only after it has
-//! started. Such a pod keeps waiting with the previous request until it is deleted. Objects that
-//! cannot be read produce no advice.
+//! started. Such a pod keeps waiting with the previous request. Deleting it is advised only if the
+//! corrected part is the one that blocks it. Objects that cannot be read produce no advice.
 
 use kube::ResourceExt as _;
 use kube::api::{Api, ApiResource, DynamicObject};
@@ -11,20 +11,76 @@ use serde_json::Value;
 
 use crate::api::{self, names};
 use crate::cli::args::Server;
+use crate::cli::command_line::{CommandLine, changes};
 use crate::cli::query::model::request::RequestInfo;
 use crate::cli::query::model::workload::{CRON_JOB, Workload};
 use crate::cli::query::read::snapshot::Snapshot;
 use crate::cli::query::read::{jobs, requests};
 use crate::cli::query::report::holds::quoted;
-use crate::ledger::HolderKind;
+use crate::ledger::{Cause, HolderKind, Reason, RequestState};
 use crate::webhook::pod_rules::recorded;
 
 /// A waiting request that its workload will not replace.
 #[derive(Debug)]
 pub(super) struct Outdated {
     pub(super) message: String,
-    /// The command that replaces the request.
-    pub(super) command: String,
+    /// The command that replaces the request, if it cannot start otherwise.
+    pub(super) command: Option<CommandLine>,
+}
+
+/// The state of a waiting request that affects its comparison with a template.
+#[derive(Default)]
+struct Wait<'a> {
+    /// The `podLabel`s of the request's families.
+    labels: Vec<&'a str>,
+    cause: Option<Cause>,
+}
+
+impl Wait<'_> {
+    /// Returns whether the request is at fault for its wait, and changing the annotation or label
+    /// `key` from the entries `own` to `current` removes that fault.
+    fn is_ended_by(&self, key: &str, own: &[&str], current: &[&str]) -> bool {
+        let Some(cause) = &self.cause else {
+            return false;
+        };
+        let limit = cause.limit().map(|limit| limit.text()).unwrap_or_default();
+        let (family, worker) = limit.split_once(':').unwrap_or((&limit, ""));
+        let is_label = !names::REQUEST_ANNOTATIONS.contains(&key);
+        let is_entry_changed = names::ASKING_ANNOTATIONS.contains(&key)
+            && own
+                .iter()
+                .any(|entry| entry.contains(family) && !current.contains(entry));
+
+        match cause.code() {
+            Reason::BadAnnotation => !is_label,
+            Reason::WorkerUnknown => is_entry_changed || is_label,
+            Reason::ExceedsLimit => is_entry_changed || (is_label && !worker.is_empty()),
+            Reason::LimitNotFound => is_entry_changed || key == names::IF_MISSING,
+            Reason::NoDecay | Reason::NamespaceNotAllowed | Reason::PodsOnly => is_entry_changed,
+            _ => false,
+        }
+    }
+}
+
+/// A part of a request that differs from its template.
+struct Difference {
+    description: String,
+    /// Whether that part blocks the request.
+    is_cause: bool,
+}
+
+impl Difference {
+    /// Adds the fix to the facts, if the request cannot start without it.
+    fn advise(&self, facts: String, fix: &str, command: CommandLine) -> Outdated {
+        Outdated {
+            message: if self.is_cause {
+                format!("{facts}: {fix}")
+            } else {
+                facts
+            },
+            command: self.is_cause.then_some(command),
+        }
+    }
 }
 
 /// A workload and its object.
@@ -64,47 +120,55 @@ pub(super) async fn outdated(
     let families = keys
         .iter()
         .filter_map(|key| snapshot.limits.get(key)?.spec.read()?.family.as_ref());
-    let labels: Vec<&str> = families.map(|family| family.label.as_str()).collect();
+    let wait = Wait {
+        labels: families.map(|family| family.label.as_str()).collect(),
+        cause: match snapshot.ledger.request_state(&view.uid) {
+            Some(RequestState::Waiting(cause)) => cause,
+            _ => None,
+        },
+    };
 
     if view.kind() == HolderKind::Job {
-        return of_run(&object, &object, &owner, "/spec/jobTemplate", &labels);
+        return of_run(&object, &object, &owner, "/spec/jobTemplate", &wait);
     }
     if owner.workload.kind != "Job" {
-        return of_pod(&object, &owner, &labels);
+        return of_pod(&object, &owner, &wait);
     }
 
     let cron = Owner::of(server, &owner.object).await?;
     let template = "/spec/jobTemplate/spec/template";
-    of_run(&object, &owner.object, &cron, template, &labels)
+    of_run(&object, &owner.object, &cron, template, &wait)
 }
 
 /// Compares a pod with the template of its Deployment, StatefulSet, DaemonSet or ReplicaSet.
-fn of_pod(pod: &DynamicObject, owner: &Owner, labels: &[&str]) -> Option<Outdated> {
-    let difference = difference(pod, owner, "/spec/template", labels)?;
+fn of_pod(pod: &DynamicObject, owner: &Owner, wait: &Wait<'_>) -> Option<Outdated> {
+    let difference = difference(pod, owner, "/spec/template", wait)?;
     let workload = &owner.workload;
     let spec = &owner.object.data["spec"];
-    let name = pod.name_any();
-    let namespace = pod.namespace()?;
-
-    let delete = (
-        "which does not replace a waiting pod: delete the pod",
-        format!("kubectl delete pod {name} -n {namespace}"),
+    let facts = format!(
+        "the pod has {} in the current template of {workload}",
+        difference.description
     );
-    let (fix, command) = match workload.kind {
-        "Deployment" if spec["paused"] == true => (
-            "which is paused: resume its rollout",
-            format!("kubectl rollout resume {} -n {namespace}", workload.short()),
-        ),
-        "StatefulSet" if is_updated_by_deletion(pod, &owner.object) => delete,
-        "DaemonSet" if spec["updateStrategy"]["type"] == "OnDelete" => delete,
-        "ReplicaSet" => delete,
-        _ => return None,
-    };
 
-    Some(Outdated {
-        message: format!("the pod has {difference} in the current template of {workload}, {fix}"),
-        command,
-    })
+    let is_replaced_by_deletion = match workload.kind {
+        // Resuming it would also roll out any other edit.
+        "Deployment" if spec["paused"] == true => {
+            return Some(Outdated {
+                message: format!("{facts}, which applies it when you resume its paused rollout"),
+                command: None,
+            });
+        }
+        "StatefulSet" => is_updated_by_deletion(pod, &owner.object),
+        "DaemonSet" => spec["updateStrategy"]["type"] == "OnDelete",
+        kind => kind == "ReplicaSet",
+    };
+    if !is_replaced_by_deletion {
+        return None;
+    }
+
+    let facts = format!("{facts}, which does not replace a waiting pod");
+    let command = changes::delete(HolderKind::Pod, &pod.name_any(), &pod.namespace()?);
+    Some(difference.advise(facts, "delete the pod, which has never run", command))
 }
 
 /// Returns whether a StatefulSet would recreate the pod from a newer template. It would not if the
@@ -124,34 +188,32 @@ fn of_run(
     job: &DynamicObject,
     cron: &Owner,
     template: &str,
-    labels: &[&str],
+    wait: &Wait<'_>,
 ) -> Option<Outdated> {
     let workload = &cron.workload;
     if workload.kind != CRON_JOB {
         return None;
     }
 
-    let difference = difference(waiting, cron, template, labels)?;
+    let difference = difference(waiting, cron, template, wait)?;
+    let facts = format!(
+        "this run has {} in the current template of {workload}, which applies only to later runs",
+        difference.description
+    );
     let name = job.name_any();
-    let namespace = job.namespace()?;
-
-    Some(Outdated {
-        message: format!(
-            "this run has {difference} in the current template of {workload}, which applies \
-             only to later runs: delete Job {name}"
-        ),
-        command: format!("kubectl delete job {name} -n {namespace}"),
-    })
+    let fix = format!("delete Job {name}, which cancels the run and stops any running pods");
+    let command = changes::delete(HolderKind::Job, &name, &job.namespace()?);
+    Some(difference.advise(facts, &fix, command))
 }
 
-/// Describes the first part of a request that differs from the template at the pointer `template`.
-/// `labels` are the `podLabel`s of the request's families.
+/// Returns a part of a request that differs from the template at the pointer `template`, preferably
+/// the one that blocks it.
 fn difference(
     waiting: &DynamicObject,
     owner: &Owner,
     template: &str,
-    labels: &[&str],
-) -> Option<String> {
+    wait: &Wait<'_>,
+) -> Option<Difference> {
     // If the template has never changed, a user or a mutating webhook edited the request.
     if owner.object.metadata.generation? <= 1 {
         return None;
@@ -161,24 +223,28 @@ fn difference(
     let annotations = names::REQUEST_ANNOTATIONS.into_iter();
     let annotations = annotations.map(|key| (key, waiting.annotations(), "annotations"));
     // Kubernetes adds labels of its own, such as the Job's name, which no template has.
-    let labels = labels
+    let labels = wait
+        .labels
         .iter()
         .copied()
         .filter(|key| metadata["labels"][*key].is_string());
     let labels = labels
         .chain([names::WORKER])
         .map(|key| (key, waiting.labels(), "labels"));
-    let mut parts = annotations.chain(labels);
-    parts.find_map(|(key, own, field)| {
+    let differences = annotations.chain(labels).filter_map(|(key, own, field)| {
         let own = own.get(key).map(String::as_str);
         let current = metadata[field][key].as_str();
         let describe = |value: Option<&str>| match value {
             Some(_) => format!("{key}{}", quoted(value)),
             None => format!("no {key}"),
         };
-        let differs = without_rules(waiting, key, own) != without_rules(waiting, key, current);
-        differs.then(|| format!("{}, but there is {}", describe(own), describe(current)))
-    })
+        let [before, after] = [own, current].map(|value| without_rules(waiting, key, value));
+        (before != after).then(|| Difference {
+            description: format!("{}, but there is {}", describe(own), describe(current)),
+            is_cause: wait.is_ended_by(key, &before, &after),
+        })
+    });
+    differences.min_by_key(|difference| !difference.is_cause)
 }
 
 /// Returns the entries of an annotation, except those that pod rules requested for `waiting`.
@@ -276,12 +342,24 @@ mod tests {
 
     use super::*;
     use crate::cli::fixtures;
+    use crate::ledger::{LimitKey, LimitKind};
 
     fn pod(slots: &str) -> DynamicObject {
         let mut pod = fixtures::waiting("db-0", 1, json!({"sluice.dev/slots": slots}));
         let revision = ("controller-revision-hash".to_owned(), "old".to_owned());
         pod.labels_mut().extend([revision]);
         pod
+    }
+
+    fn key(name: &str) -> LimitKey {
+        LimitKey::new(LimitKind::Limit, "team".into(), name.into())
+    }
+
+    fn missing(name: &str) -> Wait<'static> {
+        Wait {
+            cause: Some(Cause::NotFound(key(name))),
+            ..Wait::default()
+        }
     }
 
     fn template() -> Value {
@@ -300,7 +378,6 @@ mod tests {
     #[test]
     fn advice_is_given_only_if_pod_is_not_replaced() {
         let delete = Some("kubectl delete pod db-0 -n team");
-        let resume = Some("kubectl rollout resume deploy/db -n team");
         let staged = json!({"updateStrategy": {"rollingUpdate": {"partition": 1}}});
         let on_delete = json!({"updateStrategy": {"type": "OnDelete"}});
         for (workload, spec, expected) in [
@@ -309,13 +386,47 @@ mod tests {
             ("rs/db", json!({}), delete),
             ("ds/db", on_delete, delete),
             ("ds/db", json!({}), None),
-            ("deploy/db", json!({"paused": true}), resume),
+            ("deploy/db", json!({"paused": true}), None),
             ("deploy/db", json!({}), None),
         ] {
             let owner = owner(workload, spec);
-            let command = of_pod(&pod("gpx"), &owner, &[]).map(|it| it.command);
+            let command = of_pod(&pod("gpx"), &owner, &missing("gpx"))
+                .and_then(|outdated| Some(outdated.command?.to_string()));
             assert_eq!(command.as_deref(), expected, "{workload}");
-            assert!(of_pod(&pod("gpu"), &owner, &[]).is_none(), "{workload}");
+            assert!(
+                of_pod(&pod("gpu"), &owner, &missing("gpx")).is_none(),
+                "{workload}"
+            );
+        }
+    }
+
+    #[test]
+    fn run_is_deleted_only_if_the_edit_removes_its_obstacle() {
+        let gpu = || key("gpu");
+        for (slots, priority, cause, is_advised) in [
+            ("gpu", Some("-10"), Cause::NoRoom(gpu()), false),
+            ("gpu=2", None, Cause::NoRoom(gpu()), false),
+            ("gpu=2", None, Cause::Quarantined(gpu()), false),
+            ("gpu", Some("-10"), Cause::NotFound(gpu()), false),
+            ("gpu, db", None, Cause::NotFound(gpu()), false),
+            ("gpu, db", None, Cause::NotFound(key("db")), true),
+            ("gpu=9", Some("-10"), Cause::ExceedsLimit(gpu()), true),
+        ] {
+            let mut run = pod(slots);
+            let priority = priority.map(|value| (names::PRIORITY.to_owned(), value.to_owned()));
+            run.annotations_mut().extend(priority);
+            let wait = Wait {
+                cause: Some(cause),
+                ..Wait::default()
+            };
+            let cron = owner("cronjob/load", json!({}));
+            let outdated = of_run(&run, &run, &cron, "/spec/template", &wait).unwrap();
+            assert_eq!(outdated.command.is_some(), is_advised, "{outdated:?}");
+            assert_eq!(
+                outdated.message.contains("delete"),
+                is_advised,
+                "{outdated:?}"
+            );
         }
     }
 
@@ -327,7 +438,7 @@ mod tests {
         scaled.object.data["status"]["updateRevision"] = "old".into();
         for owner in [unchanged, scaled] {
             assert!(
-                of_pod(&pod("gpx"), &owner, &[]).is_none(),
+                of_pod(&pod("gpx"), &owner, &missing("gpx")).is_none(),
                 "{}",
                 owner.workload
             );
@@ -340,7 +451,7 @@ mod tests {
             let mut pod = pod(slots);
             let record = (names::RULES.to_owned(), "tenants=shared/batch".to_owned());
             pod.annotations_mut().extend([record]);
-            let outdated = of_pod(&pod, &owner("rs/db", json!({})), &[]);
+            let outdated = of_pod(&pod, &owner("rs/db", json!({})), &missing("gpx"));
             assert_eq!(outdated.is_some(), is_outdated, "{slots}");
         }
     }
@@ -351,10 +462,9 @@ mod tests {
         set.object.data["spec"]["template"]["metadata"]["labels"] =
             json!({"sluice.dev/worker": "a"});
         assert_eq!(
-            of_pod(&pod("gpu"), &set, &[]).unwrap().message,
+            of_pod(&pod("gpu"), &set, &missing("gpx")).unwrap().message,
             "the pod has no sluice.dev/worker, but there is sluice.dev/worker (\"a\") in the \
-             current template of StatefulSet db, which does not replace a waiting pod: delete \
-             the pod"
+             current template of StatefulSet db, which does not replace a waiting pod"
         );
     }
 
@@ -363,7 +473,18 @@ mod tests {
         let mut set = owner("sts/db", json!({}));
         set.object.data["spec"]["template"]["metadata"]["labels"] = json!({"customer": "a"});
         for (label, is_outdated) in [("customer", true), ("controller-revision-hash", false)] {
-            assert_eq!(of_pod(&pod("gpu"), &set, &[label]).is_some(), is_outdated);
+            assert_eq!(
+                of_pod(
+                    &pod("gpu"),
+                    &set,
+                    &Wait {
+                        labels: vec![label],
+                        cause: None
+                    }
+                )
+                .is_some(),
+                is_outdated
+            );
         }
     }
 

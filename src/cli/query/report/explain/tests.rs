@@ -511,3 +511,29 @@ fn quarantine_in_the_conditions_outranks_the_inferred_reason() {
         explanation.assert_status(State::Waiting, reason, part);
     }
 }
+
+#[test]
+fn pod_of_a_whole_job_names_that_job() {
+    let mut pod = running("load-x7k2p", json!({}));
+    let owner = json!([{"apiVersion": "batch/v1", "kind": "Job", "name": "load", "uid": "u", "controller": true}]);
+    pod.metadata.owner_references = serde_json::from_value(owner).unwrap();
+    for (job, heading, part) in [
+        (
+            "load",
+            "belongs to the whole Job load",
+            "`sluice why job/load -n team`",
+        ),
+        (
+            "other",
+            "is not managed by Sluice",
+            "none of the annotations",
+        ),
+    ] {
+        let explanation = explain_first(&[], &[pod.clone(), fixtures::job(job, 0, slots("gpu"))]);
+        explanation.assert_status(State::NotOurs, "AsksForNothing", part);
+        assert_eq!(
+            describe_state(&explanation, fixtures::NOW, &fixtures::pod(&pod)).0,
+            heading
+        );
+    }
+}
