@@ -59,7 +59,9 @@ impl Certificate {
         let key = KeyPair::generate()?;
         let certificate = params.self_signed(&key)?;
         let der = PrivatePkcs8KeyDer::from(key.serialize_der());
-        let server = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))
+        #[allow(deprecated, reason = "ring lacks only post-quantum key exchange")]
+        let provider = Arc::new(ring::default_provider());
+        let server = ServerConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()?
             .with_no_client_auth()
             .with_single_cert(vec![certificate.der().clone()], der.into())?;

@@ -41,7 +41,9 @@ impl LaterWebhook {
     pub(super) async fn start(plane: &ControlPlane) -> Self {
         let identity = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
         let key = PrivatePkcs8KeyDer::from(identity.signing_key.serialize_der());
-        let tls = ServerConfig::builder_with_provider(Arc::new(crypto::ring::default_provider()))
+        #[allow(deprecated, reason = "ring lacks only post-quantum key exchange")]
+        let provider = Arc::new(crypto::ring::default_provider());
+        let tls = ServerConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()
             .unwrap()
             .with_no_client_auth()

@@ -157,8 +157,8 @@ fn proxy_of_environment(
         .split(',')
         .filter_map(|it| no_proxy_entry(it.trim(), server));
     let no_proxy = no_proxy.collect::<Vec<_>>().join(",");
-    let rules = Matcher::builder().all(proxy.as_str()).no(no_proxy).build();
-    if rules.intercept(server).is_none() {
+    let rules = Matcher::builder().all(proxy.as_str()).no(no_proxy);
+    if rules.build_lossy().intercept(server).is_none() {
         return Ok(None);
     }
 
