@@ -219,6 +219,7 @@ impl WatchedBlock for Watch {
         *state = WatchState::Lost;
         drop(state);
 
+        let loss = Held::describe_loss(&self.held, &loss);
         let message = format!("the slots of this block were lost: {loss}");
         if let Some(task) = self.task.bind(py).upgrade() {
             task.call_method1(intern!(py, "cancel"), (message,))?;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use pyo3::prelude::*;
 use pyo3::types::{PyDict, PyTuple};
 use sluice_client::{
-    AcquireError, Advice, ConnectError, Explanation, KubeconfigError, LockError, Loss, NameError,
+    AcquireError, Advice, ConnectError, Explanation, KubeconfigError, LockError, NameError,
     ReleaseError, TryAcquireError,
 };
 
@@ -134,7 +134,7 @@ fn advice(error: &TryAcquireError, context: &ErrorContext) -> Option<&'static st
 }
 
 /// Creates a `SlotsLost` exception.
-pub(crate) fn lost(py: Python<'_>, loss: &Loss) -> PyErr {
+pub(crate) fn lost(py: Python<'_>, loss: impl std::fmt::Display) -> PyErr {
     let why = format!(
         "the slots were lost: {loss}; another holder may have them, so stop the work that needs them"
     );

@@ -2,10 +2,10 @@
 //!
 //! Tested by `tests/test_collection.py`.
 
-use std::sync::{Mutex, OnceLock};
+use std::sync::{Mutex, OnceLock, Weak};
 
 use pyo3::prelude::*;
-use sluice_client::{self as client, Token};
+use sluice_client::{self as client, Loss, Token};
 
 use crate::fork_local::ForkLocal;
 use crate::site::{Site, warn};
@@ -51,6 +51,14 @@ impl Held {
             .as_ref()
             .and_then(ForkLocal::get)
             .map(read)
+    }
+
+    /// Formats a loss of the slots, with the error of their last renewal unless they have been released.
+    pub(crate) fn describe_loss(held: &Weak<Self>, loss: &Loss) -> String {
+        let described = held
+            .upgrade()
+            .and_then(|held| held.read(|slots| slots.describe_loss(loss)));
+        described.unwrap_or_else(|| loss.to_string())
     }
 
     /// Removes the guard, which releases when it is dropped. A forked child never gets its parent's guard.

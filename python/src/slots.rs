@@ -6,7 +6,7 @@ use pyo3::exceptions::PyGeneratorExit;
 use pyo3::prelude::*;
 use pyo3::sync::PyOnceLock;
 use pyo3::types::PyTuple;
-use sluice_client::{self as client, LeaseState, Loss, Token};
+use sluice_client::{self as client, LeaseState, Token};
 
 use crate::cancel_on_loss::{Watch, register};
 use crate::errors::{lost, no_name, not_released};
@@ -59,12 +59,12 @@ impl Slots {
     /// Releases the slots. Returns the loss if they had been lost.
     ///
     /// Synchronous code waits for the write, because a job runner may call `os._exit` next.
-    fn end(&self, py: Python<'_>, may_block: bool) -> PyResult<Option<Loss>> {
+    fn end(&self, py: Python<'_>, may_block: bool) -> PyResult<Option<String>> {
         let Some(slots) = self.held.take() else {
             return Ok(None);
         };
 
-        let loss = slots.check().err();
+        let loss = check(&slots).err();
         if may_block && let Some(written) = slots.start_release() {
             wait(py, written)?;
         }
@@ -124,6 +124,7 @@ impl Slots {
     /// Starts a release that completes when the server acknowledges it.
     pub(crate) fn releasing(&self) -> Pending {
         let held = self.held.take();
+        let loss = held.as_ref().and_then(|slots| check(slots).err());
         let released = async move {
             match held {
                 Some(slots) => slots.release().await,
@@ -131,8 +132,11 @@ impl Slots {
             }
         };
 
-        pending(released, |py, released| {
+        pending(released, move |py, released| {
             logs::flush(py);
+            if let Some(loss) = &loss {
+                return Err(lost(py, loss));
+            }
             released.map_err(|error| not_released(py, &error))?;
             Ok(py.None())
         })
@@ -142,10 +146,17 @@ impl Slots {
     fn loss(&self, py: Python<'_>) -> PyResult<Pending> {
         let losing = self.read(client::Slots::lost);
         let losing = losing.ok_or_else(|| self.not_held(py))?;
-        Ok(pending(losing, |py, loss| {
+        let held = Arc::downgrade(&self.held);
+        Ok(pending(losing, move |py, loss| {
+            let loss = Held::describe_loss(&held, &loss);
             Ok(lost(py, &loss).into_value(py).into_any())
         }))
     }
+}
+
+/// Checks the slots. The error describes their loss, and the last failure of their renewals.
+fn check(slots: &client::Slots) -> Result<(), String> {
+    slots.check().map_err(|loss| slots.describe_loss(loss))
 }
 
 #[pymethods]
@@ -153,7 +164,7 @@ impl Slots {
     /// Raises `SlotsLost` if another holder may have the slots. Checks the local clock only,
     /// without contacting the server.
     fn check(&self, py: Python<'_>) -> PyResult<()> {
-        match self.read(client::Slots::check) {
+        match self.read(check) {
             Some(Ok(())) => Ok(()),
             Some(Err(loss)) => Err(lost(py, &loss)),
             None => Err(self.not_held(py)),

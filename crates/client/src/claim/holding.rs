@@ -67,6 +67,7 @@ pub(super) fn on_response(
         (StoreCall::Read, Err(_)) => false,
         (_, Err(error)) => {
             lease.on_failure(cx.now, cx.jitter);
+            lease.record_error(error.with_advice());
             let in_doubt = error.is_outage() || matches!(error, StoreError::Busy { .. });
             match request {
                 StoreCall::Renew(_, renewal) if !in_doubt => {

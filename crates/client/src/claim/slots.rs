@@ -257,6 +257,22 @@ impl Slots {
         hold.lease(|lease, now| (lease.changes_in(now), lease.duration()))
     }
 
+    /// Returns why the latest renewal failed, or `None` if one has succeeded since.
+    ///
+    /// This explains [`LeaseState::Suspect`] and [`Loss::Expired`]. The message is human-readable.
+    pub fn renewal_error(&self) -> Option<String> {
+        self.hold()?.renewal_error()
+    }
+
+    /// Formats a loss of these slots, followed by [`Slots::renewal_error`].
+    #[doc(hidden)]
+    pub fn describe_loss(&self, loss: impl fmt::Display) -> String {
+        match self.hold() {
+            Some(hold) => hold.describe_loss(loss),
+            None => loss.to_string(),
+        }
+    }
+
     /// Checks that the slots are still held.
     ///
     /// Call this immediately before each step that must not run without the slots. It only reads

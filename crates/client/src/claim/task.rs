@@ -400,12 +400,16 @@ impl Task {
 
     fn lost(&mut self, loss: Loss) {
         self.hold.lose(loss.clone());
+        if let Some(error) = self.hold.renewal_error() {
+            warn!(target: "sluice::client", claim = self.hold.name(), error, "failed to renew the lease; the slots are lost");
+        }
 
         let follows = self.hold.acquired_event();
         if follows == 0 {
             let why = format!(
-                "{}: the claim was lost before the slots were acquired: {loss}",
-                self.caller.plan().summary
+                "{}: the claim was lost before the slots were acquired: {}",
+                self.caller.plan().summary,
+                self.hold.describe_loss(&loss)
             );
             self.caller.fail(AcquireError::Unavailable(why));
         } else {

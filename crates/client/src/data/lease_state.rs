@@ -38,7 +38,7 @@ pub enum LeaseState {
 #[non_exhaustive]
 pub enum Loss {
     /// No renewal was acknowledged within the lease duration. For a pod-bound claim: no read of the
-    /// claim got a response within that time.
+    /// claim succeeded within that time. [`Slots::renewal_error`](crate::Slots::renewal_error) returns why.
     Expired,
     /// The controller revoked the slots, for the given reason.
     Revoked(String),
@@ -56,7 +56,7 @@ impl fmt::Display for Loss {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Expired => {
-                f.write_str("lease expired: no renewal or read of the claim got a response in time")
+                f.write_str("lease expired: no renewal or read of the claim succeeded in time")
             }
             Self::Revoked(reason) => write!(f, "revoked by the controller: {reason}"),
             Self::Adopted => {

@@ -91,6 +91,8 @@ pub(crate) struct ClaimLease {
     acknowledged: i64,
     sequence: RenewalSequence,
     misses: u32,
+    /// Why the latest renewal failed, until one is acknowledged.
+    last_error: Option<String>,
     /// Whether a renewal must be acknowledged before the lease becomes valid.
     unconfirmed: bool,
     /// When the grant was observed.
@@ -147,6 +149,7 @@ impl ClaimLease {
             acknowledged: seq,
             sequence: RenewalSequence::new(seq),
             misses: 0,
+            last_error: None,
             unconfirmed,
             granted_at: now,
             predecessor_since,
@@ -343,6 +346,16 @@ impl ClaimLease {
         self.next = (now, delay.mul_f64(0.8 + 0.4 * unit(jitter)));
     }
 
+    /// Records why the latest attempt failed.
+    pub(crate) fn record_error(&mut self, error: String) {
+        self.last_error = Some(error);
+    }
+
+    /// Returns why the latest renewal failed, unless one has been acknowledged since.
+    pub(crate) fn last_error(&self) -> Option<&str> {
+        self.last_error.as_deref()
+    }
+
     /// Records that the server rejected this attempt. If its number later appears on the claim, a
     /// clone of this process sent it.
     pub(crate) fn on_rejected(&mut self, number: i64) {
@@ -419,6 +432,7 @@ impl ClaimLease {
         self.acknowledged = seq;
         self.since = sent;
         self.misses = 0;
+        self.last_error = None;
         self.unconfirmed = false;
         self.next = (sent, self.interval(jitter));
     }

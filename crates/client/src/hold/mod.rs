@@ -20,6 +20,7 @@ mod lease;
 mod scope_tracker;
 mod successor;
 
+use std::fmt::Display;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, Weak};
 use std::time::Duration;
 
@@ -257,6 +258,19 @@ impl HolderState {
     pub(crate) fn loss(&self) -> Option<Loss> {
         self.lease_state();
         self.state().lost.value.clone()
+    }
+
+    /// Returns why the latest renewal failed, unless one has been acknowledged since.
+    pub(crate) fn renewal_error(&self) -> Option<String> {
+        self.lease(|lease, _| lease.last_error().map(str::to_owned))?
+    }
+
+    /// Formats a loss, followed by the error of the last renewal if that failed.
+    pub(crate) fn describe_loss(&self, loss: impl Display) -> String {
+        match self.renewal_error() {
+            Some(error) => format!("{loss}; the last renewal failed ({error})"),
+            None => loss.to_string(),
+        }
     }
 
     /// Subscribes to the loss of the slots.

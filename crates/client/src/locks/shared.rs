@@ -12,9 +12,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::data::{Clock, Stamp, lease_or_default};
+use crate::data::{Clock, Loss, Stamp, lease_or_default};
 use crate::hold::{lease_validity, renewal_backoff, renewal_interval, renewal_timeout};
-use crate::store::{ClaimVersion, Store, StoreError};
+use crate::store::{ClaimVersion, Store, StoreError, with_timeout};
 
 /// Maximum number of consecutive renewals that may conflict with those of other processes.
 const CONFLICTS_MAX: usize = 16;
@@ -77,24 +77,29 @@ impl SharedClaim {
         mut lease: SharedLease,
         mut delay: Duration,
         on_renewal: impl Fn(SharedLease),
-    ) -> &'static str {
+    ) -> String {
         let remaining = |lease: &SharedLease| lease.remaining(self.clock.now());
+        let mut last_failure = String::new();
         loop {
             tokio::time::sleep(delay.min(remaining(&lease))).await;
             let timeout = renewal_timeout(lease.duration).min(self.store.request_timeout());
             let renewed = match remaining(&lease) {
                 Duration::ZERO => None,
-                left => tokio::time::timeout(timeout.min(left), self.renew())
-                    .await
-                    .ok(),
+                left => Some(with_timeout(timeout.min(left), self.renew()).await),
             };
+            if let Some(Err(error)) = &renewed {
+                last_failure = format!("; the last renewal failed ({})", error.with_advice());
+            }
 
             match renewed {
                 // A late response must not revive an expired lease.
-                _ if remaining(&lease).is_zero() => return "no renewal was acknowledged in time",
-                Some(Ok(None)) => return "the claim was released or revoked",
+                _ if remaining(&lease).is_zero() => {
+                    return format!("{}{last_failure}", Loss::Expired);
+                }
+                Some(Ok(None)) => return "the claim was released or revoked".to_owned(),
                 Some(Ok(Some(renewed))) => {
                     lease = renewed;
+                    last_failure.clear();
                     delay = renewal_interval(lease.duration);
                     on_renewal(renewed);
                 }

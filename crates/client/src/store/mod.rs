@@ -129,6 +129,14 @@ impl StoreError {
         }
     }
 
+    /// Formats the error, with the fix if the server denied the request.
+    pub(crate) fn with_advice(&self) -> String {
+        match self {
+            Self::Forbidden(why) => AcquireError::Forbidden(why.clone()).to_string(),
+            _ => self.to_string(),
+        }
+    }
+
     /// Returns the delay that the server requested before the next request, or zero.
     pub(crate) fn pause(&self) -> Duration {
         self.retry_after().unwrap_or_default()

@@ -57,8 +57,11 @@ pub(super) async fn supervise(
     let killed = supervisor.guardian.wait(exit_status.is_none());
 
     // If `sluice` itself was stopped for a while, this is the first place it can detect the loss.
-    let loss = held.slots.check().err().map(|it| it.to_string());
-    let overdue = supervisor.is_overdue.then(|| OVERDUE.to_owned());
+    let loss = held.slots.check().err();
+    let loss = loss.map(|loss| held.slots.describe_loss(loss));
+    let overdue = supervisor
+        .is_overdue
+        .then(|| held.slots.describe_loss(OVERDUE));
     if let Some(reason) = supervisor.lost.or(loss).or(overdue) {
         // Release anything that is still held.
         drop(held);
@@ -173,7 +176,7 @@ impl Supervisor {
                         return None;
                     }
                 },
-                loss = &mut lost, if self.lost.is_none() => self.stop(loss.to_string()),
+                loss = &mut lost, if self.lost.is_none() => self.stop(held.slots.describe_loss(loss)),
                 signal = signals.next() => self.guardian.send(ControlMessage::Signal(signal as i32)),
                 _ = ticks.tick() => self.check_lease(held),
             }

@@ -4,6 +4,7 @@
 
 mod controller;
 mod no_controller;
+mod renewals;
 mod scenario;
 mod timeouts;
 

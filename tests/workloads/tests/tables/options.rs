@@ -154,7 +154,7 @@ pub(super) const METHODS: &Table = &[
     ("RateLimit::", "deduct", Excluded("only the CLI calls it; see tests/it/cli/causes.rs")),
     ("Slots::", "check", Generated(|it| has_step(it, |step| step.drops_guard))),
     ("Slots::", "names", NAMES),
-    ("Slots::", "tokens token name names_by_segment missing claim uid state lease lost", READ_ONLY),
+    ("Slots::", "tokens token name names_by_segment missing claim uid state lease lost renewal_error describe_loss", READ_ONLY),
     ("Slots::", "detach", HANDOVER),
 ];
 
