@@ -1,5 +1,6 @@
 //! The caller's side of an acquisition, which only waits for the I/O thread to report the result.
 
+mod cancel;
 mod on_demand;
 
 use std::fmt;
@@ -20,6 +21,7 @@ use crate::fail_open;
 use crate::hold::HolderState;
 use crate::request::Request;
 use crate::reuse::{Checkout, ReuseCache};
+pub(crate) use cancel::until_cancelled;
 
 /// Delay between attempts, jittered by up to 50% in either direction.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
@@ -78,6 +80,15 @@ impl Request {
     /// # }
     /// ```
     pub fn acquire(self) -> Acquisition {
+        match self.cancel.clone() {
+            None => self.log_in_and_acquire(),
+            Some(token) => {
+                Acquisition(until_cancelled(token, self, Self::log_in_and_acquire).boxed())
+            }
+        }
+    }
+
+    fn log_in_and_acquire(self) -> Acquisition {
         if self.client.engine().needs_login() {
             return Acquisition(after_login(self, Self::acquire_logged_in).boxed());
         }
@@ -291,16 +302,7 @@ async fn acquire_across_logins(
         Box::pin(acquire_in_queue(request)).map_err(move |error| error.after_waiting(spent))
     };
     let is_unavailable = |result: &_| matches!(result, Err(AcquireError::Unavailable(_)));
-    let cancelled_in_login = async {
-        request.cancel.as_ref()?.cancelled().await;
-        engine.needs_login().then_some(())
-    };
-    tokio::select! {
-        biased;
-        result = engine.with_login(timeout, attempt, is_unavailable) => result?,
-        // The attempt reports the cancellation.
-        Some(()) = cancelled_in_login => attempt(Duration::ZERO).await,
-    }
+    engine.with_login(timeout, attempt, is_unavailable).await?
 }
 
 /// Acquires, creating the request's on-demand locks if necessary.

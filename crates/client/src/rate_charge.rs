@@ -14,7 +14,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use sluice_api::Decay;
 
-use crate::acquire::after_login;
+use crate::acquire::{after_login, until_cancelled};
 use crate::claim::Slots;
 use crate::client::Client;
 use crate::data::{AcquireError, Health, IfUnavailable, SeededBug, Stamp, locked, merged};
@@ -52,6 +52,13 @@ struct RateCharge {
 
 /// Takes the slots of a request from its rate limits.
 pub(crate) async fn take(request: Request) -> Result<(), AcquireError> {
+    match request.cancel.clone() {
+        None => log_in_and_charge(request).await,
+        Some(token) => Box::pin(until_cancelled(token, request, log_in_and_charge)).await,
+    }
+}
+
+async fn log_in_and_charge(request: Request) -> Result<(), AcquireError> {
     if request.client.engine().needs_login() {
         return Box::pin(after_login(request, charge)).await;
     }

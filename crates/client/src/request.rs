@@ -302,7 +302,7 @@ impl Request {
 
     /// Stops waiting when this token is cancelled, failing with
     /// [`AcquireError::Cancelled`](crate::AcquireError::Cancelled). Has no effect once the slots
-    /// are held.
+    /// are held. A credential plugin keeps running for other callers.
     pub fn cancel(mut self, cancel: &CancellationToken) -> Self {
         self.cancel = Some(cancel.clone());
         self

@@ -2,6 +2,7 @@
 //!
 //! `sluice_workloads::sweep` covers every operation of the SDK, and `tests/it/cli/sweep.rs` the commands.
 
+mod cancellation;
 mod controller;
 mod no_controller;
 mod renewals;
