@@ -13,8 +13,8 @@ use sluice::api::limit::{Decay, PerWorker};
 use sluice::api::{ConcurrencyLimitSpec, LockSpec};
 use sluice::client::store::Wanted;
 use sluice::client::{
-    Client, ClientBuilder, Embedded, EmbeddedError, EventKind, Limits, LockManager as _,
-    Store as _, Wait as _,
+    AcquireError, Client, ClientBuilder, Embedded, EmbeddedError, EventKind, Limits,
+    LockManager as _, Store as _, Wait as _,
 };
 
 use sdk_shared::{Backend, Overlap, TIMEOUT};
@@ -238,6 +238,74 @@ async fn immediate_and_delayed_grants_send_events() {
     }
     kinds.sort_unstable();
     assert_eq!(kinds, ["acquired", "acquired", "lost", "released"]);
+}
+
+#[tokio::test]
+async fn huge_durations_are_accepted_or_rejected_without_overflow() {
+    let almost = Duration::MAX - Duration::from_secs(1);
+    for huge in [Duration::MAX, almost, Duration::from_secs(u64::MAX / 2)] {
+        let limits = Limits::new()
+            .slots("gpu", 1)
+            .lock("deploy")
+            .rate("api", 9, TIMEOUT);
+        let client = Client::embedded(limits).unwrap();
+        let with_default = Client::builder()
+            .timeout(huge)
+            .embedded([("gpu", 1)])
+            .unwrap();
+        let gpu = || client.concurrency("gpu");
+        for (request, is_timeout) in [
+            (gpu().timeout(huge), true),
+            (with_default.concurrency("gpu"), true),
+            (gpu().lease(huge), false),
+            (gpu().max_hold(huge), false),
+        ] {
+            match request.acquire().await {
+                Ok(_) => assert!(is_timeout && huge == Duration::MAX),
+                Err(AcquireError::Invalid(_)) => assert!(!is_timeout || huge != Duration::MAX),
+                Err(error) => panic!("{error}"),
+            }
+        }
+        let polled = gpu().timeout(huge).max_retries(u32::MAX).acquire().await;
+        drop(polled.unwrap());
+        let taken = client.rate_limit("api").timeout(huge).acquire().await;
+        assert_eq!(taken.is_ok(), huge == Duration::MAX, "{taken:?}");
+        client.back_off("api", huge);
+        assert!(Client::embedded(Limits::new().rate("api", 1, huge)).is_err());
+
+        let locks = client.lock_manager();
+        assert!(locks.wait_for("deploy", Some(huge)).await.unwrap());
+        let locked = locks.acquire("deploy", "a", Some(huge), Some(huge)).await;
+        assert_eq!(locked.is_ok(), huge == Duration::MAX, "{locked:?}");
+    }
+}
+
+#[tokio::test]
+async fn shutdown_with_a_huge_timeout_waits_for_guards() {
+    for huge in [Duration::MAX, Duration::from_secs(u64::MAX / 2)] {
+        for is_blocking in [false, true] {
+            let client = Client::embedded([("gpu", 1)]).unwrap();
+            let slots = client.concurrency("gpu").acquire().await.unwrap();
+            let waiting = client.concurrency("gpu").acquire();
+            let mut closing = tokio::task::spawn_blocking(move || {
+                if is_blocking {
+                    drop(client.drain_guard(huge));
+                } else {
+                    assert!(client.close(huge).wait().unwrap().is_clean());
+                }
+            });
+
+            let waited = tokio::time::timeout(TIMEOUT, waiting).await.unwrap();
+            assert_eq!(waited.unwrap_err(), AcquireError::Closed);
+            let early = tokio::time::timeout(Duration::from_millis(50), &mut closing).await;
+            assert!(early.is_err() && slots.check().is_ok());
+            drop(slots);
+            tokio::time::timeout(TIMEOUT, closing)
+                .await
+                .unwrap()
+                .unwrap();
+        }
+    }
 }
 
 #[tokio::test]

@@ -6,7 +6,7 @@ use std::time::Duration;
 use crate::client::{Client, Defaults};
 #[cfg(feature = "cluster")]
 use crate::cluster::{Cluster, connect::wait_for_credentials};
-use crate::data::{Clock, ConnectError, Draft, Pod, SeededBug, SystemClock};
+use crate::data::{Clock, ConnectError, Draft, Pod, SeededBug, SystemClock, finite};
 use crate::embedded::{Embedded, EmbeddedError, Limits};
 use crate::engine::{Engine, Settings, Thread};
 use crate::hold::{Event, Listener};
@@ -114,7 +114,7 @@ impl ClientBuilder {
     /// It also bounds the login in [`ClientBuilder::connect`], which gets at least five seconds, or a
     /// minute if the timeout is zero.
     pub fn timeout(mut self, timeout: Duration) -> Self {
-        self.defaults.draft.timeout = Some(timeout);
+        self.defaults.draft.timeout = finite(timeout);
         self
     }
 

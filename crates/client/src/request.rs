@@ -8,7 +8,8 @@ use tokio_util::sync::CancellationToken;
 
 use crate::client::Client;
 use crate::data::{
-    Draft, Explanation, IfUnavailable, Keys, OnDemandLock, OnLoss, Pod, limit_entries, lock_entries,
+    Draft, Explanation, IfUnavailable, Keys, OnDemandLock, OnLoss, Pod, finite, limit_entries,
+    lock_entries,
 };
 use crate::hold::ScopeTracker;
 use sluice_api::claim::ClaimIfMissing;
@@ -155,9 +156,10 @@ impl Request {
 
     /// Sets the maximum time to wait, measured from [`Request::acquire`].
     ///
-    /// It includes time in the queue, requests to the server and retry delays.
+    /// It includes time in the queue, requests to the server and retry delays. [`Duration::MAX`]
+    /// waits indefinitely.
     pub fn timeout(mut self, timeout: Duration) -> Self {
-        self.draft.timeout = Some(timeout);
+        self.draft.timeout = finite(timeout);
         self
     }
 

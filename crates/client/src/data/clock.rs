@@ -94,6 +94,11 @@ impl Clock for SystemClock {
     }
 }
 
+/// Returns `None` for [`Duration::MAX`], the usual way to write "no timeout".
+pub(crate) fn finite(time: Duration) -> Option<Duration> {
+    (time != Duration::MAX).then_some(time)
+}
+
 /// Sleeps for `time`, or forever if it is `None`.
 pub(crate) async fn sleep(time: Option<Duration>) {
     match time {

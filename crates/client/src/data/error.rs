@@ -120,7 +120,7 @@ impl AcquireError {
     #[doc(hidden)]
     pub fn after_waiting(mut self, spent: Duration) -> Self {
         if let Self::Timeout { waited, .. } = &mut self {
-            *waited += spent;
+            *waited = waited.saturating_add(spent);
         }
         self
     }

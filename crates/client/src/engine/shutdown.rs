@@ -5,8 +5,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::time::Instant;
-
 use super::{Engine, name_lock};
 use crate::data::{LeaseState, Loss};
 use crate::hold::{HolderState, Intent};
@@ -60,7 +58,7 @@ impl Engine {
     ) -> DrainReport {
         let drained = drained(Arc::clone(self), within, release_idle);
         let drained = self.handle.spawn(drained).await;
-        drained.unwrap_or_default()
+        drained.unwrap_or_else(|_| self.unfinished_drain())
     }
 
     /// Blocking version of [`Engine::drain`].
@@ -76,7 +74,27 @@ impl Engine {
         });
 
         let timeout = within.saturating_add(Duration::from_secs(1));
-        receiver.recv_timeout(timeout).unwrap_or_default()
+        let report = receiver.recv_timeout(timeout);
+        report.unwrap_or_else(|_| self.unfinished_drain())
+    }
+
+    /// Returns the report of a drain that the I/O thread did not finish.
+    fn unfinished_drain(&self) -> DrainReport {
+        // A forked child holds nothing, and may have inherited a locked mutex.
+        if self.check_process().is_err() {
+            return DrainReport::default();
+        }
+
+        let names = self
+            .inner()
+            .tasks
+            .values()
+            .map(|hold| hold.name().to_owned())
+            .collect();
+        DrainReport {
+            unreleased: names,
+            ..DrainReport::default()
+        }
     }
 
     /// Releases the slots of all live guards, which then report [`Loss::Closed`].
@@ -94,7 +112,6 @@ async fn drained(
     within: Duration,
     release_idle: impl FnOnce() + Send + 'static,
 ) -> DrainReport {
-    let deadline = Instant::now() + within;
     let mut changed = engine.changed.subscribe();
     // A pooled claim is not itself an acquisition.
     let count = |tasks: &BTreeMap<u64, Arc<HolderState>>| {
@@ -109,18 +126,12 @@ async fn drained(
     };
     release_idle();
 
-    loop {
-        {
-            let inner = engine.inner();
-            if inner.tasks.is_empty() && inner.orphans.is_empty() {
-                break;
-            }
-        }
-        let ended = tokio::time::timeout_at(deadline, changed.changed());
-        if ended.await.is_err() {
-            break;
-        }
-    }
+    let is_idle = || {
+        let inner = engine.inner();
+        inner.tasks.is_empty() && inner.orphans.is_empty()
+    };
+    let finished = async { while !is_idle() && changed.changed().await.is_ok() {} };
+    let _ = tokio::time::timeout(within, finished).await;
 
     let (tasks, left, orphans) = {
         let inner = engine.inner();

@@ -23,7 +23,9 @@ use async_trait::async_trait;
 use tokio::sync::Mutex as AsyncMutex;
 
 use crate::client::Client;
-use crate::data::{AcquireError, SeededBug, Stamp, lock_named, lock_of, locked, with_idle_default};
+use crate::data::{
+    AcquireError, SeededBug, Stamp, finite, lock_named, lock_of, locked, with_idle_default,
+};
 use crate::store::{ClaimVersion, Retry, Store, StoreError};
 use sluice_api::lock::LockSpec;
 
@@ -322,6 +324,8 @@ impl LockManager for Locks {
         hold_timeout: Option<Duration>,
     ) -> Result<bool, LockError> {
         let key_holder = KeyHolder::new(key, self.lock_of(key), holder);
+        let acquire_timeout = acquire_timeout.and_then(finite);
+        let hold_timeout = hold_timeout.and_then(finite);
         let started = self.client.engine().now();
         let acquire = || self.acquire_lock(&key_holder, started, acquire_timeout, hold_timeout);
         let acquired = self.with_login(key, acquire_timeout, acquire).await;
