@@ -69,7 +69,8 @@ impl Client {
     ///
     /// The connections of a `kube` client are driven by the runtime that created it. If that
     /// runtime is blocked, renewals are delayed and slots may be lost, although the holder always
-    /// detects the loss. Use [`ClientBuilder::config`] to get dedicated connections instead.
+    /// detects the loss. A [`DrainGuard`](crate::DrainGuard) blocks a single-threaded runtime, so
+    /// await [`Client::close`] there. Use [`ClientBuilder::config`] to get dedicated connections instead.
     /// Enabling `kube`'s own retries (`Config::default_retry`) is safe, but delays responses.
     #[cfg(feature = "cluster")]
     pub fn from_kube(client: kube::Client) -> Result<Self, ConnectError> {

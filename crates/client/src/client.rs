@@ -74,8 +74,11 @@ impl Client {
     ///
     /// Waiting and future acquisitions fail with
     /// [`AcquireError::Closed`](crate::AcquireError::Closed). This method then waits, for at most
-    /// `within`, until all guards have been dropped and their releases acknowledged. The report
-    /// lists the claims that were left to expire.
+    /// `within`, until all guards have been dropped and their releases acknowledged.
+    ///
+    /// A guard that is still alive then reports a loss, but is not released, because its work may be
+    /// running. Its slots stay held until the claim expires. A warning names them, and the report
+    /// lists their claims. So drop your own guards first, or use [`Client::end`].
     pub async fn close(self, within: Duration) -> DrainReport {
         self.reuse_cache.drain(within).await
     }
@@ -84,7 +87,7 @@ impl Client {
     /// report a loss.
     ///
     /// Use this before exiting a process that will not drop its guards, such as a guard stored in a
-    /// static.
+    /// static. Stop the work first: others can acquire the slots immediately.
     pub async fn end(self, within: Duration) -> DrainReport {
         self.engine().release_all();
         self.reuse_cache.drain(within).await

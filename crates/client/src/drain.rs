@@ -11,6 +11,10 @@ use crate::reuse::ReuseCache;
 ///
 /// Created by [`Client::drain_guard`]. Declare it first in `main` so that it is dropped last.
 ///
+/// It waits for the releases of dropped [`Slots`](crate::Slots), and never releases those that are
+/// still alive, because their work may be running. A runtime drops its tasks only after `main` has
+/// returned, so stop and await the tasks that hold slots first.
+///
 /// # Examples
 ///
 /// ```
@@ -31,6 +35,9 @@ impl Client {
     ///
     /// The drop blocks for at most `within`. Pass `None` to use
     /// [`ClientBuilder::drain_within`](crate::ClientBuilder::drain_within).
+    ///
+    /// If the client uses your `kube::Client` on a single-threaded runtime, the drop blocks that
+    /// client's connections, and no release is sent. Await [`Client::close`] instead.
     ///
     /// # Examples
     ///
@@ -54,9 +61,10 @@ impl DrainGuard {
 impl Drop for DrainGuard {
     fn drop(&mut self) {
         let report = self.cache.drain_blocking(self.within);
-        if !report.is_clean() {
+        // The drain has already warned about live guards.
+        if !report.unreleased.is_empty() {
             tracing::warn!(
-                target: "sluice::client", held = ?report.held, unreleased = ?report.unreleased,
+                target: "sluice::client", unreleased = ?report.unreleased,
                 "some claims were not released at shutdown; leaving them to expire"
             );
         }

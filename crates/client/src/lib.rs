@@ -34,9 +34,12 @@
 //!
 //! # Shutdown
 //!
-//! Call [`Client::drain_guard`] at the start of `main` to release all claims on a normal exit.
-//! `process::exit`, `abort`, `panic = "abort"` and fatal signals run no destructors, so in those
-//! cases the claims are left to expire with their leases.
+//! Call [`Client::drain_guard`] at the start of `main`, so that the process waits for the releases of
+//! dropped guards. A guard that is still alive, as in a background task, stays held until its claim
+//! expires, so stop and await such tasks before `main` returns.
+//!
+//! `process::exit`, `abort`, `panic = "abort"` and fatal signals run no destructors. Call
+//! [`Client::end`] before `process::exit`; in the other cases the claims are left to expire.
 
 // Layers, from the top. Each module depends only on the layers below it (enforced by
 // `tests/it/architecture.rs`), and code belongs in the lowest layer that has everything it needs.

@@ -1,12 +1,12 @@
 //! Graceful shutdown: rejects new acquisitions and gives those in progress a limited time to
 //! finish. Tested by `tests/sdk_shared/lifecycle.rs` and `tests/it/sdk/shutdown.rs`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use super::{Engine, name_lock};
-use crate::data::{LeaseState, Loss};
+use crate::data::{LeaseState, Loss, Token};
 use crate::hold::{HolderState, Intent};
 
 /// How long to wait for tasks that detach from their claims, which requires no request.
@@ -173,6 +173,7 @@ fn detach_remaining(
     tasks: BTreeMap<u64, Arc<HolderState>>,
     report: &mut DrainReport,
 ) -> Vec<(u64, String)> {
+    let mut held_keys = BTreeSet::new();
     let mut left = Vec::new();
     let mut leave = |task, hold: &HolderState| left.push((task, hold.name().to_owned()));
     for (task, hold) in tasks {
@@ -188,6 +189,7 @@ fn detach_remaining(
             leave(task, &hold);
         } else if hold.intent() == Intent::Keep && state.is_some() {
             report.held.push(hold.name().to_owned());
+            held_keys.extend(hold.tokens().iter().map(describe));
             engine.mark_untouchable(&hold.uid());
             hold.lose(Loss::Closed);
             hold.set_intent(Intent::Detach);
@@ -197,5 +199,19 @@ fn detach_remaining(
         }
     }
 
+    if !report.held.is_empty() {
+        let held = Vec::from_iter(held_keys).join(", ");
+        tracing::warn!(
+            target: "sluice::client", held, claims = ?report.held,
+            "slots are still in use at shutdown, and stay held until their claims expire; release them before \
+             closing the client"
+        );
+    }
     left
+}
+
+/// Formats the limit or lock of a token, as in `lock leader`.
+fn describe(token: &Token) -> String {
+    let kind = if token.lock { "lock" } else { "limit" };
+    format!("{kind} {}", token.key)
 }

@@ -7,6 +7,7 @@ mod controller;
 mod no_controller;
 mod renewals;
 mod scenario;
+mod shutdown;
 mod timeouts;
 
 use std::sync::Arc;
