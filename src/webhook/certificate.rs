@@ -8,9 +8,10 @@ use std::time::Duration;
 
 use k8s_openapi::jiff::Timestamp;
 use rcgen::{CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, KeyPair};
-use tokio_rustls::rustls::crypto::ring;
 use tokio_rustls::rustls::pki_types::PrivatePkcs8KeyDer;
 use tokio_rustls::rustls::{self, ServerConfig};
+
+use crate::client::crypto_provider;
 
 /// Certificate lifetime. Renewal happens well before expiry.
 const LIFETIME: Duration = Duration::from_secs(3 * 24 * 3_600);
@@ -59,9 +60,7 @@ impl Certificate {
         let key = KeyPair::generate()?;
         let certificate = params.self_signed(&key)?;
         let der = PrivatePkcs8KeyDer::from(key.serialize_der());
-        #[allow(deprecated, reason = "ring lacks only post-quantum key exchange")]
-        let provider = Arc::new(ring::default_provider());
-        let server = ServerConfig::builder_with_provider(provider)
+        let server = ServerConfig::builder_with_provider(crypto_provider())
             .with_safe_default_protocol_versions()?
             .with_no_client_auth()
             .with_single_cert(vec![certificate.der().clone()], der.into())?;

@@ -3,6 +3,8 @@
 //! `sluice` and kubectl must accept the same files and resolve the same server, user and namespace.
 //! Unit tests cover the cases in which kubectl falls back to its default server.
 
+mod tls;
+
 use std::process::{Command, Stdio};
 
 use k8s_openapi::ByteString;

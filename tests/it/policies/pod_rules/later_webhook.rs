@@ -16,8 +16,8 @@ use sluice_testenv::ControlPlane;
 use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 use tokio_rustls::TlsAcceptor;
+use tokio_rustls::rustls::ServerConfig;
 use tokio_rustls::rustls::pki_types::PrivatePkcs8KeyDer;
-use tokio_rustls::rustls::{ServerConfig, crypto};
 
 use crate::chart::helm::wait_for;
 use crate::policies::cluster::{annotation, create, create_dry, pod};
@@ -41,9 +41,7 @@ impl LaterWebhook {
     pub(super) async fn start(plane: &ControlPlane) -> Self {
         let identity = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
         let key = PrivatePkcs8KeyDer::from(identity.signing_key.serialize_der());
-        #[allow(deprecated, reason = "ring lacks only post-quantum key exchange")]
-        let provider = Arc::new(crypto::ring::default_provider());
-        let tls = ServerConfig::builder_with_provider(provider)
+        let tls = ServerConfig::builder_with_provider(sluice::client::crypto_provider())
             .with_safe_default_protocol_versions()
             .unwrap()
             .with_no_client_auth()

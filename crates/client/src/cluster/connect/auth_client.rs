@@ -8,7 +8,6 @@
 //! Dead connections are handled here for all callers. Reads and [`Repeatable`] writes are hedged,
 //! and a watch never reuses a connection.
 
-use std::cell::Cell;
 use std::error::Error;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
@@ -17,19 +16,18 @@ use std::time::Duration;
 use futures::TryFutureExt as _;
 use http::header::{AUTHORIZATION, CONNECTION};
 use http::{HeaderValue, Method, Request, Response, StatusCode};
-use kube::client::{Body, ClientBuilder, DynBody};
-use kube::config::AuthInfo;
+use kube::client::{Body, DynBody};
 use kube::{Client, Config};
-use serde_json::json;
 use tokio::runtime::Handle;
 use tokio::time::Instant;
-use tower::layer::layer_fn;
 use tower::util::BoxService;
 use tower::{BoxError, Service as _, ServiceExt as _};
 
+use super::connector::connect;
 use super::credentials::{CachedCredentials, Credentials};
 use super::hedge::{Hedge, Verb};
 use super::static_credentials::{AuthMaterial, Certificate, impersonation};
+use super::tls::Tls;
 use crate::cluster::apiserver::Repeatable;
 use crate::data::locked;
 
@@ -64,10 +62,14 @@ fn root_cause<'a>(mut error: &'a (dyn Error + 'static)) -> &'a dyn Error {
 pub(super) type HttpResponse = Response<Box<DynBody>>;
 
 /// A connection pool for one client certificate.
-type Connections = Arc<tokio::sync::Mutex<BoxService<Request<Body>, HttpResponse, BoxError>>>;
+pub(super) type HttpService = BoxService<Request<Body>, HttpResponse, BoxError>;
+
+/// A connection pool that concurrent requests share.
+type Connections = Arc<tokio::sync::Mutex<HttpService>>;
 
 /// Builds a connection pool.
-pub(super) type Connector = Box<dyn Fn(Config) -> kube::Result<Connections> + Send + Sync>;
+pub(super) type Connector =
+    Box<dyn Fn(&Config, Option<&Certificate>) -> kube::Result<HttpService> + Send + Sync>;
 
 /// The current connection pool and its certificate.
 type Pool = Mutex<Option<(Option<Certificate>, Connections)>>;
@@ -80,7 +82,7 @@ pub(crate) struct AuthClient {
     credentials: Credentials,
     connector: Connector,
     pool: Pool,
-    /// The pool for watches, which close their connections and share only TLS sessions.
+    /// The pool for watches, which close their connections and share at most TLS sessions.
     watch_pool: Pool,
     hedge: Hedge,
     /// The runtime that clients are bound to.
@@ -109,14 +111,17 @@ impl AuthClient {
         response_timeout: Option<Duration>,
     ) -> kube::Result<Arc<Self>> {
         let material = credentials.last().map(|it| it.material.clone());
-        let mut auth = Self::new(config, credentials, Box::new(connect));
+        let tls = Tls::new(&config)?;
+        let connector: Connector = Box::new(move |config, certificate| {
+            connect(config, &tls.with_certificate(certificate)?)
+        });
+        let mut auth = Self::new(config, credentials, connector);
         auth.response_timeout = response_timeout;
         auth.connections(&auth.pool, &material.unwrap_or_default())?;
         Ok(Arc::new(auth))
     }
 
     pub(super) fn new(mut config: Config, credentials: Credentials, connector: Connector) -> Self {
-        config.default_retry = false;
         if config.auth_info.auth_provider.is_none() {
             config.auth_info = impersonation(config.auth_info);
         }
@@ -281,14 +286,8 @@ impl AuthClient {
     }
 
     fn new_connections(&self, material: &AuthMaterial) -> kube::Result<Connections> {
-        let mut config = self.config.clone();
-        if let Some(Certificate { certificate, key }) = &material.certificate {
-            let user = json!({"client-certificate-data": certificate, "client-key-data": key});
-            let user: AuthInfo = serde_json::from_value(user).map_err(kube::Error::SerdeError)?;
-            config.auth_info.client_certificate_data = user.client_certificate_data;
-            config.auth_info.client_key_data = user.client_key_data;
-        }
-        (self.connector)(config)
+        let connections = (self.connector)(&self.config, material.certificate.as_ref())?;
+        Ok(Arc::new(tokio::sync::Mutex::new(connections)))
     }
 }
 
@@ -317,18 +316,6 @@ impl std::fmt::Debug for AuthClient {
             .field("server", &self.config.cluster_url)
             .finish_non_exhaustive()
     }
-}
-
-/// Builds kube's connection stack without its request buffer, which the outer client already
-/// provides.
-fn connect(config: Config) -> kube::Result<Connections> {
-    let built = Cell::new(None);
-    let keep = layer_fn(|connections| built.set(Some(connections)));
-    ClientBuilder::try_from(config)?.with_layer(&keep);
-
-    let none = || kube::Error::Service("kube did not build a connection pool".into());
-    let connections = built.take().ok_or_else(none)?;
-    Ok(Arc::new(tokio::sync::Mutex::new(connections)))
 }
 
 async fn send(connections: &Connections, request: Request<Body>) -> Result<HttpResponse, BoxError> {

@@ -3,15 +3,17 @@
 //! - `kubeconfig`, `client_config`: select the server and the user;
 //! - `credentials`, `static_credentials`, `exec_plugin`: obtain and refresh credentials;
 //! - `auth_client`: authenticates each request;
+//! - `connector`, `tls`, `verifier`: open connections;
 //! - `hedge`: repeats a request that has no response on a new connection;
 //! - `object_check`: rejects a proxy's JSON response for the CLI, which uses untyped objects.
 //!
-//! kube's default retry layer repeats every method on 429, 503 and 504, so it is disabled. A write
+//! kube's default retry layer repeats every method on 429, 503 and 504, so it is not used. A write
 //! may have been applied even though its response was lost, and only the caller knows whether it is
 //! safe to repeat.
 
 mod auth_client;
 mod client_config;
+mod connector;
 mod credentials;
 mod exec_plugin;
 mod hedge;
@@ -22,6 +24,8 @@ pub(crate) mod scripted;
 mod static_credentials;
 #[cfg(test)]
 mod tests;
+mod tls;
+mod verifier;
 mod yaml_nesting;
 
 use std::io;
@@ -40,6 +44,7 @@ use crate::data::{ConnectError, CredentialsError, login_timed_out, login_timeout
 pub(crate) use auth_client::AuthClient;
 use auth_client::HttpResponse;
 pub(crate) use credentials::{BeforeRenewal, CachedCredentials, Credentials};
+pub use tls::crypto_provider;
 pub use yaml_nesting::check_yaml_nesting;
 
 /// Loads the client configuration as kubectl does: from the kubeconfig if there is one, otherwise

@@ -16,6 +16,7 @@ use serde_json::json;
 use tower::BoxError;
 use tower::util::BoxService;
 
+use super::auth_client::Connector;
 use super::credentials::{Credentials, Source};
 use super::exec_plugin::{Plugin, PluginCredentials, PluginError};
 use super::{AuthClient, kube_client};
@@ -143,8 +144,8 @@ fn auth_client(network: Client, plugin: Arc<ScriptedPlugin>) -> Arc<AuthClient> 
             Ok(response.map(|body| Box::new(body.map_err(BoxError::from)) as Box<DynBody>))
         }
     });
-    let connector = move |_| Ok(Arc::new(BoxService::new(service.clone()).into()));
+    let connector: Connector = Box::new(move |_, _| Ok(BoxService::new(service.clone())));
     let credentials = Credentials::new(Source::Plugin(plugin));
     let config = Config::new(http::Uri::default());
-    Arc::new(AuthClient::new(config, credentials, Box::new(connector)))
+    Arc::new(AuthClient::new(config, credentials, connector))
 }
