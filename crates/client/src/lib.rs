@@ -103,7 +103,7 @@ pub use cluster::connect::scripted::{ScriptedPlugin, ScriptedRun};
 #[doc(hidden)]
 pub use cluster::connect::{
     check_yaml_nesting, configuration_of, connect_before_login, connect_within, crypto_provider,
-    plugin_of,
+    login_warning, plugin_of,
 };
 #[cfg(feature = "cluster")]
 pub use cluster::connect::{configuration, connect, connect_with};

@@ -19,6 +19,7 @@ use super::kuberc;
 use crate::cli::args::Namespace;
 use crate::cli::command_line::ClusterFlags;
 use crate::cli::error::CliError;
+use crate::cli::output;
 use crate::client::{self, ServerClock};
 use crate::controller::lists::Listable;
 
@@ -119,6 +120,9 @@ impl Connection {
             .push((USER_AGENT, HeaderValue::from_static(AGENT)));
         if let Some(plugin) = client::plugin_of(&config) {
             kuberc::check_plugin(plugin)?;
+        }
+        if let Some(warning) = client::login_warning(&config) {
+            output::print_stderr(format_args!("warning: {warning}"));
         }
         Ok(self.config.get_or_init(|| config).clone())
     }

@@ -52,6 +52,37 @@ async fn acquire_displays_the_plugins_prompt_and_returns_at_the_grant() {
 }
 
 #[tokio::test]
+async fn oidc_auth_provider_gets_one_warning_and_a_plugin_none() {
+    let fixture = Fixture::with_limit("cli-oidc", "gpu", 1).await;
+    let home = home_with_plugin(&fixture, ":");
+    let mut config: Value =
+        serde_yaml::from_slice(&fs::read(fixture.plane().kubeconfig()).unwrap()).unwrap();
+    config["contexts"][0]["context"]["namespace"] = json!(fixture.namespace());
+    // The server authenticates the client certificate, and ignores the token.
+    config["users"][0]["user"]["auth-provider"] =
+        json!({"name": "oidc", "config": {"id-token": "mock"}});
+    fs::write(home.path().join("oidc"), config.to_string()).unwrap();
+
+    for command in [
+        "limits",
+        "run --quiet --slots gpu -- true",
+        "acquire --parent $$ --slots gpu",
+    ] {
+        for (kubeconfig, warnings) in [("oidc", 1), ("config", 0)] {
+            let Output { code, stderr, .. } = shell(
+                &home,
+                &format!(r#"KUBECONFIG={kubeconfig} "$0" {command}; exit"#),
+            );
+            let found = stderr
+                .matches("auth-provider oidc is not refreshed")
+                .count();
+            assert_eq!((code, found), (Some(0), warnings), "{command}: {stderr}");
+        }
+    }
+    fixture.finish().await;
+}
+
+#[tokio::test]
 async fn hung_plugin_does_not_outlive_a_command_that_proceeds() {
     let fixture = Fixture::builder("cli-hung").controllers(0).start().await;
     let home = home_with_plugin(&fixture, "echo run >>runs; exec sleep 300");

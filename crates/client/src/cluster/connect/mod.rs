@@ -130,6 +130,18 @@ pub fn plugin_of(config: &Config) -> Option<&str> {
         .as_deref()
 }
 
+/// Returns a warning if this configuration's login stops working when its token expires.
+///
+/// A refresh would have to be saved in the kubeconfig, because it can invalidate kubectl's refresh token.
+#[doc(hidden)]
+pub fn login_warning(config: &Config) -> Option<&'static str> {
+    let provider = config.auth_info.auth_provider.as_ref()?;
+    (provider.name == "oidc").then_some(
+        "the token of the kubeconfig's auth-provider oidc is not refreshed, so requests fail and slots are lost \
+         when it expires; use a credential plugin (exec), such as kubelogin",
+    )
+}
+
 /// Runs the configuration's credential plugin if necessary, on behalf of a caller with this timeout.
 ///
 /// Needs no runtime. No client could use a late result yet, so a timeout or a cancellation kills the plugin.
@@ -174,6 +186,10 @@ pub(crate) fn open(
     response_timeout: Option<Duration>,
 ) -> Result<(Client, ServerClock, Arc<AuthClient>), ConnectError> {
     credentials.read_static()?;
+    if let Some(warning) = login_warning(&config) {
+        tracing::warn!(target: "sluice::client", "{warning}");
+    }
+
     let namespace = config.default_namespace.clone();
     let auth = AuthClient::open(config, credentials, response_timeout)?;
     let (client, clock) = kube_client(&auth, namespace);
