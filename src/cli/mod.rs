@@ -142,6 +142,9 @@ enum Subcommands {
     /// Terminate a script that has lost its slots or its keeper.
     #[command(hide = true, name = acquire::watcher::NAME)]
     Watcher(acquire::watcher::WatcherArgs),
+    /// Discard the output of a credential plugin's background process after `sluice acquire`.
+    #[command(hide = true, name = acquire::stderr_relay::DISCARD)]
+    Discard,
     /// Write the API reference to a file.
     #[command(hide = true)]
     ApiReference(generate::ReferenceArgs),
@@ -207,6 +210,7 @@ fn dispatch(command: Subcommands) -> Result<u8, CliError> {
         Subcommands::Guardian(pipes) => Ok(process::guardian_main::run(&pipes)),
         Subcommands::Witness => Ok(process::witness::run()),
         Subcommands::Watcher(arguments) => Ok(acquire::watcher::run(&arguments)),
+        Subcommands::Discard => Ok(acquire::stderr_relay::discard()),
         command => {
             if matches!(command, Subcommands::Run(_) | Subcommands::Lock(_)) {
                 process::signals::block_forwarded();
@@ -267,7 +271,10 @@ async fn dispatch_async(command: Subcommands) -> Result<u8, CliError> {
         Subcommands::ApiReference(arguments) => generate::reference(&arguments),
         Subcommands::CliReference(arguments) => generate::cli_reference(&arguments, Cli::command()),
         // Already handled by `dispatch`.
-        Subcommands::Guardian(_) | Subcommands::Witness | Subcommands::Watcher(_) => Ok(()),
+        Subcommands::Guardian(_)
+        | Subcommands::Witness
+        | Subcommands::Watcher(_)
+        | Subcommands::Discard => Ok(()),
     };
     result.map(|()| 0)
 }

@@ -10,7 +10,7 @@ pub(in crate::cli) mod owner;
 mod parent;
 mod programs;
 pub(in crate::cli) mod release_notice;
-mod stderr_relay;
+pub(in crate::cli) mod stderr_relay;
 pub(in crate::cli) mod watcher;
 
 use std::collections::BTreeMap;
@@ -277,6 +277,7 @@ impl KeeperProcess {
     fn detach(mut self) -> Result<(), CliError> {
         let input = self.child.stdin.as_mut();
         let written = input.map(|it| it.write_all(b"keep\n").and_then(|()| it.flush()));
+        self.stderr.close();
         match written {
             Some(Ok(())) => Ok(()),
             _ => {
@@ -293,6 +294,7 @@ impl KeeperProcess {
         while matches!(self.child.try_wait(), Ok(None)) {
             tokio::time::sleep(EXIT_POLL_INTERVAL).await;
         }
+        self.stderr.close();
     }
 }
 

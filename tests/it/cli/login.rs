@@ -52,6 +52,26 @@ async fn acquire_displays_the_plugins_prompt_and_returns_at_the_grant() {
 }
 
 #[tokio::test]
+async fn plugins_background_process_can_print_after_acquire() {
+    let fixture = Fixture::with_limit("cli-tunnel", "gpu", 1).await;
+    // More than a pipe holds, and only after the keeper has exited.
+    let plugin = "(timeout 100 sh -c 'until [ -e freed ]; do sleep 0.1; done'
+        head -c 200000 /dev/zero >&2 && touch survived) >/dev/null &";
+    let script = r#"KEY=$1 bash -c '"$0" acquire --parent $$ --slots $KEY; exit' "$0"
+        KUBECONFIG=$2 "$0" run --namespace "$3" --slots gpu --timeout 50s -- touch freed &&
+        timeout 50 sh -c 'until [ -e survived ]; do sleep 0.1; done'"#;
+
+    for key in ["gpu", "missing"] {
+        let home = home_with_plugin(&fixture, &format!("{plugin} :"));
+        let admin = fixture.plane().kubeconfig();
+        let arguments = format!("set -- {key} '{}' {}", admin.display(), fixture.namespace());
+        let output = shell(&home, &format!("{arguments}; {script}"));
+        assert_eq!(output.code, Some(0), "{key}: {}", output.stderr);
+    }
+    fixture.finish().await;
+}
+
+#[tokio::test]
 async fn oidc_auth_provider_gets_one_warning_and_a_plugin_none() {
     let fixture = Fixture::with_limit("cli-oidc", "gpu", 1).await;
     let home = home_with_plugin(&fixture, ":");
