@@ -121,6 +121,7 @@ pub use data::{
 };
 #[cfg(feature = "cluster")]
 pub use data::{CredentialsError, KubeconfigError};
+pub use data::{Found, HeldBy, LimitStatus, Wanted};
 pub use deprecated::*;
 pub use drain::DrainGuard;
 #[doc(hidden)]

@@ -5,7 +5,7 @@
 //! runtime but its own. Waiting on the I/O thread itself would deadlock, and is reported as an
 //! error. `tests/sdk_shared/blocking.rs` tests this inside and outside of runtimes.
 
-use crate::data::{Loss, WouldDeadlock};
+use crate::data::{LimitStatus, Loss, WouldDeadlock};
 use crate::engine::{DrainReport, is_io_thread};
 
 /// An extension trait for blocking on the SDK's futures from synchronous code.
@@ -91,29 +91,24 @@ impl<T, E: From<WouldDeadlock>> Outcome for Result<T, E> {
     }
 }
 
-impl Outcome for DrainReport {
-    type Waited = Result<Self, WouldDeadlock>;
+/// Implements [`Outcome`] for outputs that have no error of their own.
+macro_rules! infallible_outcomes {
+    ($($output:ty),*) => {$(
+        impl Outcome for $output {
+            type Waited = Result<Self, WouldDeadlock>;
 
-    fn waited(self) -> Self::Waited {
-        Ok(self)
-    }
+            fn waited(self) -> Self::Waited {
+                Ok(self)
+            }
 
-    fn refused(error: WouldDeadlock) -> Self::Waited {
-        Err(error)
-    }
+            fn refused(error: WouldDeadlock) -> Self::Waited {
+                Err(error)
+            }
+        }
+    )*};
 }
 
-impl Outcome for Loss {
-    type Waited = Result<Self, WouldDeadlock>;
-
-    fn waited(self) -> Self::Waited {
-        Ok(self)
-    }
-
-    fn refused(error: WouldDeadlock) -> Self::Waited {
-        Err(error)
-    }
-}
+infallible_outcomes!(DrainReport, Loss, Vec<LimitStatus>, ());
 
 #[cfg(test)]
 mod tests {

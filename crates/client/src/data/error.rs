@@ -252,6 +252,12 @@ impl From<ReleaseError> for io::Error {
     }
 }
 
+impl From<Loss> for io::Error {
+    fn from(loss: Loss) -> Self {
+        Self::other(loss)
+    }
+}
+
 /// An error from running a body while holding slots.
 ///
 /// ```
@@ -274,7 +280,10 @@ pub enum RunError<E> {
     #[error("cancelled: {0}")]
     Lost(Loss),
     /// The body returned an error.
-    #[error("{0}")]
+    ///
+    /// The message includes the causes of an `anyhow` or `eyre` error. `source` cannot return the
+    /// error, which may have any type, so match on this variant to downcast it or to walk its causes.
+    #[error("{0:#}")]
     Body(E),
 }
 
@@ -310,6 +319,24 @@ pub(crate) fn seconds(duration: Duration) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn body_error_is_displayed_with_its_causes() {
+        /// Like `anyhow::Error`, this prints its causes only in the alternate form.
+        struct Context;
+
+        impl std::fmt::Display for Context {
+            fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                f.write_str(if f.alternate() {
+                    "context: cause"
+                } else {
+                    "context"
+                })
+            }
+        }
+
+        assert_eq!(RunError::Body(Context).to_string(), "context: cause");
+    }
 
     #[test]
     fn errors_name_the_request_and_become_io_errors() {

@@ -97,6 +97,12 @@ impl Keys for String {
     }
 }
 
+impl Keys for &String {
+    fn keys(self) -> Vec<String> {
+        vec![self.clone()]
+    }
+}
+
 impl<T: AsRef<str>, const N: usize> Keys for [T; N] {
     fn keys(self) -> Vec<String> {
         self.iter().map(|key| key.as_ref().to_owned()).collect()

@@ -5,6 +5,15 @@ use sluice_api::Decay;
 use super::AcquireError;
 
 /// A limit or lock that a request refers to.
+///
+/// ```
+/// # use sluice::client::{Client, Wait as _};
+/// # let client = Client::embedded([("matlab", 2)])?;
+/// let request = client.concurrency("db").if_missing(sluice::api::claim::ClaimIfMissing::Ignore);
+/// let missing: Vec<sluice::client::Wanted> = request.acquire().wait()?.missing();
+/// assert_eq!(missing[0].key, "db");
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Wanted {
     /// True for a lock, false for a limit.
@@ -14,6 +23,15 @@ pub struct Wanted {
 }
 
 /// An informational snapshot of a limit or lock.
+///
+/// ```
+/// # use sluice::client::{Client, Wait as _};
+/// # let client = Client::embedded([("matlab", 2)])?;
+/// let key = String::from("matlab");
+/// let statuses: Vec<sluice::client::LimitStatus> = client.look(&key).wait()?;
+/// assert_eq!(statuses[0].key(), key);
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LimitStatus {
     /// The kind and key, such as `limit matlab`.
@@ -50,6 +68,14 @@ pub struct Lookup {
 }
 
 /// The observed state of a limit or lock.
+///
+/// ```
+/// # use sluice::client::{Client, Wait as _};
+/// # let client = Client::embedded([("matlab", 2)])?;
+/// let found: Option<sluice::client::Found> = client.look("matlab").wait()?.remove(0).found;
+/// assert_eq!(found.and_then(|found| found.slots), Some(2));
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Found {
     /// Total number of slots; `None` for a lock.
@@ -73,6 +99,16 @@ pub struct Found {
 }
 
 /// A holder, displayed as `claim build-7 (nightly run on host-a)`.
+///
+/// ```
+/// # use sluice::client::{Client, Wait as _};
+/// # let client = Client::embedded([("matlab", 2)])?;
+/// let slots = client.concurrency("matlab").holder("run 7").acquire().wait()?;
+/// let found = client.look("matlab").wait()?.remove(0).found.unwrap_or_default();
+/// let held_by: &sluice::client::HeldBy = &found.holders[0];
+/// assert_eq!(held_by.holder, "run 7");
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct HeldBy {
     /// The kind and name, such as `claim build-7` or `pod other/train-x2k`.
