@@ -14,6 +14,8 @@ use http::{Method, Request, Response};
 use http_body_util::StreamBody;
 use hyper::body::{Bytes, Frame};
 use kube::client::{AuthError, Body};
+use serde_json::Value;
+use sluice::api::names;
 use sluice_client::{Client, ClientBuilder, ScriptedPlugin};
 use sluice_sim::server::{ApiRequest, Writer};
 use tokio::runtime::Handle;
@@ -152,7 +154,9 @@ impl Connection {
 
     async fn send(self: Arc<Self>, request: Request<Body>) -> Result<Response<Chunks>, BoxError> {
         let (head, body) = request.into_parts();
-        let request = Arc::new(ApiRequest::parse(&head, &body.collect_bytes().await?));
+        let body = body.collect_bytes().await?;
+        assert_session_is_labelled(&body);
+        let request = Arc::new(ApiRequest::parse(&head, &body));
         let is_create = request.method == Method::POST && request.plural == "slotclaims";
         let sent = self.cluster.elapsed();
 
@@ -278,6 +282,19 @@ impl Connection {
             .take_until(sleep(Duration::from_secs(seconds)))
             .then(deliver)
             .boxed()
+    }
+}
+
+/// Checks that a write of a claim's session also sets the label by which that session watches its claims.
+/// Polling would hide a wrong label.
+fn assert_session_is_labelled(body: &[u8]) {
+    let claim: Value = serde_json::from_slice(body).unwrap_or_default();
+    if let Some(session) = claim.pointer("/spec/session") {
+        assert_eq!(
+            claim["metadata"]["labels"][names::SESSION],
+            *session,
+            "wrong session label"
+        );
     }
 }
 
