@@ -16,7 +16,7 @@ async fn expired_lease_names_the_last_failure() {
     for (failure, cause) in [
         (
             Failure::Replaced(ProxyResponse::Unauthorized),
-            "Unauthorized",
+            "permission denied",
         ),
         (Failure::NotApplied, "connection reset"),
     ] {
