@@ -36,7 +36,7 @@ impl Pki {
             KeyUsagePurpose::DigitalSignature,
         ];
         params.distinguished_name = name("sluice-testenv-ca", None);
-        let key = KeyPair::generate()?;
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
         let certificate = params.self_signed(&key)?;
         let pki = Self {
             issuer: Issuer::new(params, key),
@@ -44,7 +44,7 @@ impl Pki {
         };
 
         let serving = pki.serving()?;
-        let service_account = KeyPair::generate()?;
+        let service_account = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
         for (file, content) in [
             ("ca.crt", &pki.ca_certificate),
             ("serving.crt", &serving.certificate),
@@ -80,7 +80,7 @@ impl Pki {
         params.use_authority_key_identifier_extension = true;
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.extended_key_usages = vec![purpose];
-        let key = KeyPair::generate()?;
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
         let certificate = params.signed_by(&key, &self.issuer)?;
         Ok(Identity {
             certificate: certificate.pem(),

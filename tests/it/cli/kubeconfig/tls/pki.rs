@@ -36,14 +36,14 @@ pub(super) fn valid(from: i32, until: i32, mut params: CertificateParams) -> Cer
 
 impl Identity {
     pub(super) fn self_signed(params: CertificateParams) -> Self {
-        let key = KeyPair::generate().unwrap();
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
         let der = params.self_signed(&key).unwrap().der().to_vec();
         Self { der, key }
     }
 
     /// Issues a certificate. `self` must have been created from [`authority`].
     pub(super) fn issue(&self, params: CertificateParams) -> Self {
-        let key = KeyPair::generate().unwrap();
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
         let issuer = Issuer::new(authority("issuer"), &self.key);
         let der = params.signed_by(&key, &issuer).unwrap().der().to_vec();
         Self { der, key }
@@ -51,7 +51,7 @@ impl Identity {
 
     /// Creates an X.509 version 1 certificate, which rcgen cannot: it has no version field and no extensions.
     pub(super) fn version_1() -> Self {
-        let key = KeyPair::generate().unwrap();
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
         let sequence = |parts: &[&[u8]]| der(0x30, &parts.concat());
         let ecdsa_with_sha256 = sequence(&[&der(0x06, b"\x2a\x86\x48\xce\x3d\x04\x03\x02")]);
         let common_name = sequence(&[&der(0x06, b"\x55\x04\x03"), &der(0x0c, b"admin")]);
@@ -77,7 +77,7 @@ impl Identity {
     pub(super) fn with_wrong_key(&self) -> Self {
         Self {
             der: self.der.clone(),
-            key: KeyPair::generate().unwrap(),
+            key: KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap(),
         }
     }
 
