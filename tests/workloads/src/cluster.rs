@@ -48,6 +48,8 @@ struct State {
     busy_until: Instant,
     /// The additional time before each write is applied, as with a slow admission webhook.
     write_delay: Duration,
+    /// The time that each list of the controller takes.
+    list_delay: Duration,
     impairment: Impairment,
     /// The number of sweeps and pod lists.
     pod_lists: usize,
@@ -85,6 +87,7 @@ impl Cluster {
                 rng: Rng::new(workload.seed),
                 busy_until: started,
                 write_delay: Duration::ZERO,
+                list_delay: Duration::ZERO,
                 impairment: Impairment::None,
                 pod_lists: 0,
                 had_doubtful_create: false,
@@ -148,8 +151,14 @@ impl Cluster {
         state.impairment == impairment && state.rng.one_in(count)
     }
 
-    pub(crate) fn set_write_delay(&self, delay: Duration) {
+    /// Sets the time that each write takes from now on.
+    pub fn set_write_delay(&self, delay: Duration) {
         self.state().write_delay = delay;
+    }
+
+    /// Sets the time that each list of the controller takes from now on.
+    pub fn set_list_delay(&self, delay: Duration) {
+        self.state().list_delay = delay;
     }
 
     pub(crate) fn record_doubtful_create(&self) {
@@ -326,6 +335,10 @@ impl Connection for Cluster {
         }
         if matches!(call, Call::Page(_) | Call::List(Kind::Pod, _)) {
             self.state().pod_lists += 1;
+            let delay = self.state().list_delay;
+            if !delay.is_zero() {
+                sleep(delay).await;
+            }
         }
         self.request(call.is_write(), move |server| server.serve(0, &call))
             .await

@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures::FutureExt as _;
+use sluice_core::Reason;
 use tokio::sync::watch;
 use tokio::time::Instant;
 use tracing::{info, warn};
@@ -61,6 +62,8 @@ pub(crate) struct Caller {
     hooks: Hooks,
     /// The error of the latest request, if it may have hidden the controller's decision.
     last_error: Option<StoreError>,
+    /// Whether the controller last reported a recount, which is no evidence that the slots are in use.
+    was_recounting: bool,
     has_checked_controller: bool,
     has_expired_in_process: bool,
     closing: watch::Receiver<bool>,
@@ -86,6 +89,7 @@ impl Caller {
             spent: attempt.spent,
             hooks: attempt.hooks,
             last_error: None,
+            was_recounting: false,
             has_checked_controller: false,
             has_expired_in_process: false,
             closing: engine.closing(),
@@ -150,6 +154,13 @@ impl Caller {
     pub(super) fn mark_blocked(&mut self) {
         self.deadline.on_blocked();
         self.on_controller_response();
+    }
+
+    /// Records the reason in the claim's status, which is empty until the controller reports one.
+    pub(super) fn record_reason(&mut self, reason: &str) {
+        if !reason.is_empty() {
+            self.was_recounting = Reason::parse(reason) == Reason::LimitNotCounted;
+        }
     }
 
     /// Records that repeated requests got no response, so that the timeout can expire.
@@ -396,9 +407,14 @@ impl Caller {
         };
         let diagnosis = diagnose(&self.engine, &self.hold, &self.plan, self.waited(), probe);
         let explanation = self.hooks.explanation.clone();
+        let was_recounting = self.was_recounting;
         self.fail_after_diagnosis(async move {
             match diagnosis.await {
                 Ok((_, obstacles)) if obstacles.is_recounting => unfinished_recount(&request),
+                // The claim could not be read again, or has just been granted.
+                Ok((_, obstacles)) if was_recounting && !obstacles.is_reported => {
+                    unfinished_recount(&request)
+                }
                 Ok((mut detail, mut obstacles)) => {
                     obstacles.is_undecided = evidence == Evidence::None && !obstacles.is_reported;
                     if obstacles.is_undecided && !obstacles.is_controller_absent {

@@ -202,6 +202,8 @@ impl Task {
                 let actions = self.lifecycle.handle(event, lease, &cx);
                 (actions, self.lifecycle.next_wakeup(lease.as_ref(), &cx))
             });
+            self.caller
+                .record_reason(&self.lifecycle.claim().status.reason);
             for action in actions {
                 match action {
                     Action::Send(StoreCall::Release(at, last)) if self.must_retain_name() => {

@@ -4,6 +4,7 @@
 
 mod cancellation;
 mod controller;
+mod free_lock;
 mod no_controller;
 mod renewals;
 mod scenario;
