@@ -87,7 +87,7 @@ fn table() -> Vec<(&'static str, Setup, Option<&'static str>)> {
         ("a wrong tls-server-name", with(api_name(), base.clone()), Some("not valid for name")),
         ("an HTTP proxy", proxy("http://me:p%40ss@"), None),
         ("an HTTPS proxy", proxy("https://me:p%40ss@"), None),
-        ("a wrong password for the proxy", proxy("http://me:wrong@"), Some("proxy authentication required")),
+        ("a wrong password for the proxy", proxy("http://me:wrong@"), Some("proxy authorization required")),
         ("a SOCKS proxy", proxy("socks5://"), None),
         ("a handshake that stalls", server(Behaviour::StallsHandshake), Some("deadline has elapsed")),
         ("a response that stalls", server(Behaviour::StallsResponse), Some("timed out")),
