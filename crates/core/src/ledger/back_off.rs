@@ -20,7 +20,7 @@ impl Ledger {
             // The holders include the allotments, which are recalled.
             let holders = self.context.limits.get(key).into_iter();
             let holders = holders.flat_map(|limit| limit.holders().cloned());
-            self.work_queue.requests(holders);
+            self.work_queue.enqueue_requests(holders);
         }
         self.context.back_offs.insert(uid, back_off);
     }
@@ -38,7 +38,7 @@ impl Ledger {
             {
                 limit.request_fill();
             }
-            self.work_queue.limit(key);
+            self.work_queue.enqueue_limit(key);
         }
     }
 }

@@ -72,12 +72,13 @@ impl Ledger {
         let reason = message.reason();
         let mut note = message.note();
         note.truncate(note.floor_char_boundary(NOTE_BYTES_MAX));
-        self.work_queue.effect(Effect::Event(Box::new(Event {
-            about,
-            warning,
-            reason,
-            note,
-        })));
+        self.work_queue
+            .enqueue_effect(Effect::Event(Box::new(Event {
+                about,
+                warning,
+                reason,
+                note,
+            })));
         true
     }
 
@@ -109,7 +110,7 @@ impl Ledger {
     pub(super) fn schedule_wait_event(&mut self, uid: &Uid) {
         if self.options.events {
             let at = self.context.now.tick.after(WAIT_EVENT_DELAY);
-            self.work_queue.wake(at, Timer::WaitEvent(uid.clone()));
+            self.work_queue.set_timer(at, Timer::WaitEvent(uid.clone()));
         }
     }
 
@@ -132,7 +133,7 @@ impl Ledger {
         let waiting = u64::try_from(self.requests.len()).unwrap_or(u64::MAX);
         let interval = Span::seconds(waiting / WAIT_CHECKS_PER_SECOND).max(RECHECK_EVERY);
         self.work_queue
-            .wake(now.after(interval), Timer::WaitEvent(uid.clone()));
+            .set_timer(now.after(interval), Timer::WaitEvent(uid.clone()));
         let state = request.queue_state();
         let Some(cause) = self.context.wait_cause(state) else {
             return;
@@ -206,7 +207,7 @@ impl Ledger {
         let count = self.event_recorder.suppressed.entry(key).or_default();
         if *count == 0 {
             let at = self.context.now.tick.after(EVENT_SUMMARY_EVERY);
-            self.work_queue.wake(at, Timer::Summary);
+            self.work_queue.set_timer(at, Timer::Summary);
         }
         *count = count.saturating_add(1);
     }
@@ -226,7 +227,7 @@ impl Ledger {
                 self.event_recorder.suppressed.remove(&key);
             } else {
                 let at = self.context.now.tick.after(EVENT_SUMMARY_EVERY);
-                self.work_queue.wake(at, Timer::Summary);
+                self.work_queue.set_timer(at, Timer::Summary);
             }
         }
     }

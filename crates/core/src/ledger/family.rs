@@ -19,10 +19,10 @@ const ORPHAN_IDLE_TIMEOUT: Span = Span::seconds(600);
 impl Ledger {
     /// Enqueues a changed limit. For a worker limit, also enqueues the family, whose status may
     /// change with it.
-    pub(super) fn enqueue_limit(&mut self, key: &LimitKey) {
-        self.work_queue.limit(key);
+    pub(super) fn enqueue_limit_and_family(&mut self, key: &LimitKey) {
+        self.work_queue.enqueue_limit(key);
         if let Some((family, _)) = self.context.limits.parent_family(key) {
-            self.work_queue.write(&family);
+            self.work_queue.enqueue_write(&family);
         }
     }
 
@@ -32,7 +32,7 @@ impl Ledger {
         let now = self.context.now.tick;
         self.context.limits.family(key)?;
         if let Some((totals, expiry)) = self.context.limits.get(key)?.cached_totals(now) {
-            self.work_queue.wake(expiry, Timer::Limit(key.clone()));
+            self.work_queue.set_timer(expiry, Timer::Limit(key.clone()));
             return Some(totals);
         }
 
@@ -117,7 +117,7 @@ impl Ledger {
             let limit = limits.get_or_insert(&worker_key);
             let action = limit.reconcile_worker(desired, is_needed, self.context.now.tick);
             if let ChildAction::Wait(at) = action {
-                self.work_queue.wake(at, Timer::Limit(key.clone()));
+                self.work_queue.set_timer(at, Timer::Limit(key.clone()));
             }
             self.apply_child_action(&worker_key, action);
         }
@@ -179,7 +179,7 @@ impl Ledger {
             if is_idle != was_idle
                 && let Some((family, _)) = self.context.limits.parent_family(key)
             {
-                self.work_queue.write(&family);
+                self.work_queue.enqueue_write(&family);
             }
             self.apply_child_action(key, action);
         }
@@ -189,23 +189,23 @@ impl Ledger {
     pub(super) fn apply_child_action(&mut self, key: &LimitKey, action: ChildAction) {
         match action {
             ChildAction::Nothing => {}
-            ChildAction::Write(write) => self.work_queue.effect(Effect::WriteChild(write)),
+            ChildAction::Write(write) => self.work_queue.enqueue_effect(Effect::WriteChild(write)),
             ChildAction::Revert(write) => {
-                self.work_queue.effect(Effect::WriteChild(write));
+                self.work_queue.enqueue_effect(Effect::WriteChild(write));
                 if let Some((family, _)) = key.parent() {
                     self.emit_for_limit(key, EventMessage::EditReverted(family));
                 }
             }
-            ChildAction::Read => self.work_queue.write(key),
+            ChildAction::Read => self.work_queue.enqueue_write(key),
             ChildAction::ReadFamily => {
                 if let Some((family, _)) = key.parent()
                     && let Some(limit) = self.context.limits.get_mut(&family)
                 {
                     limit.mark_stale(StaleReason::NewerFamily);
-                    self.work_queue.write(&family);
+                    self.work_queue.enqueue_write(&family);
                 }
             }
-            ChildAction::Wait(at) => self.work_queue.wake(at, Timer::Limit(key.clone())),
+            ChildAction::Wait(at) => self.work_queue.set_timer(at, Timer::Limit(key.clone())),
         }
     }
 
@@ -215,7 +215,7 @@ impl Ledger {
             return;
         }
         for key in self.context.limits.update_inheritance(key) {
-            self.enqueue_limit(&key);
+            self.enqueue_limit_and_family(&key);
             self.invalidate_references(&key);
         }
     }

@@ -28,7 +28,7 @@ impl Ledger {
     pub(super) fn record_pod_stall(&mut self, job: &Uid, stall: Option<(Stall, Micros)>) {
         if let Some(request) = self.requests.get_mut(job) {
             request.record_pod_stall(stall);
-            self.work_queue.request(job);
+            self.work_queue.enqueue_request(job);
         }
     }
 

@@ -24,7 +24,7 @@ impl Ledger {
         // Both can end a reservation although no slot was released.
         for holding in &holdings {
             if holding.is_long_running || previous.is_some() {
-                self.work_queue.pass(&holding.limit);
+                self.work_queue.enqueue_pass(&holding.limit);
             }
         }
 

@@ -103,9 +103,9 @@ impl Ledger {
         }
 
         self.emit_quarantines();
-        self.work_queue.requests(all);
+        self.work_queue.enqueue_requests(all);
         for key in self.context.limits.keys() {
-            self.work_queue.limit(key);
+            self.work_queue.enqueue_limit(key);
         }
     }
 
@@ -129,7 +129,7 @@ impl Ledger {
                 limit.validate_epoch(horizon);
             }
             self.observe_epoch(&key);
-            self.work_queue.limit(&key);
+            self.work_queue.enqueue_limit(&key);
             self.enqueue_requests_of(&key);
         }
     }

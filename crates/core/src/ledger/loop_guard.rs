@@ -80,14 +80,15 @@ impl Ledger {
         let until = self.context.now.tick.after(LOOP_GUARD_SUSPENSION);
         let name: Arc<str> = match &object {
             ReconcileKey::Request(uid) => {
-                self.work_queue.wake(until, Timer::Request(uid.clone()));
+                self.work_queue
+                    .set_timer(until, Timer::Request(uid.clone()));
                 self.leave_queue(uid);
                 let view = self.requests.get(uid).map(|request| request.view());
                 let name = view.map(|view| format!("{}/{}", view.namespace, view.name));
                 format!("{} ({uid})", name.unwrap_or_default()).into()
             }
             ReconcileKey::Limit(key) => {
-                self.work_queue.wake(until, Timer::Limit(key.clone()));
+                self.work_queue.set_timer(until, Timer::Limit(key.clone()));
                 if let Some(limit) = self.context.limits.get_mut(key) {
                     limit.set_suspended(true);
                 }
@@ -121,7 +122,7 @@ impl Ledger {
         {
             limit.set_suspended(false);
             self.emit_quarantine(key);
-            self.work_queue.limit(key);
+            self.work_queue.enqueue_limit(key);
             self.enqueue_requests_of(key);
         }
     }

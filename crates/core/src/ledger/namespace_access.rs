@@ -37,7 +37,7 @@ impl Ledger {
                 self.emit_quarantine(&key);
             }
             self.enqueue_requests_of(&key);
-            self.enqueue_limit(&key);
+            self.enqueue_limit_and_family(&key);
         }
     }
 }

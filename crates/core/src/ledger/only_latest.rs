@@ -26,6 +26,6 @@ impl Ledger {
         let key = request.only_latest_key();
         let order = can_supersede.then(|| request.creation_order());
         let others = self.context.only_latest.record(uid, key, order);
-        self.work_queue.requests(others);
+        self.work_queue.enqueue_requests(others);
     }
 }

@@ -107,7 +107,7 @@ impl Ledger {
             let became_recallable = self.context.pooled.record(key, uid, claim);
             if became_recallable {
                 // Other requests may have been waiting since before this claim became recallable.
-                self.work_queue.pass(key);
+                self.work_queue.enqueue_pass(key);
             }
             allowed = allowed.min(self.context.pooled.allowed(key, uid).unwrap_or(allowed));
         }
@@ -186,7 +186,7 @@ impl Ledger {
                 Some(due)
             };
             if let Some(at) = next {
-                self.work_queue.wake(at, Timer::Level(key.clone()));
+                self.work_queue.set_timer(at, Timer::Level(key.clone()));
             }
         }
     }
@@ -209,7 +209,7 @@ impl Ledger {
                 self.context.pooled.allow(key, &uid, allowed, now);
             }
 
-            self.work_queue.request(&uid);
+            self.work_queue.enqueue_request(&uid);
             // The patch may fail.
             let retry = now.after(RECALL_TIMEOUT);
             next = Some(next.map_or(retry, |next| next.min(retry)));
@@ -369,7 +369,7 @@ impl Ledger {
         let uid = match choice {
             RecallChoice::None => return false,
             RecallChoice::NotBefore(at) => {
-                self.work_queue.wake(at, Timer::Level(key.clone()));
+                self.work_queue.set_timer(at, Timer::Level(key.clone()));
                 return false;
             }
             RecallChoice::Claim(uid) => uid,
@@ -384,9 +384,10 @@ impl Ledger {
             self.context.pooled.recall(key, &uid, is_paced, now);
         }
 
-        self.work_queue.request(&uid);
+        self.work_queue.enqueue_request(&uid);
         let deadline = now.after(RECALL_TIMEOUT);
-        self.work_queue.wake(deadline, Timer::Level(key.clone()));
+        self.work_queue
+            .set_timer(deadline, Timer::Level(key.clone()));
         true
     }
 }

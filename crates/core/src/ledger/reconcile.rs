@@ -60,7 +60,7 @@ impl Ledger {
                 PassOutcome::TooManyCopies(uid) => {
                     if let Some(request) = self.requests.get_mut(&uid) {
                         request.fall_back_to_one_copy();
-                        self.work_queue.request(&uid);
+                        self.work_queue.enqueue_request(&uid);
                     }
                 }
                 PassOutcome::Blocked(head) => {
@@ -76,10 +76,10 @@ impl Ledger {
 
         let wakeups = pass.wakeups();
         for (key, at) in wakeups.reservations {
-            self.work_queue.wake(at, Timer::Reservation(key));
+            self.work_queue.set_timer(at, Timer::Reservation(key));
         }
         for (key, at) in wakeups.refills {
-            self.work_queue.wake(at, Timer::Level(key));
+            self.work_queue.set_timer(at, Timer::Level(key));
         }
 
         // A waiting request is counted in the status of only the limit that blocks it, which may
@@ -87,7 +87,7 @@ impl Ledger {
         for id in affected {
             let limit = self.context.blocking_limit(id);
             for key in self.context.queues.set_blocked_on(id, limit) {
-                self.work_queue.write(&key);
+                self.work_queue.enqueue_write(&key);
             }
         }
     }
@@ -99,19 +99,20 @@ impl Ledger {
             return;
         };
         if let Some(at) = limit.no_write_before(now) {
-            self.work_queue.wake(at, Timer::Limit(key.clone()));
+            self.work_queue.set_timer(at, Timer::Limit(key.clone()));
             return;
         }
 
         if limit.start_read() {
-            self.work_queue.effect(Effect::ReadLimit(key.clone()));
+            self.work_queue
+                .enqueue_effect(Effect::ReadLimit(key.clone()));
         }
         if !limit.is_free_to_write() {
             return;
         }
 
         if limit.fill_level(now) {
-            self.work_queue.pass(key);
+            self.work_queue.enqueue_pass(key);
         }
         let is_writable = limit.is_writable();
         self.update_yielding_workers(key);
@@ -143,14 +144,14 @@ impl Ledger {
         };
         if request.mark_tried() {
             let soon = self.context.now.tick.after(Span(1));
-            self.work_queue.wake(soon, Timer::Request(uid.clone()));
+            self.work_queue.set_timer(soon, Timer::Request(uid.clone()));
         }
 
         // Both depend on other holders, whose changes trigger only a pass.
         if request.has_outdated_size(&self.context)
             || request.allotment_denial(&self.context).is_some()
         {
-            self.work_queue.request(uid);
+            self.work_queue.enqueue_request(uid);
         }
         true
     }

@@ -148,7 +148,7 @@ impl Ledger {
                     return Some(WritePurpose::Floor);
                 }
                 ListFreshness::AwaitingWatch(until) => {
-                    self.work_queue.wake(until, Timer::Limit(key.clone()));
+                    self.work_queue.set_timer(until, Timer::Limit(key.clone()));
                     return None;
                 }
                 ListFreshness::Reusable(listed_at) => {
@@ -276,7 +276,8 @@ impl Ledger {
                 limit.set_recount(RecountPhase::Raising(remaining));
             }
             let next_check = self.context.now.tick.after(RECOUNT_POLL_INTERVAL);
-            self.work_queue.wake(next_check, Timer::Limit(key.clone()));
+            self.work_queue
+                .set_timer(next_check, Timer::Limit(key.clone()));
         }
         !must_wait
     }
@@ -336,7 +337,7 @@ impl Ledger {
                 && let Some(blocked) = recounts.blocked.get_mut(namespace)
             {
                 for key in std::iter::from_fn(|| blocked.pop_first()).take(free) {
-                    self.work_queue.write(&key);
+                    self.work_queue.enqueue_write(&key);
                 }
                 if blocked.is_empty() {
                     recounts.blocked.remove(namespace);
@@ -348,7 +349,7 @@ impl Ledger {
         let is_blocked = |key: &LimitKey| blocked.is_some_and(|keys| keys.contains(key));
         let named = request.referenced().iter();
         for key in named.filter(|key| recounts.counting.contains(*key) && !is_blocked(key)) {
-            self.work_queue.write(key);
+            self.work_queue.enqueue_write(key);
         }
     }
 

@@ -53,7 +53,7 @@ impl Ledger {
             let request = self.requests.get_mut(&uid);
             if let Some(effect) = request.and_then(|request| request.begin_read()) {
                 self.reads.in_flight = self.reads.in_flight.saturating_add(1);
-                self.work_queue.effect(effect);
+                self.work_queue.enqueue_effect(effect);
                 started = true;
             }
         }
@@ -84,7 +84,7 @@ impl Ledger {
                 }
             }
             self.charge_memory(&uid);
-            self.work_queue.request(&uid);
+            self.work_queue.enqueue_request(&uid);
             return;
         }
 
@@ -102,7 +102,7 @@ impl Ledger {
         let request = Box::new(Request::new(view, now));
         self.requests.insert(uid.clone(), request);
         self.charge_memory(&uid);
-        self.work_queue.request(&uid);
+        self.work_queue.enqueue_request(&uid);
     }
 
     /// Returns `true` if the request's object has been observed, not just its leases.
@@ -167,7 +167,7 @@ impl Ledger {
         self.observe_request(view);
         if let Some(request) = self.requests.get_mut(&uid) {
             request.on_left_watch(version, self.context.now.tick);
-            self.work_queue.request(&uid);
+            self.work_queue.enqueue_request(&uid);
         }
     }
 
@@ -181,7 +181,7 @@ impl Ledger {
         for (uid, request) in &mut self.requests {
             let missing = is_listed_by(request.view(), kind, scope) && !present.contains(uid);
             if missing && request.on_missing_from_list(self.context.now.tick) {
-                self.work_queue.request(uid);
+                self.work_queue.enqueue_request(uid);
             }
         }
     }
@@ -199,7 +199,7 @@ impl Ledger {
                 && !present.contains(uid)
                 && request.verify_presence(self.context.now.tick)
             {
-                self.work_queue.request(uid);
+                self.work_queue.enqueue_request(uid);
             }
         }
     }
@@ -226,7 +226,7 @@ impl Ledger {
             Found::Present(_) | Found::Absent => request.on_read_not_found(),
             Found::Unknown => request.on_read_failed(now),
         }
-        self.work_queue.request(uid);
+        self.work_queue.enqueue_request(uid);
     }
 
     /// Replaces the cached request with the result of a live read, after a backup was restored.
@@ -263,7 +263,7 @@ impl Ledger {
         self.with_request(uid, |request, context, actions| {
             request.on_patch_response(patch, outcome, context, actions);
         });
-        self.work_queue.request(uid);
+        self.work_queue.enqueue_request(uid);
     }
 
     /// Handles the response to deleting a finished claim.
@@ -271,14 +271,14 @@ impl Ledger {
         self.with_request(uid, |request, context, actions| {
             request.on_delete_response(outcome, context, actions);
         });
-        self.work_queue.request(uid);
+        self.work_queue.enqueue_request(uid);
     }
 
     /// Handles a read of the pod in a claim's `spec.podRef`.
     pub(super) fn on_holder_pod_read(&mut self, uid: &Uid, found: &Found<End>) {
         if let Some(request) = self.requests.get_mut(uid) {
             request.on_holder_pod_read(found, self.context.now.tick);
-            self.work_queue.request(uid);
+            self.work_queue.enqueue_request(uid);
         }
     }
 
@@ -286,7 +286,7 @@ impl Ledger {
     pub(super) fn on_job_pods_read(&mut self, job: &Uid, running: Option<bool>) {
         if let Some(request) = self.requests.get_mut(job) {
             request.on_job_pods_read(running, self.context.now.tick);
-            self.work_queue.request(job);
+            self.work_queue.enqueue_request(job);
         }
     }
 
@@ -296,7 +296,7 @@ impl Ledger {
         }
         for (uid, request) in &mut self.requests {
             if request.on_node_out_of_service(node) {
-                self.work_queue.request(uid);
+                self.work_queue.enqueue_request(uid);
             }
         }
     }

@@ -38,21 +38,22 @@ impl Ledger {
         if !next.dropped.is_empty() {
             // Dropping a lease frees its slots, and a forgotten request cannot trigger a queue pass
             // itself.
-            self.work_queue.pass(key);
+            self.work_queue.enqueue_pass(key);
         }
 
-        self.work_queue.requests(next.dropped);
+        self.work_queue.enqueue_requests(next.dropped);
         if next.needs_pacing {
             let paced_at = self.write_pacer.schedule_cosmetic(self.context.now.tick);
             limit.set_paced_write(paced_at);
-            self.work_queue.wake(paced_at, Timer::Limit(key.clone()));
+            self.work_queue
+                .set_timer(paced_at, Timer::Limit(key.clone()));
         }
         for at in next.wakes {
-            self.work_queue.wake(at, Timer::Limit(key.clone()));
+            self.work_queue.set_timer(at, Timer::Limit(key.clone()));
         }
         if let Some(write) = next.write {
             self.writes = self.writes.saturating_add(1);
-            self.work_queue.effect(Effect::WriteStatus(write));
+            self.work_queue.enqueue_effect(Effect::WriteStatus(write));
         }
     }
 
@@ -61,7 +62,8 @@ impl Ledger {
         let now = self.context.now.server;
         let limit = self.context.limits.get_mut(key);
         if let Some(conditions) = limit.and_then(|limit| limit.conditions_write(now)) {
-            self.work_queue.effect(Effect::DescribeLimit(conditions));
+            self.work_queue
+                .enqueue_effect(Effect::DescribeLimit(conditions));
         }
     }
 }

@@ -23,37 +23,37 @@ pub(crate) struct WorkQueue {
 }
 
 impl WorkQueue {
-    pub(super) fn request(&mut self, uid: &Uid) {
+    pub(super) fn enqueue_request(&mut self, uid: &Uid) {
         if !self.requests.contains(uid) {
             self.requests.insert(uid.clone());
         }
     }
 
-    pub(super) fn requests(&mut self, uids: impl IntoIterator<Item = Uid>) {
+    pub(super) fn enqueue_requests(&mut self, uids: impl IntoIterator<Item = Uid>) {
         self.requests.extend(uids);
     }
 
     /// Enqueues a limit for both a queue pass and a write.
-    pub(super) fn limit(&mut self, key: &LimitKey) {
-        self.pass(key);
-        self.write(key);
+    pub(super) fn enqueue_limit(&mut self, key: &LimitKey) {
+        self.enqueue_pass(key);
+        self.enqueue_write(key);
     }
 
     /// Enqueues a limit for a queue pass, because a request may have become grantable.
-    pub(super) fn pass(&mut self, key: &LimitKey) {
+    pub(super) fn enqueue_pass(&mut self, key: &LimitKey) {
         insert_key(&mut self.passes, key);
     }
 
     /// Enqueues a limit that may need a write or a live read.
-    pub(super) fn write(&mut self, key: &LimitKey) {
+    pub(super) fn enqueue_write(&mut self, key: &LimitKey) {
         insert_key(&mut self.limits, key);
     }
 
-    pub(super) fn wake(&mut self, at: Tick, timer: Timer) {
+    pub(super) fn set_timer(&mut self, at: Tick, timer: Timer) {
         self.timers.set(at, timer);
     }
 
-    pub(super) fn effect(&mut self, effect: Effect) {
+    pub(super) fn enqueue_effect(&mut self, effect: Effect) {
         self.effects.push_back(effect);
     }
 

@@ -152,7 +152,7 @@ impl Ledger {
             // A pass updates the limit that is recorded as blocking each request.
             let workers = self.context.limits.workers(family);
             for (key, _) in workers.filter(|(_, limit)| !limit.exists()) {
-                self.work_queue.pass(key);
+                self.work_queue.enqueue_pass(key);
             }
         }
     }

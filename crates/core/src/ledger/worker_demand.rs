@@ -36,7 +36,7 @@ impl Ledger {
                 && limit.yields() != yields
             {
                 limit.set_yields(yields);
-                self.work_queue.write(key);
+                self.work_queue.enqueue_write(key);
             }
         }
     }
@@ -101,7 +101,7 @@ impl Ledger {
         let shapes = self.context.queues.shapes_for(worker);
         let keys: BTreeSet<LimitKey> = shapes.flat_map(|it| it.demand.keys().cloned()).collect();
         for key in &keys {
-            self.enqueue_limit(key);
+            self.enqueue_limit_and_family(key);
         }
         self.context.limits.remove_if_unused(worker);
     }
@@ -147,7 +147,7 @@ impl Ledger {
                 && limits.get(key).is_none_or(|it| it.lease(holder).is_none())
             {
                 self.uncounted_workers.insert(key.clone());
-                self.work_queue.write(&family);
+                self.work_queue.enqueue_write(&family);
             }
         }
     }
@@ -162,6 +162,6 @@ impl Ledger {
         {
             self.uncounted_workers.remove(key);
         }
-        self.enqueue_limit(key);
+        self.enqueue_limit_and_family(key);
     }
 }

@@ -56,7 +56,7 @@ impl Ledger {
                 continue;
             };
             if let Some(until) = recounts.throttled_until.get(&key) {
-                self.work_queue.wake(*until, Timer::Listing);
+                self.work_queue.set_timer(*until, Timer::Listing);
                 recounts.list_wanted.insert(key);
                 continue;
             }
@@ -73,7 +73,8 @@ impl Ledger {
             if let Some(refresh) = &mut recounts.refresh {
                 refresh.on_list_started(self.requests.keys());
             }
-            self.work_queue.effect(Effect::ListRequests { ticket });
+            self.work_queue
+                .enqueue_effect(Effect::ListRequests { ticket });
         }
         wanted
     }
@@ -132,7 +133,7 @@ impl Ledger {
             if let Some(limit) = self.context.limits.get_mut(&key) {
                 limit.set_recount(RecountPhase::Listed);
             }
-            self.work_queue.write(&key);
+            self.work_queue.enqueue_write(&key);
         }
     }
 
@@ -146,7 +147,8 @@ impl Ledger {
         recounts.list_spent = recounts.list_spent.max(now).after(delay);
         let ahead = recounts.list_spent.since(now).minus(LIST_BURST);
         recounts.list_after = now.after(ahead.min(LIST_DELAY_MAX));
-        self.work_queue.wake(recounts.list_after, Timer::Listing);
+        self.work_queue
+            .set_timer(recounts.list_after, Timer::Listing);
     }
 
     fn retry_list(&mut self, keys: Vec<LimitKey>) {
@@ -154,7 +156,8 @@ impl Ledger {
         recounts.list_failures = recounts.list_failures.saturating_add(1);
         let delay = back_off_after_timeout(recounts.list_failures, "list");
         recounts.list_after = self.context.now.tick.after(delay);
-        self.work_queue.wake(recounts.list_after, Timer::Listing);
+        self.work_queue
+            .set_timer(recounts.list_after, Timer::Listing);
         for key in keys {
             if let Some(limit) = self.context.limits.get_mut(&key) {
                 limit.set_recount(RecountPhase::ListWanted);

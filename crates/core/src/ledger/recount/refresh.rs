@@ -60,7 +60,7 @@ impl Ledger {
         for uid in refresh.unlisted.iter().flatten() {
             let request = self.requests.get_mut(uid);
             if request.is_some_and(|it| it.verify_presence(read_at)) {
-                self.work_queue.request(uid);
+                self.work_queue.enqueue_request(uid);
             }
         }
 

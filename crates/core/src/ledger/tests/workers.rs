@@ -398,7 +398,7 @@ fn response_that_predates_an_observed_deletion_is_ignored() {
             worker
                 .unwrap()
                 .mark_stale(crate::limit::StaleReason::Conflict);
-            harness.controllers[0].ledger.work_queue.write(&key);
+            harness.controllers[0].ledger.work_queue.enqueue_write(&key);
             Command::Tick
         } else {
             edit(&mut harness, "gpu", |spec| spec.capacity = 5);
