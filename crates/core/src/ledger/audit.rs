@@ -80,7 +80,7 @@ fn audit_history(ledger: &Ledger, violations: &mut Vec<Violation>) {
 
     let is_granted = |uid: &Uid| {
         let request = ledger.requests.get(uid);
-        request.is_some_and(|it| it.is_unresolved() || it.phase_kind() == PhaseKind::Held)
+        request.is_some_and(|it| it.is_lease_only() || it.phase_kind() == PhaseKind::Held)
     };
     for (key, limit) in ledger.context.limits.iter() {
         let granted = limit.retained().filter(|(uid, _)| is_granted(uid));

@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use super::Ledger;
 use super::timers::Timer;
 use crate::data::{Effect, LedgerBug, LimitKey, LimitState, Name, Span, Units, Version, sum};
-use crate::limit::{ChildAction, FamilyTotals, Limit, StaleReason, Standing};
+use crate::limit::{FamilyTotals, Limit, StaleReason, Standing, WorkerAction};
 use crate::messages::EventMessage;
 
 /// Idle timeout of a worker limit whose family no longer exists.
@@ -116,10 +116,10 @@ impl Ledger {
             };
             let limit = limits.get_or_insert(&worker_key);
             let action = limit.reconcile_worker(desired, is_needed, self.context.now.tick);
-            if let ChildAction::Wait(at) = action {
+            if let WorkerAction::Wait(at) = action {
                 self.work_queue.set_timer(at, Timer::Limit(key.clone()));
             }
-            self.apply_child_action(&worker_key, action);
+            self.apply_worker_action(&worker_key, action);
         }
         self.evict_idle_workers(key);
         self.emit_unmatched_setting(key);
@@ -181,23 +181,23 @@ impl Ledger {
             {
                 self.work_queue.enqueue_write(&family);
             }
-            self.apply_child_action(key, action);
+            self.apply_worker_action(key, action);
         }
     }
 
     /// Applies the next action of a worker limit.
-    pub(super) fn apply_child_action(&mut self, key: &LimitKey, action: ChildAction) {
+    pub(super) fn apply_worker_action(&mut self, key: &LimitKey, action: WorkerAction) {
         match action {
-            ChildAction::Nothing => {}
-            ChildAction::Write(write) => self.work_queue.enqueue_effect(Effect::WriteChild(write)),
-            ChildAction::Revert(write) => {
+            WorkerAction::Nothing => {}
+            WorkerAction::Write(write) => self.work_queue.enqueue_effect(Effect::WriteChild(write)),
+            WorkerAction::Revert(write) => {
                 self.work_queue.enqueue_effect(Effect::WriteChild(write));
                 if let Some((family, _)) = key.parent() {
                     self.emit_for_limit(key, EventMessage::EditReverted(family));
                 }
             }
-            ChildAction::Read => self.work_queue.enqueue_write(key),
-            ChildAction::ReadFamily => {
+            WorkerAction::Read => self.work_queue.enqueue_write(key),
+            WorkerAction::ReadFamily => {
                 if let Some((family, _)) = key.parent()
                     && let Some(limit) = self.context.limits.get_mut(&family)
                 {
@@ -205,7 +205,7 @@ impl Ledger {
                     self.work_queue.enqueue_write(&family);
                 }
             }
-            ChildAction::Wait(at) => self.work_queue.set_timer(at, Timer::Limit(key.clone())),
+            WorkerAction::Wait(at) => self.work_queue.set_timer(at, Timer::Limit(key.clone())),
         }
     }
 

@@ -107,7 +107,7 @@ impl Ledger {
     /// Returns a request's leases, without grants in progress, pending releases and takes.
     fn granted_leases(&self, uid: &Uid) -> Vec<GrantedLease> {
         let request = self.requests.get(uid);
-        let granted = request.filter(|it| it.is_unresolved() || it.phase_kind() == PhaseKind::Held);
+        let granted = request.filter(|it| it.is_lease_only() || it.phase_kind() == PhaseKind::Held);
         let keys = granted.into_iter().flat_map(|request| request.held());
         let leases = keys.filter_map(|key| {
             let limit = self.context.limits.get(key)?;

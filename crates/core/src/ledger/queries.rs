@@ -243,7 +243,7 @@ impl Ledger {
 
     /// Returns the state of a request, or `None` if it is not tracked.
     pub fn request_state(&self, uid: &Uid) -> Option<RequestState> {
-        let request = self.requests.get(uid).filter(|it| !it.is_unresolved())?;
+        let request = self.requests.get(uid).filter(|it| !it.is_lease_only())?;
         Some(self.state_of(request))
     }
 

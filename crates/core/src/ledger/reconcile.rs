@@ -114,10 +114,10 @@ impl Ledger {
         if limit.fill_level(now) {
             self.work_queue.enqueue_pass(key);
         }
-        let is_writable = limit.is_writable();
+        let can_overwrite_status = limit.can_overwrite_status();
         self.update_yielding_workers(key);
         self.delete_if_idle(key);
-        if is_writable {
+        if can_overwrite_status {
             self.write(key);
         } else {
             self.write_conditions_only(key);
@@ -132,7 +132,7 @@ impl Ledger {
         }
         self.context.pin_bypassed(shape);
         self.with_request(uid, |request, context, actions| {
-            request.acquire(shape, context, actions);
+            request.start_grant(shape, context, actions);
         });
         self.context.charge_rate_shares(shape);
     }

@@ -1,7 +1,18 @@
 //! Handles watch events, live reads and patch responses for pods, claims and Jobs.
 //!
-//! `request/observe.rs` updates the request itself. This module only bounds the number of
-//! concurrent live reads.
+//! The watch delivers almost every version, straight to `observe_request`. The other sources repair
+//! what the watch can miss, and each proves something different:
+//!
+//! | source | when it runs | handlers |
+//! |---|---|---|
+//! | relist | a watch starts or restarts | `on_relist_item`, `on_relist_complete` |
+//! | audit | periodically, beside a healthy watch | `on_relist_item`, `on_audit_complete` |
+//! | recount's list | a new limit counts its running holders | `on_recount_item` |
+//! | sweep | requests may lack the label that the watch selects | `on_sweep_item` |
+//! | live read | one object is in question; only this proves that it is gone | `on_request_read` |
+//!
+//! `request/observe.rs` updates the request itself. This module also bounds the number of concurrent
+//! live reads.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -60,17 +71,18 @@ impl Ledger {
         started
     }
 
+    /// Records a version from any source, and starts tracking the request if it is new.
     pub(super) fn observe_request(&mut self, mut view: Box<RequestView>) {
         let now = self.context.now.tick;
         let uid = view.uid.clone();
         let is_waiting = !view.is_gate_open();
         self.truncate_if_over_quota(&uid, &mut view);
         if let Some(request) = self.requests.get_mut(&uid) {
-            let was_unresolved = request.is_unresolved();
+            let was_lease_only = request.is_lease_only();
             if !request.observe(view, now) {
                 return;
             }
-            if was_unresolved {
+            if was_lease_only {
                 // From now on the pod or claim, not the lease's linger time, determines when the
                 // holder has terminated.
                 for key in request.held() {
@@ -106,13 +118,13 @@ impl Ledger {
     }
 
     /// Returns `true` if the request's object has been observed, not just its leases.
-    fn is_known(&self, uid: &Uid) -> bool {
+    fn is_observed(&self, uid: &Uid) -> bool {
         let request = self.requests.get(uid);
-        request.is_some_and(|request| !request.is_unresolved())
+        request.is_some_and(|request| !request.is_lease_only())
     }
 
-    /// Handles a request from a watch's relist.
-    pub(super) fn on_request_relisted(&mut self, view: Box<RequestView>) {
+    /// Handles a request from a relist or an audit.
+    pub(super) fn on_relist_item(&mut self, view: Box<RequestView>) {
         let now = self.context.now;
         let uid = view.uid.clone();
         let request = self.requests.get_mut(&uid);
@@ -121,7 +133,7 @@ impl Ledger {
                 request.read_soon(context, actions);
             });
         }
-        let is_new = !self.is_known(&uid);
+        let is_new = !self.is_observed(&uid);
         self.observe_request(view);
         if is_new && let Some(request) = self.requests.get_mut(&uid) {
             request.record_prior_wait(now);
@@ -129,9 +141,9 @@ impl Ledger {
     }
 
     /// Handles a request from a recount's consistent list.
-    pub(super) fn on_request_listed(&mut self, view: Box<RequestView>) {
+    pub(super) fn on_recount_item(&mut self, view: Box<RequestView>) {
         let uid = view.uid.clone();
-        let is_new = !self.is_known(&uid);
+        let is_new = !self.is_observed(&uid);
         self.observe_request(view);
         if is_new && let Some(request) = self.requests.get_mut(&uid) {
             request.on_discovered_by_list(self.context.now.tick);
@@ -139,15 +151,15 @@ impl Ledger {
     }
 
     /// Handles an unlabelled request from a sweep. It is polled until it has the label.
-    pub(super) fn on_request_found(&mut self, view: Box<RequestView>) {
+    pub(super) fn on_sweep_item(&mut self, view: Box<RequestView>) {
         let uid = view.uid.clone();
-        if self.is_known(&uid) {
+        if self.is_observed(&uid) {
             return;
         }
 
         self.observe_request(view);
         if let Some(request) = self.requests.get_mut(&uid) {
-            request.verify_presence(self.context.now.tick);
+            request.schedule_presence_read(self.context.now.tick);
         }
     }
 
@@ -186,9 +198,9 @@ impl Ledger {
         }
     }
 
-    /// Handles the end of a relist that ran beside the watch. The watch still covers the requests
-    /// that `present` lacks, so one live read of each is enough.
-    pub(super) fn on_requests_audited(
+    /// Handles the end of an audit. The watch still covers the requests that
+    /// `present` lacks, so one live read of each is enough.
+    pub(super) fn on_audit_complete(
         &mut self,
         kind: HolderKind,
         scope: Option<&Name>,
@@ -197,7 +209,7 @@ impl Ledger {
         for (uid, request) in &mut self.requests {
             if is_listed_by(request.view(), kind, scope)
                 && !present.contains(uid)
-                && request.verify_presence(self.context.now.tick)
+                && request.schedule_presence_read(self.context.now.tick)
             {
                 self.work_queue.enqueue_request(uid);
             }

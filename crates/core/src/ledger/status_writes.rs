@@ -33,7 +33,7 @@ impl Ledger {
             return;
         };
         let requests = &self.requests;
-        limit.void_unless(|uid| requests.get(uid).is_some_and(|it| !it.is_unresolved()));
+        limit.void_unless(|uid| requests.get(uid).is_some_and(|it| !it.is_lease_only()));
         let next = limit.next_write(&context);
         if !next.dropped.is_empty() {
             // Dropping a lease frees its slots, and a forgotten request cannot trigger a queue pass

@@ -143,7 +143,7 @@ impl Ledger {
         for key in evictions.workers {
             if let Some(limit) = self.context.limits.get_mut(&key) {
                 let action = limit.evict(self.context.now);
-                self.apply_child_action(&key, action);
+                self.apply_worker_action(&key, action);
             }
         }
 

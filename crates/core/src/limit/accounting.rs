@@ -95,7 +95,7 @@ impl Limit {
 
     /// Returns `true` if this holder has a durable, queued or in-flight lease.
     fn counts(&self, uid: &Uid) -> bool {
-        self.held.contains_key(uid) || self.adds.contains_key(uid) || self.may_write(uid)
+        self.held.contains_key(uid) || self.adds.contains_key(uid) || self.has_lease_in_flight(uid)
     }
 
     /// Returns the amount of this holder's durable lease that remains after all queued and
@@ -217,7 +217,8 @@ impl Limit {
         }
 
         let was_queued = queued.is_some();
-        let needs_recompute = was_queued || self.adds.contains_key(uid) || self.may_write(uid);
+        let needs_recompute =
+            was_queued || self.adds.contains_key(uid) || self.has_lease_in_flight(uid);
         if !needs_recompute {
             self.usage.remove(&lease.namespace, lease.amount);
             if let Some(names) = &mut self.usage.names {
@@ -257,7 +258,7 @@ impl Limit {
         let is_less = self
             .retained_amount(uid)
             .is_some_and(|it| retained.units() < it.units());
-        if is_sent || !is_less || self.adds.contains_key(uid) || self.may_write(uid) {
+        if is_sent || !is_less || self.adds.contains_key(uid) || self.has_lease_in_flight(uid) {
             return false;
         }
 

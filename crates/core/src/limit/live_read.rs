@@ -133,14 +133,14 @@ impl Limit {
 
         let verdict = match found {
             Found::Present(object) => {
-                let verdict = self.evaluate(Observation::Read(read.ticket, (*object).clone()), now);
+                let verdict = self.observe(Observation::Read(read.ticket, (*object).clone()), now);
                 if is_confirmed(&verdict) {
                     return ReadResult::Present(object, verdict, waiters);
                 }
                 verdict
             }
             Found::Absent => {
-                let verdict = self.evaluate(Observation::Absent(read.ticket), now);
+                let verdict = self.observe(Observation::Absent(read.ticket), now);
                 if is_confirmed(&verdict) {
                     return ReadResult::Absent(verdict, waiters);
                 }

@@ -63,11 +63,11 @@ mod write_urgency;
 pub(crate) use audit::Violation;
 pub(crate) use limits::Limits;
 pub(crate) use live_read::StaleReason;
-pub(crate) use observed::{Deletion, Observation, Revision, Update, Verdict};
+pub(crate) use observed::{AcceptedDeletion, AcceptedVersion, Observation, Revision, Verdict};
 pub(crate) use standing::Standing;
 pub(crate) use values::{
-    Applied, ChildAction, ConfirmedState, DesiredWorker, FamilyTotals, LimitDelta, NewLease,
-    NextWrite, ReadResult, RecountPhase, Tombstone, WriteContext, WriteFollowUp, WritePurpose,
+    Applied, ConfirmedState, DesiredWorker, FamilyTotals, LimitDelta, NewLease, NextWrite,
+    ReadResult, RecountPhase, Tombstone, WorkerAction, WriteContext, WriteFollowUp, WritePurpose,
 };
 
 use accounting::{PendingRelease, Usage};
@@ -108,8 +108,8 @@ pub(crate) struct Limit {
     is_fill_pending: bool,
     /// The batch of the last status computed here, and the time to which its level refers.
     last_computed: Option<(Batch, Tick)>,
-    /// Whether a request is waiting for `open` to be written.
-    open_wanted: bool,
+    /// Whether a request is waiting for the status to record a pass-through.
+    is_pass_through_wanted: bool,
     read: LiveRead,
     recount: RecountPhase,
     /// The final state of the previous incarnation, if the watch delivered its deletion.
@@ -153,7 +153,7 @@ impl Limit {
             bucket: LeakyBucket::EMPTY,
             is_fill_pending: false,
             last_computed: None,
-            open_wanted: false,
+            is_pass_through_wanted: false,
             read: LiveRead::default(),
             recount: RecountPhase::Needed,
             tombstone: None,
@@ -217,14 +217,16 @@ impl Limit {
         self.spec().is_none_or(|spec| spec.adopts(kind))
     }
 
-    /// Returns `true` if the status records that pods are let through uncounted.
-    pub(crate) fn is_open(&self) -> bool {
+    /// Returns `true` if the status records a pass-through: requests may be starting without a
+    /// lease, because the limit is or was `Disabled`. The stored field is `open`.
+    pub(crate) fn records_pass_through(&self) -> bool {
         self.status()
             .is_some_and(|status| status.open && !status.fenced)
     }
 
-    /// Returns `true` if leaseless grants, made because the limit is Disabled, are still valid.
-    pub(crate) fn lets_through(&self) -> bool {
+    /// Returns `true` if a request may start without a lease now: the limit is `Disabled`, and
+    /// neither an administrator's quarantine nor an outdated worker spec overrides that.
+    pub(crate) fn allows_pass_through(&self) -> bool {
         self.is_disabled()
             && self.manual_quarantine().is_none()
             && self.standing() == Standing::Current
@@ -258,7 +260,7 @@ impl Limit {
 
     /// Returns `true` if the status may be overwritten: it parses, is not from a later schema
     /// version, and has a plausible epoch.
-    pub(crate) fn is_writable(&self) -> bool {
+    pub(crate) fn can_overwrite_status(&self) -> bool {
         !self.epoch_implausible
             && self
                 .status()
@@ -310,7 +312,7 @@ impl Limit {
     }
 
     /// Returns `true` if the in-flight write may still create a lease for this holder.
-    pub(crate) fn may_write(&self, uid: &Uid) -> bool {
+    pub(crate) fn has_lease_in_flight(&self, uid: &Uid) -> bool {
         let in_flight = self.write.in_flight();
         in_flight.is_some_and(|in_flight| in_flight.adds.contains_key(uid))
     }
@@ -352,7 +354,7 @@ impl Limit {
     }
 
     /// Returns the UID and generation of the object, which change with every edit of its spec.
-    pub(crate) fn revision(&self) -> Option<(&Uid, i64)> {
+    pub(crate) fn spec_generation(&self) -> Option<(&Uid, i64)> {
         let cached = self.object()?;
         Some((&cached.uid, cached.generation))
     }
@@ -365,10 +367,10 @@ impl Limit {
             || self.standing() != Standing::Current
     }
 
-    /// Requests a status write that sets `open`. Pods are let through uncounted only after that
-    /// write.
-    pub(crate) fn request_open(&mut self) {
-        self.open_wanted |= !self.is_open();
+    /// Requests a status write that records a pass-through. Requests start without a lease only
+    /// after that write.
+    pub(crate) fn request_pass_through(&mut self) {
+        self.is_pass_through_wanted |= !self.records_pass_through();
     }
 
     pub(crate) fn recount(&self) -> &RecountPhase {

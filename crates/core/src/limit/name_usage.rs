@@ -122,7 +122,7 @@ impl Limit {
             .flat_map(|in_flight| &in_flight.adds);
         let sent = sent.map(|(uid, new)| (uid, new, false));
         let queued = self.adds.iter();
-        let queued = queued.map(|(uid, new)| (uid, new, self.may_write(uid)));
+        let queued = queued.map(|(uid, new)| (uid, new, self.has_lease_in_flight(uid)));
         for (uid, new, is_also_sent) in sent.chain(queued) {
             let counted = durable(uid);
             let is_same = counted.is_some_and(|it| it.slot_names == new.lease.slot_names);

@@ -9,28 +9,31 @@ use std::sync::Arc;
 use super::family::FamilyState;
 use super::names::has_names;
 use super::standing::Inherited;
-use super::{Deletion, Limit, LimitDelta, Observation, RecountPhase, Tombstone, Update, Verdict};
+use super::{
+    AcceptedDeletion, AcceptedVersion, Limit, LimitDelta, Observation, RecountPhase, Tombstone,
+    Verdict,
+};
 use crate::data::{
     Admits, Epoch, FamilySpec, Lease, LimitObject, LimitState, Mode, Name, Tick, Uid, Units,
 };
 
 impl Limit {
     /// Compares an observation with the cached version. The caller must apply the verdict.
-    pub(crate) fn evaluate(&mut self, observation: Observation, now: Tick) -> Verdict {
-        self.observed.evaluate(observation, now)
+    pub(crate) fn observe(&mut self, observation: Observation, now: Tick) -> Verdict {
+        self.observed.observe(observation, now)
     }
 
     /// Applies a new version.
     ///
     /// Epochs at or above `horizon` are implausible.
-    pub(crate) fn observe(
+    pub(crate) fn apply_version(
         &mut self,
-        update: Update,
+        accepted: AcceptedVersion,
         horizon: Epoch,
         process: &Name,
         now: Tick,
     ) -> LimitDelta {
-        let object = update.object();
+        let object = accepted.object();
         let mut delta = LimitDelta::default();
         let cached = self.object();
         let is_same = cached.is_some_and(|cached| cached.uid == object.uid);
@@ -38,8 +41,8 @@ impl Limit {
         if is_same && cached.and_then(recorded_mode_of) != recorded_mode_of(object) {
             delta.new_mode = recorded_mode_of(object);
         }
-        delta.pod_label = cached.and_then(pod_label_of) != pod_label_of(object);
-        delta.is_reshaped = !is_same
+        delta.has_new_pod_label = cached.and_then(pod_label_of) != pod_label_of(object);
+        delta.affects_resolution = !is_same
             || cached.and_then(family_of) != family_of(object)
             || cached.and_then(owner_of) != owner_of(object)
             || cached.and_then(admits_of) != admits_of(object)
@@ -47,7 +50,7 @@ impl Limit {
             || cached.is_some_and(has_startup) != has_startup(object);
 
         // Claims must be resolved again, because a named limit grants only one copy.
-        delta.is_reshaped |= self.void_unnamed_grants(object);
+        delta.affects_resolution |= self.void_unnamed_grants(object);
         let had_lost_names = self.has_lost_names();
         if !is_same {
             self.reset_incarnation(&mut delta);
@@ -69,14 +72,15 @@ impl Limit {
         let was_quarantined = self.quarantine().is_some();
         let recounted = self.update_recount(object, is_edited, process);
         self.bucket = self.bucket_for(object, now);
-        self.observed.update(update);
+        self.observed.update(accepted);
         self.validate_epoch(horizon);
         self.worker.is_absent = false;
         self.recompute_usage();
         delta.affects_inheritance =
             is_touched || has_new_owner || !is_same || self.has_lost_names() != had_lost_names;
-        delta.quarantine = self.quarantine().is_some() != was_quarantined;
-        delta.affects_all = is_touched || delta.is_reshaped || recounted || delta.quarantine;
+        delta.is_quarantine_toggled = self.quarantine().is_some() != was_quarantined;
+        delta.affects_all =
+            is_touched || delta.affects_resolution || recounted || delta.is_quarantine_toggled;
         delta
     }
 
@@ -187,7 +191,7 @@ impl Limit {
         self.settling.clear();
         self.read.clear_waiters();
         self.recount = RecountPhase::Needed;
-        self.open_wanted = false;
+        self.is_pass_through_wanted = false;
         self.is_fill_pending = false;
         self.inherited = Inherited::default();
         self.worker.idle_since = None;
@@ -198,13 +202,13 @@ impl Limit {
     /// Handles the deletion of the object. `tombstone` is its final state, if that was observed.
     pub(crate) fn on_deleted(
         &mut self,
-        deletion: Deletion,
+        deletion: AcceptedDeletion,
         tombstone: Option<Tombstone>,
     ) -> LimitDelta {
         let mut delta = LimitDelta {
             is_replaced: true,
-            is_reshaped: true,
-            pod_label: self.object().and_then(pod_label_of).is_some(),
+            affects_resolution: true,
+            has_new_pod_label: self.object().and_then(pod_label_of).is_some(),
             affects_all: true,
             affects_inheritance: true,
             ..LimitDelta::default()

@@ -40,11 +40,11 @@ pub(crate) enum Verdict {
     /// The cache is at least as new.
     Ignore,
     /// The object was created, updated or replaced.
-    Update(Update),
+    Update(AcceptedVersion),
     /// The cached object was deleted.
-    Delete(Deletion),
+    Delete(AcceptedDeletion),
     /// A backup was restored, which counts as a deletion followed by a creation.
-    Restore(Deletion, Update),
+    Restore(AcceptedDeletion, AcceptedVersion),
     /// The observation contradicts the cache, and a live read must decide.
     ReadAgain,
 }
@@ -67,12 +67,12 @@ impl Revision {
 
 /// An accepted version, for [`Observed::update`].
 #[derive(Debug)]
-pub(crate) struct Update {
+pub(crate) struct AcceptedVersion {
     object: LimitObject,
     unwatched_since: Option<Tick>,
 }
 
-impl Update {
+impl AcceptedVersion {
     pub(crate) fn object(&self) -> &LimitObject {
         &self.object
     }
@@ -80,7 +80,7 @@ impl Update {
 
 /// An accepted deletion, for [`Observed::delete`].
 #[derive(Debug)]
-pub(crate) struct Deletion {
+pub(crate) struct AcceptedDeletion {
     last: Revision,
     unwatched_since: Option<Tick>,
 }
@@ -161,7 +161,7 @@ impl Observed {
     }
 
     /// Compares an observation with the cache, and records whether the watch has caught up.
-    pub(super) fn evaluate(&mut self, observation: Observation, now: Tick) -> Verdict {
+    pub(super) fn observe(&mut self, observation: Observation, now: Tick) -> Verdict {
         match observation {
             Observation::Event(object) => {
                 self.mark_watched(&object);
@@ -179,14 +179,14 @@ impl Observed {
     }
 
     /// Stores an accepted version.
-    pub(super) fn update(&mut self, update: Update) {
-        self.state = State::Present(update.object);
-        self.unwatched_since = update.unwatched_since;
+    pub(super) fn update(&mut self, accepted: AcceptedVersion) {
+        self.state = State::Present(accepted.object);
+        self.unwatched_since = accepted.unwatched_since;
         self.changes = self.changes.wrapping_add(1);
     }
 
     /// Stores an accepted deletion.
-    pub(super) fn delete(&mut self, deletion: Deletion) {
+    pub(super) fn delete(&mut self, deletion: AcceptedDeletion) {
         self.state = State::Deleted {
             last: deletion.last,
             was_omitted: false,
@@ -212,7 +212,7 @@ impl Observed {
         } else {
             responded_at
         };
-        Verdict::Update(Update {
+        Verdict::Update(AcceptedVersion {
             object,
             unwatched_since,
         })
@@ -239,7 +239,7 @@ impl Observed {
         let known = self.ticket().version;
         let is_later = Some(last.version) > known;
         last.version = last.version.max(known.unwrap_or(last.version));
-        let deletion = Deletion {
+        let deletion = AcceptedDeletion {
             last,
             unwatched_since: None,
         };
@@ -313,7 +313,7 @@ impl Observed {
         if ticket.changes != self.changes {
             return Verdict::ReadAgain;
         }
-        Verdict::Delete(Deletion {
+        Verdict::Delete(AcceptedDeletion {
             last: Revision::of(cached),
             unwatched_since: Some(now),
         })
@@ -321,15 +321,15 @@ impl Observed {
 }
 
 fn restore(object: LimitObject, now: Tick) -> Verdict {
-    let deletion = Deletion {
+    let deletion = AcceptedDeletion {
         last: Revision::of(&object),
         unwatched_since: Some(now),
     };
-    let update = Update {
+    let accepted = AcceptedVersion {
         object,
         unwatched_since: Some(now),
     };
-    Verdict::Restore(deletion, update)
+    Verdict::Restore(deletion, accepted)
 }
 
 #[cfg(test)]

@@ -157,10 +157,10 @@ pub(crate) struct Applied {
     /// The running holders that the write adopted, unless the watch has already delivered them.
     pub(crate) adopted: Vec<Uid>,
     pub(crate) purpose: WritePurpose,
-    /// Whether pods may now be let through uncounted.
-    pub(crate) opened: bool,
+    /// Whether the status records a pass-through, so that requests may start without a lease.
+    pub(crate) records_pass_through: bool,
     /// Whether the status is up to date, so the limit needs no reconcile before the next event.
-    pub(crate) settled: bool,
+    pub(crate) is_up_to_date: bool,
     /// Names that a holder adopted by this write shares with another holder.
     pub(crate) conflicts: Vec<NameConflict>,
 }
@@ -183,11 +183,11 @@ pub(crate) struct LimitDelta {
     /// Whether the object was created, replaced or deleted.
     pub(crate) is_replaced: bool,
     /// Whether requests that name this limit may now resolve to a different limit.
-    pub(crate) is_reshaped: bool,
+    pub(crate) affects_resolution: bool,
     /// Whether the limit became or ceased to be a family, or its pod label changed.
-    pub(crate) pod_label: bool,
+    pub(crate) has_new_pod_label: bool,
     /// Whether the limit entered or left quarantine.
-    pub(crate) quarantine: bool,
+    pub(crate) is_quarantine_toggled: bool,
     /// The mode that the status records, if the previous version recorded another or none.
     pub(crate) new_mode: Option<Mode>,
     /// Whether what the limit inherits, or passes on to its workers, may have changed.
@@ -212,13 +212,15 @@ pub(crate) enum ReadResult {
 pub(crate) enum ConfirmedState {
     /// The limit does not exist.
     Absent,
-    /// The limit exists. `open` is whether its status records that pods are let through uncounted.
-    Present { open: bool },
+    /// The limit exists, and requests cannot pass through it.
+    Present,
+    /// The limit is `Disabled`, and its status records the pass-through.
+    PassThrough,
 }
 
 /// The next action for a worker limit.
 #[derive(Clone, Debug)]
-pub(crate) enum ChildAction {
+pub(crate) enum WorkerAction {
     Nothing,
     Write(Box<ChildWrite>),
     /// Like `Write`, but the write reverts a user's edit.

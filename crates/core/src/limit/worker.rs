@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use super::observed::Ticket;
-use super::{ChildAction, DesiredWorker, Limit, Observation, StaleReason, Standing};
+use super::{DesiredWorker, Limit, Observation, StaleReason, Standing, WorkerAction};
 use crate::data::backoff::back_off;
 use crate::data::bounds::REPORT_OLD_AFTER;
 use crate::data::{ChildOutcome, ChildWrite, Name, Now, Owner, Span, Tick, Version};
@@ -148,10 +148,10 @@ impl Limit {
     }
 
     /// Deletes an idle worker limit before its timeout, so that another worker can be admitted.
-    pub(crate) fn evict(&mut self, now: Now) -> ChildAction {
+    pub(crate) fn evict(&mut self, now: Now) -> WorkerAction {
         // The deletion would conflict. The response enqueues the family again.
         if self.write.in_flight().is_some() || self.read.is_in_flight() || self.read.is_needed() {
-            return ChildAction::Nothing;
+            return WorkerAction::Nothing;
         }
         self.delete_if_idle(false, Span(0), now)
     }
@@ -183,37 +183,37 @@ impl Limit {
         desired: DesiredWorker,
         is_needed: bool,
         now: Tick,
-    ) -> ChildAction {
+    ) -> WorkerAction {
         let undecided = self.read.is_in_flight() || self.read.is_needed();
         if self.worker.is_being_written || undecided {
-            return ChildAction::Nothing;
+            return WorkerAction::Nothing;
         }
         if let Some(at) = self
             .no_write_before(now)
             .max(self.worker.update.delayed_until(now))
         {
-            return ChildAction::Wait(at);
+            return WorkerAction::Wait(at);
         }
 
         let action = match self.object() {
-            None if is_needed => ChildAction::Write(Box::new(ChildWrite::Create {
+            None if is_needed => WorkerAction::Write(Box::new(ChildWrite::Create {
                 limit: self.key.clone(),
                 family: desired.family,
                 spec: desired.spec,
             })),
-            None if self.worker.is_absent => ChildAction::Nothing,
+            None if self.worker.is_absent => WorkerAction::Nothing,
             None => {
                 self.mark_stale(StaleReason::WorkerRegistered);
-                ChildAction::Read
+                WorkerAction::Read
             }
             Some(_) => {
                 // The family retries a rejected eviction.
                 let retry_at = self.worker.deletion.delayed_until(now);
-                let wait = retry_at.map_or(ChildAction::Nothing, ChildAction::Wait);
+                let wait = retry_at.map_or(WorkerAction::Nothing, WorkerAction::Wait);
                 self.update_worker(desired).unwrap_or(wait)
             }
         };
-        if let ChildAction::Write(_) | ChildAction::Revert(_) = action {
+        if let WorkerAction::Write(_) | WorkerAction::Revert(_) = action {
             self.worker.is_being_written = true;
             self.worker.is_absent = false;
         }
@@ -221,7 +221,7 @@ impl Limit {
     }
 
     /// Returns the action that brings an existing worker limit up to date, if it needs one.
-    fn update_worker(&mut self, desired: DesiredWorker) -> Option<ChildAction> {
+    fn update_worker(&mut self, desired: DesiredWorker) -> Option<WorkerAction> {
         let family = &desired.family;
         let cached = self.observed.object()?;
         let owner = cached.owner.as_ref().filter(|it| it.may_be(&family.uid))?;
@@ -230,7 +230,7 @@ impl Limit {
             // Either an update of the family has not been observed yet, or the family was restored
             // from a backup. A live read distinguishes the two.
             self.worker.family_read_for = Some(cached.version);
-            return Some(ChildAction::ReadFamily);
+            return Some(WorkerAction::ReadFamily);
         }
 
         let DesiredWorker { family, spec } = self.with_manual_size(owner, desired);
@@ -256,9 +256,9 @@ impl Limit {
             spec,
         });
         Some(if is_edited {
-            ChildAction::Revert(write)
+            WorkerAction::Revert(write)
         } else {
-            ChildAction::Write(write)
+            WorkerAction::Write(write)
         })
     }
 
@@ -266,9 +266,14 @@ impl Limit {
     /// after the idle timeout in its spec.
     ///
     /// The deletion is conditional on the cached version.
-    pub(crate) fn delete_if_idle(&mut self, is_needed: bool, after: Span, now: Now) -> ChildAction {
+    pub(crate) fn delete_if_idle(
+        &mut self,
+        is_needed: bool,
+        after: Span,
+        now: Now,
+    ) -> WorkerAction {
         let Some(cached) = self.observed.object() else {
-            return ChildAction::Nothing;
+            return WorkerAction::Nothing;
         };
         let empty = self
             .status()
@@ -300,18 +305,18 @@ impl Limit {
             let stale_at = cached.owner.as_ref().and(self.report_fresh_until(now));
             return empty_at
                 .max(stale_at)
-                .map_or(ChildAction::Nothing, ChildAction::Wait);
+                .map_or(WorkerAction::Nothing, WorkerAction::Wait);
         };
 
         let at = self.worker.idle_since.get_or_insert(since).after(after);
         let at = at.max(self.worker.deletion.retry_at);
         if at > now.tick {
-            return ChildAction::Wait(at);
+            return WorkerAction::Wait(at);
         }
 
         self.worker.is_being_written = true;
         self.worker.deleting = Some(self.observed.ticket());
-        ChildAction::Write(Box::new(ChildWrite::Delete {
+        WorkerAction::Write(Box::new(ChildWrite::Delete {
             limit: self.key.clone(),
             uid: cached.uid.clone(),
             version: cached.version,

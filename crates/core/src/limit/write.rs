@@ -346,7 +346,9 @@ impl Limit {
 
     fn add_purpose(&self, context: &WriteContext<'_>, next: &mut LimitState) {
         match context.purpose {
-            WritePurpose::Plain if self.open_wanted && self.mode() == Some(Mode::Disabled) => {
+            WritePurpose::Plain
+                if self.is_pass_through_wanted && self.mode() == Some(Mode::Disabled) =>
+            {
                 next.open = true;
                 next.fenced = false;
             }

@@ -73,9 +73,9 @@ impl Limit {
             conflicts = names::conflicts(&in_flight.write.status, is_adopted);
         }
 
-        let settled = !adopts_names && self.is_confirmed_by(&in_flight, object);
+        let is_up_to_date = !adopts_names && self.is_confirmed_by(&in_flight, object);
         self.write.on_applied(now);
-        self.open_wanted &= !in_flight.write.status.open;
+        self.is_pass_through_wanted &= !in_flight.write.status.open;
         // The caller observes the object next. If it is already cached, only the usage has changed.
         if !self.observed.is_newer(object) {
             self.recompute_usage();
@@ -85,8 +85,8 @@ impl Limit {
         holders.extend(in_flight.removes.into_keys());
         Some(Applied {
             purpose: in_flight.purpose,
-            opened: in_flight.write.status.open,
-            settled,
+            records_pass_through: in_flight.write.status.open,
+            is_up_to_date,
             holders,
             adopted,
             conflicts,

@@ -63,7 +63,7 @@ impl Request {
             .chain(&self.held)
             .filter_map(|key| context.limits.get(key));
         let may_be_durable = self.attempts(context).any(has_current)
-            || limits.any(|limit| limit.may_write(self.uid()))
+            || limits.any(|limit| limit.has_lease_in_flight(self.uid()))
             || matches!(self.phase, Phase::OpeningGate(..));
         let must_raise = matches!(
             reason,
@@ -255,7 +255,7 @@ impl Request {
         let has_lease = || !self.held.is_empty() || self.may_get_lease(context);
         match &self.phase {
             Phase::Aborting(abort) => abort.retry.failing_since.is_none() && has_lease(),
-            Phase::Waiting => !self.is_unresolved() && has_lease(),
+            Phase::Waiting => !self.is_lease_only() && has_lease(),
             Phase::Acquiring(_) | Phase::OpeningGate(..) => false,
             // Its durable leases are already being released.
             Phase::Held => self.termination() == End::Confirmed && self.may_get_lease(context),

@@ -37,7 +37,7 @@ impl Request {
         let settled = self.settles_at(limit, context.now);
         let ended = self.termination() == End::Confirmed
             || settled.is_some_and(|at| at <= context.now.tick);
-        if self.is_unresolved()
+        if self.is_lease_only()
             || !self.view.is_gate_open()
             || limit.is_released(self.uid())
             || self.is_presumed_dead(limit, context.now.tick)
@@ -126,8 +126,8 @@ impl Request {
 
             let active = limit.spec().is_some_and(|it| it.mode != Mode::Disabled);
             let has_tentative = limit.is_unconfirmed(self.uid());
-            let queued =
-                limit.has_queued(self.uid()) && !has_tentative || limit.may_write(self.uid());
+            let queued = limit.has_queued(self.uid()) && !has_tentative
+                || limit.has_lease_in_flight(self.uid());
             let counted = self.is_counted_as(limit, &new.lease);
             if counted && limit.is_named() {
                 self.cancel_tentative(&key, limit, actions);

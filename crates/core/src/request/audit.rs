@@ -41,7 +41,7 @@ impl Request {
             (PlanEntry::Absent { unread }, _) => {
                 unread.is_empty() && context.limits.requestable(key).is_none()
             }
-            (PlanEntry::Open { confirmed, .. }, Some(object)) => {
+            (PlanEntry::PassThrough { confirmed, .. }, Some(object)) => {
                 let status = object.status.read();
                 let disabled = object.spec.read().map(|spec| spec.mode) == Some(Mode::Disabled);
                 *confirmed && disabled && status.is_some_and(|it| it.open && !it.fenced)
@@ -58,7 +58,7 @@ impl Request {
                     .any(|lease| Some(lease.attempt) == attempt && lease.amount == planned.amount)
             }
             (PlanEntry::BackOff, _) => true,
-            (PlanEntry::Open { .. } | PlanEntry::Lease { .. }, None) => false,
+            (PlanEntry::PassThrough { .. } | PlanEntry::Lease { .. }, None) => false,
         }
     }
 }

@@ -24,7 +24,7 @@ use crate::queue::{Context, QueueState, ShapeId};
 impl Request {
     /// Starts a grant by queueing a lease on every limit of the shape. The caller has checked the
     /// capacity.
-    pub(crate) fn acquire(&mut self, id: ShapeId, context: &Context, actions: &mut Actions) {
+    pub(crate) fn start_grant(&mut self, id: ShapeId, context: &Context, actions: &mut Actions) {
         let Some(shape) = context.queues.shape(id) else {
             return;
         };
@@ -47,8 +47,8 @@ impl Request {
                     entry
                 }
                 Some(limit) if limit.is_disabled() => {
-                    actions.push(Action::MarkOpen(key.clone()));
-                    PlanEntry::Open {
+                    actions.push(Action::RecordPassThrough(key.clone()));
+                    PlanEntry::PassThrough {
                         amount,
                         confirmed: false,
                     }
@@ -56,7 +56,7 @@ impl Request {
                 Some(limit) => {
                     let planned = PlannedLease::new(amount, attempt, terms, limit);
                     let durable = self.durable(planned, limit);
-                    if durable.is_some() || limit.may_write(self.uid()) {
+                    if durable.is_some() || limit.has_lease_in_flight(self.uid()) {
                         // This lease was already counted, so more capacity is free than the pass
                         // assumes.
                         actions.push(Action::EnqueueLimit(key.clone()));
@@ -69,7 +69,7 @@ impl Request {
                             reuse: purpose,
                             ..NewLease::of(lease)
                         };
-                        self.record_revision(key, limit);
+                        self.record_spec_generation(key, limit);
                         actions.push(Action::QueueLease(key.clone(), new));
                     }
                     PlanEntry::Lease { planned, durable }
@@ -126,7 +126,7 @@ impl Request {
 
     /// Returns `true` if a grant started by an earlier leader can be completed: its leases match
     /// the request, and the remaining limits have capacity.
-    pub(super) fn fits(&self, id: ShapeId, context: &Context) -> bool {
+    pub(super) fn can_resume_grant(&self, id: ShapeId, context: &Context) -> bool {
         let Some(shape) = context.queues.shape(id) else {
             return false;
         };
@@ -159,8 +159,8 @@ impl Request {
     }
 
     /// Resumes a grant that an earlier leader started.
-    pub(super) fn resume(&mut self, id: ShapeId, context: &Context, actions: &mut Actions) {
-        self.acquire(id, context, actions);
+    pub(super) fn resume_grant(&mut self, id: ShapeId, context: &Context, actions: &mut Actions) {
+        self.start_grant(id, context, actions);
         // The request may have reserved slots that other requests are waiting for.
         let shape = context.queues.shape(id);
         let keys = shape.into_iter().flat_map(|shape| shape.demand.keys());
@@ -226,13 +226,13 @@ impl Request {
                         });
                     }
                 }
-                PlanEntry::Open {
+                PlanEntry::PassThrough {
                     confirmed: false, ..
-                } if limit.is_open() || !limit.exists() => {
+                } if limit.records_pass_through() || !limit.exists() => {
                     actions.push(Action::ConfirmOnce(key.clone()));
                 }
                 PlanEntry::Lease { .. }
-                | PlanEntry::Open { .. }
+                | PlanEntry::PassThrough { .. }
                 | PlanEntry::Absent { .. }
                 | PlanEntry::BackOff => {}
             }
@@ -251,16 +251,20 @@ impl Request {
         let Some(plan) = self.plan_mut() else { return };
         for (planned, entry) in &mut plan.entries {
             match (entry, state) {
-                (PlanEntry::Open { confirmed, .. }, ConfirmedState::Present { open })
-                    if planned == key =>
-                {
-                    *confirmed = open;
+                (
+                    PlanEntry::PassThrough { confirmed, .. },
+                    ConfirmedState::Present | ConfirmedState::PassThrough,
+                ) if planned == key => {
+                    *confirmed = state == ConfirmedState::PassThrough;
                 }
                 // The read has updated the cache, against which `Plan::is_backed` checks the absence.
                 (PlanEntry::Absent { unread }, _) => {
                     unread.remove(key);
                 }
-                (PlanEntry::Open { .. } | PlanEntry::Lease { .. } | PlanEntry::BackOff, _) => {}
+                (
+                    PlanEntry::PassThrough { .. } | PlanEntry::Lease { .. } | PlanEntry::BackOff,
+                    _,
+                ) => {}
             }
         }
     }
@@ -334,12 +338,12 @@ impl Request {
                 ) => (planned.amount, limit_uid.clone(), *token),
                 // The pod is not counted now. Record the limit anyway, so that the pod is adopted
                 // once the limit is no longer `Disabled`.
-                (PlanEntry::Open { amount, .. }, Some(object)) => {
+                (PlanEntry::PassThrough { amount, .. }, Some(object)) => {
                     (*amount, object.uid.clone(), Token(0))
                 }
                 (
                     PlanEntry::Lease { .. }
-                    | PlanEntry::Open { .. }
+                    | PlanEntry::PassThrough { .. }
                     | PlanEntry::Absent { .. }
                     | PlanEntry::BackOff,
                     _,

@@ -45,7 +45,7 @@ impl Request {
         self.stop_waiting(actions);
         self.phase = Phase::Held;
         self.free_if_released(context, actions);
-        if !self.is_unresolved() {
+        if !self.is_lease_only() {
             self.adopt_if_uncounted(context, actions);
         }
         self.request_pod_list(context, actions);

@@ -116,7 +116,7 @@ pub(crate) struct Request {
     first_version: Version,
     /// What the memory quotas have been charged.
     footprint: Footprint,
-    /// Whether the object exists. While it is unresolved, `view` is synthesized from a lease.
+    /// Whether the object exists. While the request is lease-only, `view` is synthesized from a lease.
     presence: Presence,
     /// The progress of the grant.
     phase: Phase,
@@ -233,7 +233,7 @@ impl Request {
 
     /// Creates a request for a holder that is known only from this lease. Its pod or claim may have
     /// terminated while no controller was running.
-    pub(crate) fn unresolved(lease: &Lease, now: Tick) -> Self {
+    pub(crate) fn lease_only(lease: &Lease, now: Tick) -> Self {
         let claim = ClaimView {
             phase: ClaimPhase::Granted,
             ..ClaimView::default()
@@ -264,7 +264,7 @@ impl Request {
             owner: None,
         };
         Self {
-            presence: Presence::unresolved(),
+            presence: Presence::lease_only(),
             ..Self::new(Box::new(view), now)
         }
     }
@@ -306,9 +306,10 @@ impl Request {
         self.footprint = footprint;
     }
 
-    /// Returns `true` if the request is known only from its leases.
-    pub(crate) fn is_unresolved(&self) -> bool {
-        self.presence.is_unresolved()
+    /// Returns `true` if the request is known only from its leases: this process has never observed
+    /// its pod, claim or Job.
+    pub(crate) fn is_lease_only(&self) -> bool {
+        self.presence.is_lease_only()
     }
 
     /// Returns `true` if the request is waiting, as far as is known.
@@ -367,7 +368,7 @@ impl Request {
     /// Handles a lease that was removed or reduced. No lease is rewritten for the request until a
     /// live read confirms what it holds.
     pub(crate) fn require_live_read(&mut self, now: Tick) {
-        if !self.is_unresolved() {
+        if !self.is_lease_only() {
             self.presence.invalidate_alive();
             self.live_read.schedule(now);
         }

@@ -18,7 +18,7 @@ use crate::queue::Context;
 impl Request {
     /// Records an observed version. Returns `true` if it is newer than the known one.
     pub(crate) fn observe(&mut self, view: Box<RequestView>, now: Tick) -> bool {
-        if self.is_unresolved() {
+        if self.is_lease_only() {
             let held = std::mem::take(&mut self.held);
             *self = Self {
                 held,
@@ -53,7 +53,7 @@ impl Request {
     pub(crate) fn is_contradicted_by(&mut self, view: &RequestView, now: Tick) -> bool {
         let older = view.version < self.view.version;
         let differs = view.version == self.view.version && *view != *self.view;
-        let contradicted = !self.is_unresolved() && (older || differs);
+        let contradicted = !self.is_lease_only() && (older || differs);
         if contradicted {
             self.live_read.schedule(now);
         }
@@ -69,7 +69,7 @@ impl Request {
 
     /// Schedules one live read at `at`, because a list suggests that the watch has missed an event.
     /// Returns `false` if the request is already being polled, or is gone.
-    pub(crate) fn verify_presence(&mut self, at: Tick) -> bool {
+    pub(crate) fn schedule_presence_read(&mut self, at: Tick) -> bool {
         if self.is_unwatched() || !self.presence.may_exist() {
             return false;
         }

@@ -37,9 +37,9 @@ pub(super) enum PlanEntry {
         planned: PlannedLease,
         durable: Option<DurableLease>,
     },
-    /// The limit is `Disabled`. `confirmed` is set once a live read has confirmed that, along with
-    /// an open status.
-    Open { amount: Amount, confirmed: bool },
+    /// The limit is `Disabled`, so the request passes through it without a lease. `confirmed` is set
+    /// once a live read has confirmed the mode, and that the status records the pass-through.
+    PassThrough { amount: Amount, confirmed: bool },
     /// The limit is missing, and no family would create it. `unread` has the objects of which a live
     /// read has yet to confirm that.
     Absent { unread: BTreeSet<LimitKey> },
@@ -95,7 +95,7 @@ impl PlanEntry {
     pub(super) fn unread(&self) -> impl Iterator<Item = &LimitKey> {
         let unread = match self {
             Self::Absent { unread } => Some(unread),
-            Self::Lease { .. } | Self::Open { .. } | Self::BackOff => None,
+            Self::Lease { .. } | Self::PassThrough { .. } | Self::BackOff => None,
         };
         unread.into_iter().flatten()
     }
@@ -105,7 +105,7 @@ impl Plan {
     pub(super) fn is_durable(&self) -> bool {
         self.entries.values().all(|entry| match entry {
             PlanEntry::Lease { durable, .. } => durable.is_some(),
-            PlanEntry::Open { confirmed, .. } => *confirmed,
+            PlanEntry::PassThrough { confirmed, .. } => *confirmed,
             PlanEntry::Absent { unread } => unread.is_empty(),
             PlanEntry::BackOff => true,
         })
@@ -115,7 +115,9 @@ impl Plan {
     pub(super) fn matches(&self, shape: &Shape) -> bool {
         let planned = |(key, amount): (&LimitKey, &Amount)| match self.entries.get(key) {
             Some(PlanEntry::Lease { planned, .. }) => planned.amount == *amount,
-            Some(PlanEntry::Open { .. } | PlanEntry::Absent { .. } | PlanEntry::BackOff) => true,
+            Some(PlanEntry::PassThrough { .. } | PlanEntry::Absent { .. } | PlanEntry::BackOff) => {
+                true
+            }
             None => false,
         };
         shape.demand.len() == self.entries.len() && shape.demand.iter().all(planned)
@@ -145,12 +147,12 @@ impl Plan {
                     durable: None,
                 } => {
                     planned.find(uid, limit).is_some()
-                        || limit.may_write(uid)
+                        || limit.has_lease_in_flight(uid)
                         || limit.has_queued(uid) && limit.still_grants()
                 }
-                // A limit that was replaced since the confirmation is not marked as open.
-                PlanEntry::Open { confirmed, .. } => {
-                    limit.lets_through() && (!confirmed || limit.is_open())
+                // A limit that was replaced since the confirmation has not recorded the pass-through.
+                PlanEntry::PassThrough { confirmed, .. } => {
+                    limit.allows_pass_through() && (!confirmed || limit.records_pass_through())
                 }
                 PlanEntry::Absent { .. } => {
                     context.limits.requestable(key).is_none()

@@ -8,7 +8,7 @@
 //!   these prove that the object is gone (docs/internals/design.md 5.3).
 //!
 //! No transition leaves [`Existence::Gone`]. The request starts over with a new [`Presence`] when
-//! it is resolved, or restored from a backup.
+//! its object is first observed, or restored from a backup.
 
 use super::termination::DeletionEvidence;
 use crate::data::Version;
@@ -16,7 +16,7 @@ use crate::data::Version;
 /// The evidence for the existence of a request's object.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Presence {
-    /// `None` if the request is unresolved: only its leases are known.
+    /// `None` if the request is lease-only: its object has never been observed.
     observed: Option<Observed>,
     existence: Existence,
 }
@@ -75,7 +75,7 @@ impl Presence {
     /// Returns the state of a holder that is known only from its leases.
     ///
     /// Transitions that presuppose an observed object have no effect on this state.
-    pub(super) fn unresolved() -> Self {
+    pub(super) fn lease_only() -> Self {
         Self {
             observed: None,
             existence: Existence::Assumed,
@@ -83,7 +83,7 @@ impl Presence {
     }
 
     /// Returns `true` if the object has never been observed.
-    pub(super) fn is_unresolved(&self) -> bool {
+    pub(super) fn is_lease_only(&self) -> bool {
         self.observed.is_none()
     }
 
@@ -161,7 +161,7 @@ impl Presence {
     }
 
     /// Records that a relist omitted the object, while `known` was the latest version. Returns
-    /// `false`, and changes nothing, if the object is unresolved or already gone.
+    /// `false`, and changes nothing, if the object was never observed or is already gone.
     pub(super) fn on_missing_from_list(&mut self, known: Version) -> bool {
         let is_gone = self.is_gone();
         let Some(observed) = self.observed.as_mut() else {
@@ -255,7 +255,7 @@ mod tests {
     fn absence_from_the_watch_does_not_prove_deletion() {
         let mut missing = Presence::watched();
         assert!(missing.on_missing_from_list(Version(5)));
-        for presence in [missing, deleted_event(), Presence::unresolved()] {
+        for presence in [missing, deleted_event(), Presence::lease_only()] {
             assert!(presence.is_unwatched(), "{presence:?}");
             assert!(presence.may_exist() && !presence.is_gone(), "{presence:?}");
         }
@@ -276,7 +276,7 @@ mod tests {
             overtaken,
             missing,
             Presence::watched(),
-            Presence::unresolved(),
+            Presence::lease_only(),
         ] {
             assert_eq!(
                 evidence_after_not_found(presence),
@@ -369,11 +369,11 @@ mod tests {
     }
 
     #[test]
-    fn unresolved_holder_is_neither_watched_nor_confirmed_alive() {
-        let mut presence = Presence::unresolved();
+    fn lease_only_holder_is_neither_watched_nor_confirmed_alive() {
+        let mut presence = Presence::lease_only();
         assert!(!presence.on_missing_from_list(Version(5)));
         presence.on_version(Version(6));
         presence.on_pods_listed(true);
-        assert_eq!(presence, Presence::unresolved());
+        assert_eq!(presence, Presence::lease_only());
     }
 }

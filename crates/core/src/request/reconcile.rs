@@ -17,7 +17,7 @@ enum Situation {
     /// The request has terminated or is gone.
     Ended(End),
     /// The request is known only from its leases.
-    Unresolved,
+    LeaseOnly,
     /// The request is a deleted Job whose pods may still be running.
     PodsLeft,
     /// The gate is open, so the request may be running and holds its slots.
@@ -63,9 +63,9 @@ impl Request {
 
         match situation {
             Situation::Ended(end) => self.end(end, context, actions),
-            Situation::Unresolved => self.read_holder(context, actions),
+            Situation::LeaseOnly => self.read_holder(context, actions),
             Situation::PodsLeft => self.wait_for_pods(context, actions),
-            Situation::Running(end) => self.hold(end, context, actions),
+            Situation::Running(end) => self.reconcile_running(end, context, actions),
             Situation::GatedAgain => self.wait_again(actions),
             Situation::Aborting => self.continue_abort(context, actions),
             Situation::Granting => self.continue_grant(context, actions),
@@ -73,7 +73,7 @@ impl Request {
             Situation::Unconfirmed(limit) => actions.push(Action::ConfirmOnce(limit)),
             Situation::GivesUp(reason) => self.stop(reason, context, actions),
             Situation::Resumable(shape) => {
-                self.resume(shape, context, actions);
+                self.resume_grant(shape, context, actions);
                 self.check_deadlines(context, actions);
             }
             Situation::Unresumable(reason) => {
@@ -96,8 +96,8 @@ impl Request {
         if self.presence.pods_may_remain() {
             return Situation::PodsLeft;
         }
-        if self.is_unresolved() && !self.presence.is_gone() {
-            return Situation::Unresolved;
+        if self.is_lease_only() && !self.presence.is_gone() {
+            return Situation::LeaseOnly;
         }
         if self.presence.is_gone() || end == End::Confirmed {
             return Situation::Ended(end);
@@ -140,7 +140,9 @@ impl Request {
 
         match (self.queue_state.shape(), is_current, cause) {
             (Some(id), false, None) if self.is_back_off() => Situation::Resumable(id),
-            (Some(id), true, None) if self.fits(id, context) => Situation::Resumable(id),
+            (Some(id), true, None) if self.can_resume_grant(id, context) => {
+                Situation::Resumable(id)
+            }
             (Some(_), true, _) => Situation::Unresumable(AbortReason::NoLongerFits),
             (None, true, _) => Situation::Unresumable(AbortReason::Edited),
             (None, false, _) => Situation::NoShape,
@@ -213,7 +215,7 @@ impl Request {
             return;
         }
         let may_exist = self.presence.may_exist();
-        if self.is_unwatched() && !self.is_unresolved() && may_exist && !self.is_being_deleted() {
+        if self.is_unwatched() && !self.is_lease_only() && may_exist && !self.is_being_deleted() {
             self.request_read(context, actions);
             self.relabel(context, actions);
         }

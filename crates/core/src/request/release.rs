@@ -6,7 +6,7 @@
 //! releases the slots. A DELETED watch event is never sufficient; a live read must confirm that the
 //! pod is gone.
 //!
-//! The same rules apply to unresolved holders, whose pods or claims disappeared while no controller
+//! The same rules apply to lease-only holders, whose pods or claims disappeared while no controller
 //! was running. The remaining settling time is periodically written to the status
 //! (`lingerSeconds`). The next controller resumes from there, so the slots are freed even if no
 //! controller runs for the whole settling time.
@@ -86,10 +86,10 @@ impl Request {
         }
 
         // The time in the lease applies only if nothing else is known about the holder.
-        let remaining = if self.is_unresolved() { written } else { None };
+        let remaining = if self.is_lease_only() { written } else { None };
         let policy = limit.spec().map(|spec| spec.release);
         let settle = match (&self.view.claim, policy) {
-            (Some(claim), _) if !self.is_unresolved() || remaining.is_some() => {
+            (Some(claim), _) if !self.is_lease_only() || remaining.is_some() => {
                 self.claim_settling_time(claim, limit, written)
             }
             (_, Some(ReleasePolicy::Presumed { settle })) => {
@@ -105,7 +105,7 @@ impl Request {
     /// Returns `true` if the remaining settling time is written to the lease, for a next controller
     /// that knows only the lease.
     fn checkpoints_settling(&self) -> bool {
-        self.is_unresolved() || self.is_hold() && self.presence.is_gone()
+        self.is_lease_only() || self.is_hold() && self.presence.is_gone()
     }
 
     /// Returns `true` if the kubelet rejected the pod, most likely before any container ran.
@@ -120,7 +120,7 @@ impl Request {
 
     /// Returns `true` if the holder was, or may have been, granted this lease.
     fn has_used(&self, lease: &Lease) -> bool {
-        if self.is_unresolved() {
+        if self.is_lease_only() {
             return true;
         }
         if let Some(granted) = &self.view.granted {
@@ -158,13 +158,15 @@ impl Request {
 
     /// Handles a request whose gate is open. It holds its slots even if another controller or a
     /// user opened the gate.
-    pub(super) fn hold(&mut self, end: End, context: &Context, actions: &mut Actions) {
+    pub(super) fn reconcile_running(&mut self, end: End, context: &Context, actions: &mut Actions) {
         let is_just_granted = matches!(self.phase, Phase::OpeningGate(..));
         if let Some(plan) = self.plan() {
             // Another controller may have opened the gate while leases were still being written.
             let queued = |key: &&LimitKey| {
                 let limit = context.limits.get(key);
-                limit.is_some_and(|it| it.has_queued(self.uid()) || it.may_write(self.uid()))
+                limit.is_some_and(|it| {
+                    it.has_queued(self.uid()) || it.has_lease_in_flight(self.uid())
+                })
             };
             for key in plan.entries.keys().filter(queued) {
                 actions.push(Action::Void(key.clone()));
@@ -267,7 +269,7 @@ impl Request {
     }
 
     /// Frees the slots that an operator has released, regardless of the pod's state and even if the
-    /// request is unresolved.
+    /// request is lease-only.
     pub(super) fn free_if_released(&self, context: &Context, actions: &mut Actions) {
         let leases = self.leases(context);
         let released = leases.filter(|(_, limit, _)| limit.is_released(self.uid()));
@@ -289,7 +291,7 @@ impl Request {
         })
     }
 
-    /// Reads an unresolved holder live, to find out whether its pod or claim still exists.
+    /// Reads a lease-only holder live, to find out whether its pod or claim still exists.
     pub(super) fn read_holder(&self, context: &Context, actions: &mut Actions) {
         // A claim is revoked before its slots are freed, so first find out whether it still exists.
         if !self.is_claim() || self.cannot_be_revoked() {
@@ -356,7 +358,7 @@ impl Request {
     pub(super) fn may_get_lease(&self, context: &Context) -> bool {
         let keys = self.referenced.iter().chain(&self.held);
         let mut limits = keys.filter_map(|key| context.limits.get(key));
-        limits.any(|limit| limit.may_write(self.uid()))
+        limits.any(|limit| limit.has_lease_in_flight(self.uid()))
     }
 
     /// Returns `true` if a limit in the grant record may still need to count this holder, because

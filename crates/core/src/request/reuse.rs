@@ -1,7 +1,7 @@
 //! When a claim stops being reusable, and the patch that recalls it (docs/internals/design.md 5.8
 //! and 5.9).
 //!
-//! A reused grant skips every check of a new request. It is therefore valid only for the revisions
+//! A reused grant skips every check of a new request. It is therefore valid only for the generations
 //! of the limits for which it was planned, which needs no knowledge of what an edit means. Tested
 //! in `ledger/tests/reuse.rs`.
 
@@ -12,13 +12,14 @@ use crate::messages::Cause;
 use crate::queue::Context;
 
 impl Request {
-    /// Records the revision of a limit on which a lease for a reusable claim was just queued.
-    pub(super) fn record_revision(&mut self, key: &LimitKey, limit: &Limit) {
-        if let Some((uid, generation)) = limit.revision()
+    /// Records the UID and generation of a limit on which a lease for a reusable claim was just queued.
+    pub(super) fn record_spec_generation(&mut self, key: &LimitKey, limit: &Limit) {
+        if let Some((uid, generation)) = limit.spec_generation()
             && self.view.reuse().is_some()
         {
-            let revision = (uid.clone(), generation);
-            self.claim.planned_for.insert(key.clone(), revision);
+            self.claim
+                .planned_for
+                .insert(key.clone(), (uid.clone(), generation));
         }
     }
 
@@ -37,7 +38,7 @@ impl Request {
             let limit = context.limits.requestable(key);
             let planned = self.claim.planned_for.get(key);
             let is_unchanged = planned.is_some_and(|(uid, generation)| {
-                limit.and_then(Limit::revision) == Some((uid, *generation))
+                limit.and_then(Limit::spec_generation) == Some((uid, *generation))
             });
             (is_unchanged || context.has_bug(LedgerBug::ChangeNotRecalled))
                 && !limit.is_some_and(|limit| limit.forbids_reuse(self.uid()))

@@ -9,7 +9,7 @@ use crate::data::{End, Tick};
 impl Request {
     /// Records the first observation of the grant, of the pod's deletion, and of the latest renewal.
     pub(crate) fn start_timers(&mut self, now: Tick) {
-        if self.is_unresolved() || self.termination() != End::Live {
+        if self.is_lease_only() || self.termination() != End::Live {
             return;
         }
         if !self.view.is_gate_open() {

@@ -29,7 +29,7 @@ pub(crate) enum Action {
     /// Like `ConfirmFresh`, but a live read already in flight for this request is sufficient.
     ConfirmOnce(LimitKey),
     /// Makes this limit's status record that pods are admitted without being counted.
-    MarkOpen(LimitKey),
+    RecordPassThrough(LimitKey),
     /// Marks the cached version of this limit as possibly stale, so that it is read live.
     MarkStale(LimitKey),
     /// Records when the lease on this limit will be removed, so that the status can report the

@@ -91,7 +91,7 @@ impl Ledger {
 
         let is_deleted = !view.is_gate_open() && self.recounts.deleted_claims.contains(&view.uid);
         if !is_deleted {
-            self.on_request_listed(view);
+            self.on_recount_item(view);
         }
     }
 

@@ -59,7 +59,7 @@ impl Ledger {
         let read_at = self.context.now.tick.after(RECHECK_EVERY);
         for uid in refresh.unlisted.iter().flatten() {
             let request = self.requests.get_mut(uid);
-            if request.is_some_and(|it| it.verify_presence(read_at)) {
+            if request.is_some_and(|it| it.schedule_presence_read(read_at)) {
                 self.work_queue.enqueue_request(uid);
             }
         }

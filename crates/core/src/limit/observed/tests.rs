@@ -213,7 +213,7 @@ impl World {
 
     /// Applies an observation as the ledger does, and checks that the cache never goes backwards.
     fn observe(&mut self, observation: Observation) {
-        match self.observed.evaluate(observation, NOW) {
+        match self.observed.observe(observation, NOW) {
             Verdict::Ignore => {}
             Verdict::ReadAgain => self.is_disputed = true,
             Verdict::Update(update) => {
@@ -389,7 +389,7 @@ fn object_that_a_finalizer_retains_is_read_again() {
     let read = Observation::Read(world.observed.ticket(), retained);
 
     assert!(matches!(
-        world.observed.evaluate(read, NOW),
+        world.observed.observe(read, NOW),
         Verdict::Update(_)
     ));
 }
@@ -418,7 +418,7 @@ fn other_contents_for_the_cached_version_reveal_a_restore() {
     let read = Observation::Read(world.observed.ticket(), other);
 
     assert!(matches!(
-        world.observed.evaluate(read, NOW),
+        world.observed.observe(read, NOW),
         Verdict::Restore(..)
     ));
 }
