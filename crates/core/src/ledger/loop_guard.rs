@@ -49,8 +49,9 @@ impl LoopGuard {
 }
 
 impl Ledger {
-    /// Returns `false` if the object is suspended or has been reconciled too often in this pass.
-    pub(super) fn may_reconcile(&mut self, make_key: impl FnOnce() -> ReconcileKey) -> bool {
+    /// Counts a reconcile of the object, and suspends the object if it has had too many in this pass.
+    /// Returns `false` if it is suspended, and must be skipped.
+    pub(super) fn admit_reconcile(&mut self, make_key: impl FnOnce() -> ReconcileKey) -> bool {
         self.loop_guard.total = self.loop_guard.total.saturating_add(1);
         if self.loop_guard.total <= LOOP_GUARD_THRESHOLD && self.loop_guard.suspended.is_empty() {
             return true;

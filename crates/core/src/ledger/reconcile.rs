@@ -107,7 +107,8 @@ impl Ledger {
             self.work_queue
                 .enqueue_effect(Effect::ReadLimit(key.clone()));
         }
-        if !limit.is_free_to_write() {
+        limit.defer_reconcile_if_writing();
+        if !limit.can_start_write() {
             return;
         }
 
@@ -127,7 +128,7 @@ impl Ledger {
 
     /// Queues the leases of a request that fits.
     fn grant_request(&mut self, uid: &Uid, shape: ShapeId) {
-        if !self.may_reconcile(|| ReconcileKey::Request(uid.clone())) {
+        if !self.admit_reconcile(|| ReconcileKey::Request(uid.clone())) {
             return;
         }
         self.context.pin_bypassed(shape);

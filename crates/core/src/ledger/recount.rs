@@ -373,7 +373,7 @@ impl Ledger {
             self.queue_lease(&uid, key, new);
         }
         let limit = self.context.limits.get_mut(key);
-        if limit.is_none_or(|limit| limit.check_too_many_running(running)) {
+        if limit.is_none_or(|limit| limit.report_if_too_many_running(running)) {
             return WritePurpose::Plain;
         }
         WritePurpose::CountRunning

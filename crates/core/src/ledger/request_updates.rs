@@ -127,12 +127,14 @@ impl Ledger {
     pub(super) fn on_relist_item(&mut self, view: Box<RequestView>) {
         let now = self.context.now;
         let uid = view.uid.clone();
-        let request = self.requests.get_mut(&uid);
-        if request.is_some_and(|request| request.is_contradicted_by(&view, now.tick)) {
-            self.with_request(&uid, |request, context, actions| {
-                request.read_soon(context, actions);
-            });
+        if self
+            .requests
+            .get(&uid)
+            .is_some_and(|request| request.is_contradicted_by(&view))
+        {
+            self.with_request(&uid, Request::on_contradicted);
         }
+
         let is_new = !self.is_observed(&uid);
         self.observe_request(view);
         if is_new && let Some(request) = self.requests.get_mut(&uid) {
@@ -225,7 +227,8 @@ impl Ledger {
 
         match found {
             Found::Present(view) if view.uid == *uid => {
-                if request.on_read_found(&view, now) {
+                request.on_read_found(now);
+                if request.is_restored_to(&view) {
                     self.on_request_restored(view);
                 } else {
                     let unwatched = request.stays_unwatched(&view);

@@ -388,9 +388,9 @@ impl Limit {
         self.tombstone.as_ref()
     }
 
-    /// Returns `true` if more holders are running than a status can list, and if so reports that in
-    /// the limit's condition.
-    pub(crate) fn check_too_many_running(&mut self, running: usize) -> bool {
+    /// Reports in the limit's condition if more holders are running than a status can list. Returns
+    /// `true` if it did.
+    pub(crate) fn report_if_too_many_running(&mut self, running: usize) -> bool {
         self.recompute_usage();
         let too_many = running.max(self.usage.holders) > LEASES_MAX;
         if too_many {

@@ -65,10 +65,13 @@ impl Limit {
         self.write.schedule_paced(at);
     }
 
-    /// Returns `true` if the next write can start. If a write is in flight, defers a reconcile
-    /// until it completes.
-    pub(crate) fn is_free_to_write(&mut self) -> bool {
+    /// Records that the limit must be reconciled again once its write in flight, if any, completes.
+    pub(crate) fn defer_reconcile_if_writing(&mut self) {
         self.write.defer_reconcile_if_in_flight();
+    }
+
+    /// Returns `true` if the limit exists, and has neither a write nor a live read in flight.
+    pub(crate) fn can_start_write(&self) -> bool {
         !self.read.is_in_flight() && self.write.in_flight().is_none() && self.exists()
     }
 

@@ -29,6 +29,17 @@ pub(super) struct Renewal {
     pub(super) observed_at: Tick,
 }
 
+/// The result of checking a request on its arrival.
+#[derive(Debug)]
+pub(super) enum Arrival {
+    /// The request may wait.
+    Admitted,
+    /// The claim is denied.
+    Denied(Cause),
+    /// The claim will be denied if a live read of this limit confirms the cause.
+    NeedsRead(LimitKey),
+}
+
 /// In-memory state for a claim, with times on this process's clock.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) struct ClaimObservations {
@@ -100,40 +111,48 @@ impl Request {
         })
     }
 
-    /// Returns the cause for denying a new claim, such as a missing or undersized limit. `Err`
-    /// names a limit that a live read must confirm first. `None` admits the claim, which is then
-    /// never denied by this check.
-    pub(super) fn denial_on_arrival(
-        &mut self,
-        context: &Context,
-    ) -> Option<Result<Cause, LimitKey>> {
+    /// Admits or denies a new claim, as when its limit is missing or too small. Once admitted, a claim
+    /// is never checked again. Pods and Jobs are always admitted.
+    pub(super) fn admit_on_arrival(&mut self, context: &Context) -> Arrival {
         if !self.is_claim() || self.claim.admitted {
-            return None;
+            return Arrival::Admitted;
         }
         let Some(cause) = self.denial_cause(context) else {
-            // A worker's size is known only once its limit has its family's spec.
+            // A worker's size is known only once its limit has its family's spec, so its claims are
+            // checked again until then.
             let obstacle = self.shape_obstacle(context);
             self.claim.admitted = !matches!(obstacle, Some(Cause::ChildPending(_)));
             self.claim.confirmed.clear();
-            return None;
+            return Arrival::Admitted;
         };
 
-        if let Cause::NotFound(key)
+        match self.limit_to_confirm(&cause) {
+            Some(key) => Arrival::NeedsRead(key),
+            None => Arrival::Denied(cause),
+        }
+    }
+
+    /// Returns a limit that a live read must confirm before the claim is denied for `cause`. A denial
+    /// is final, and the watch may not have delivered the limit's creation or latest edit yet.
+    fn limit_to_confirm(&self, cause: &Cause) -> Option<LimitKey> {
+        let (Cause::NotFound(key)
         | Cause::ExceedsLimit(key)
         | Cause::ExceedsShare(key)
         | Cause::TooManyNames(key)
         | Cause::NoDecay(key)
-        | Cause::Forbidden(key) = &cause
-        {
-            // The watch may not have delivered the worker's family yet, or its latest edit.
-            let family = key.parent().map(|(family, _)| family);
-            let family = family.filter(|family| self.referenced.contains(family));
-            let mut keys = [key.clone()].into_iter().chain(family);
-            if let Some(key) = keys.find(|key| !self.claim.confirmed.contains(key)) {
-                return Some(Err(key));
-            }
-        }
-        Some(Ok(cause))
+        | Cause::Forbidden(key)) = cause
+        else {
+            return None;
+        };
+
+        // The same applies to the family of a worker.
+        let family = key
+            .parent()
+            .map(|(family, _)| family)
+            .filter(|family| self.referenced.contains(family));
+        std::iter::once(key.clone())
+            .chain(family)
+            .find(|key| !self.claim.confirmed.contains(key))
     }
 
     fn shape_obstacle(&self, context: &Context) -> Option<Cause> {

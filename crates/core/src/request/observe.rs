@@ -47,17 +47,19 @@ impl Request {
         self.view = view;
     }
 
-    /// Returns `true` and schedules a live read if a relisted version is older than the known one,
-    /// or contradicts it. Either a backup was restored or a patch response overtook the list, and
-    /// only a live read can tell which.
-    pub(crate) fn is_contradicted_by(&mut self, view: &RequestView, now: Tick) -> bool {
-        let older = view.version < self.view.version;
+    /// Returns `true` if a relisted version is older than the known one, or has other contents.
+    pub(crate) fn is_contradicted_by(&self, view: &RequestView) -> bool {
+        let is_older = view.version < self.view.version;
         let differs = view.version == self.view.version && *view != *self.view;
-        let contradicted = !self.is_lease_only() && (older || differs);
-        if contradicted {
-            self.live_read.schedule(now);
-        }
-        contradicted
+        !self.is_lease_only() && (is_older || differs)
+    }
+
+    /// Starts a live read after a relist [contradicted](Self::is_contradicted_by) the known version.
+    /// Either a backup was restored or a patch response overtook the list, and only that read can
+    /// tell which.
+    pub(crate) fn on_contradicted(&mut self, context: &Context, actions: &mut Actions) {
+        self.live_read.schedule(context.now.tick);
+        self.read_soon(context, actions);
     }
 
     /// Schedules a live read of a request that was discovered by a list, unless the watch delivers
@@ -148,11 +150,14 @@ impl Request {
             .on_not_found(|evidence| may_leave_pods(&self.view, evidence));
     }
 
-    /// Handles a live read that found the object. Returns `true` if its version is older than the
-    /// one known when the read started. That only happens after a restore from backup, in which
-    /// case the older version is authoritative.
-    pub(crate) fn on_read_found(&mut self, view: &RequestView, now: Tick) -> bool {
+    /// Handles a live read that found the object.
+    pub(crate) fn on_read_found(&mut self, now: Tick) {
         self.live_read.finish_and_schedule(now.after(RECHECK_EVERY));
+    }
+
+    /// Returns `true` if a live read found a version older than the one known when it started. That
+    /// only happens after a restore from backup, in which case the older version is authoritative.
+    pub(crate) fn is_restored_to(&self, view: &RequestView) -> bool {
         view.version < self.read_base
     }
 

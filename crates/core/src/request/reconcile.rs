@@ -6,12 +6,15 @@
 //! lost response and the normal case therefore all take the same path.
 
 use super::abort::AbortReason;
+use super::claim::Arrival;
 use super::{Action, Actions, GrantBackoff, Phase, Release, ReleaseReason, Request};
 use crate::data::{Attempt, End, LimitKey};
 use crate::messages::{Cause, EventMessage};
 use crate::queue::{Context, QueueState, ShapeId};
 
-/// A row of the recovery table. If several apply, `situation` returns the first that it checks.
+/// A row of the recovery table. If several apply, the first that is checked wins.
+///
+/// An ordinary request passes through `NoLease`, `Granting`, `Running` and `Ended`.
 #[derive(Debug)]
 enum Situation {
     /// The request has terminated or is gone.
@@ -49,7 +52,15 @@ impl Request {
     /// Takes the step that the recovery table specifies for the request's current state.
     pub(crate) fn reconcile(&mut self, context: &Context, actions: &mut Actions) {
         self.record_wait_for_list(context);
-        let situation = self.situation(context);
+        let situation = match self.situation_unless_waiting(context) {
+            Some(situation) => situation,
+            None => match self.admit_on_arrival(context) {
+                Arrival::Admitted => self.waiting_situation(context),
+                Arrival::Denied(cause) => Situation::GivesUp(AbortReason::Denied(cause)),
+                Arrival::NeedsRead(limit) => Situation::Unconfirmed(limit),
+            },
+        };
+
         if !matches!(situation, Situation::Ended(_)) && !self.view.is_gate_open() {
             // Leases of older attempts can never be granted.
             self.remove_older_leases(context, actions);
@@ -91,37 +102,41 @@ impl Request {
         self.track_stall(context, actions);
     }
 
-    fn situation(&mut self, context: &Context) -> Situation {
+    /// Returns the situation of a request that has terminated, is running, or has a grant or rollback
+    /// to continue. Returns `None` if the request is only waiting.
+    fn situation_unless_waiting(&self, context: &Context) -> Option<Situation> {
         let end = self.termination();
         if self.presence.pods_may_remain() {
-            return Situation::PodsLeft;
+            return Some(Situation::PodsLeft);
         }
         if self.is_lease_only() && !self.presence.is_gone() {
-            return Situation::LeaseOnly;
+            return Some(Situation::LeaseOnly);
         }
         if self.presence.is_gone() || end == End::Confirmed {
-            return Situation::Ended(end);
+            return Some(Situation::Ended(end));
         }
-
         if self.view.is_gate_open() {
-            return Situation::Running(end);
-        }
-        match &self.phase {
-            Phase::Held => return Situation::GatedAgain,
-            Phase::Aborting(_) => return Situation::Aborting,
-            Phase::Acquiring(_) | Phase::OpeningGate(..) => return Situation::Granting,
-            Phase::Waiting => {}
+            return Some(Situation::Running(end));
         }
 
-        let newest = self.attempts(context).map(|(_, attempt)| attempt).max();
-        if newest.is_some() && self.view.attempt.is_some() && newest > self.view.attempt {
-            return Situation::NewerLease;
+        match &self.phase {
+            Phase::Acquiring(_) | Phase::OpeningGate(..) => Some(Situation::Granting),
+            Phase::Aborting(_) => Some(Situation::Aborting),
+            Phase::Held => Some(Situation::GatedAgain),
+            Phase::Waiting if self.has_newer_lease(context) => Some(Situation::NewerLease),
+            Phase::Waiting => None,
         }
-        if let Some(situation) = self.denial_on_arrival(context) {
-            return situation.map_or_else(Situation::Unconfirmed, |cause| {
-                Situation::GivesUp(AbortReason::Denied(cause))
-            });
-        }
+    }
+
+    /// Returns `true` if a lease has a higher attempt than the request itself.
+    fn has_newer_lease(&self, context: &Context) -> bool {
+        self.view
+            .attempt
+            .is_some_and(|own| self.attempts(context).any(|(_, attempt)| attempt > own))
+    }
+
+    /// Returns the situation of a waiting request that was admitted.
+    fn waiting_situation(&self, context: &Context) -> Situation {
         if let Some(cause) = self.allotment_denial(context) {
             return Situation::GivesUp(AbortReason::Denied(cause));
         }
@@ -132,26 +147,43 @@ impl Request {
             return Situation::GivesUp(AbortReason::TimedOut);
         }
 
-        let is_current = newest.is_some() && newest >= self.view.attempt;
+        // A waiting request has leases only if a grant was interrupted, as by a change of leader.
+        let newest = self.attempts(context).map(|(_, attempt)| attempt).max();
+        let has_current_lease = newest.is_some() && newest >= self.view.attempt;
         // If possible, complete a grant that an earlier leader started instead of superseding it.
-        if !is_final_attempt && !is_current && !self.view.deleting && self.is_superseded(context) {
+        if !is_final_attempt
+            && !has_current_lease
+            && !self.view.deleting
+            && self.is_superseded(context)
+        {
             return Situation::GivesUp(AbortReason::Denied(Cause::Superseded));
         }
 
-        match (self.queue_state.shape(), is_current, cause) {
-            (Some(id), false, None) if self.is_back_off() => Situation::Resumable(id),
-            (Some(id), true, None) if self.can_resume_grant(id, context) => {
-                Situation::Resumable(id)
-            }
-            (Some(_), true, _) => Situation::Unresumable(AbortReason::NoLongerFits),
-            (None, true, _) => Situation::Unresumable(AbortReason::Edited),
-            (None, false, _) => Situation::NoShape,
-            (Some(id), false, Some(cause)) => Situation::NoLease(QueueState::Ineligible(id, cause)),
+        if has_current_lease {
+            return self.interrupted_grant(cause.as_ref(), context);
+        }
+        let Some(id) = self.queue_state.shape() else {
+            return Situation::NoShape;
+        };
+        match cause {
+            Some(cause) => Situation::NoLease(QueueState::Ineligible(id, cause)),
+            None if self.is_back_off() => Situation::Resumable(id),
             // Wait until the leases of older attempts have been removed.
-            (Some(id), false, None) if newest.is_some() => {
+            None if newest.is_some() => {
                 Situation::NoLease(QueueState::Ineligible(id, Cause::Unsettled))
             }
-            (Some(id), false, None) => Situation::NoLease(QueueState::Queued(id, self.rank())),
+            None => Situation::NoLease(QueueState::Queued(id, self.rank())),
+        }
+    }
+
+    /// Returns the situation of a waiting request that has leases of its current attempt.
+    fn interrupted_grant(&self, ineligibility: Option<&Cause>, context: &Context) -> Situation {
+        match self.queue_state.shape() {
+            Some(id) if ineligibility.is_none() && self.can_resume_grant(id, context) => {
+                Situation::Resumable(id)
+            }
+            Some(_) => Situation::Unresumable(AbortReason::NoLongerFits),
+            None => Situation::Unresumable(AbortReason::Edited),
         }
     }
 

@@ -17,8 +17,12 @@ use crate::limit::Limit;
 use crate::messages::Cause;
 use crate::queue::{Context, Shape, template_of, workload_of};
 
-/// The inputs of resolution: the annotations and the labels.
-pub(super) type ResolveInput = (Arc<RequestText>, Arc<Labels>);
+/// The inputs of resolution.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(super) struct ResolveInput {
+    text: Arc<RequestText>,
+    labels: Arc<Labels>,
+}
 
 /// The result of resolving a request.
 #[derive(Debug)]
@@ -54,13 +58,18 @@ impl Request {
         }
         let text = &self.view.text;
         let labels = &self.view.labels;
-        let known = self.resolved_from.as_ref();
-        let is_resolved = known.is_some_and(|known| known.0 == *text && known.1 == *labels);
+        let is_resolved = self
+            .resolved_from
+            .as_ref()
+            .is_some_and(|known| known.text == *text && known.labels == *labels);
         if is_resolved && !self.has_outdated_size(context) {
             return None;
         }
 
-        self.resolved_from = Some((Arc::clone(text), Arc::clone(labels)));
+        self.resolved_from = Some(ResolveInput {
+            text: Arc::clone(text),
+            labels: Arc::clone(labels),
+        });
         let mut resolved = resolve(&self.view, context);
         self.worker_labels = std::mem::take(&mut resolved.labels);
         if let Ok(shape) = &mut resolved.shape {
@@ -82,24 +91,33 @@ impl Request {
 
 /// Resolves a request against the current limits.
 pub(super) fn resolve(view: &RequestView, context: &Context) -> Resolved {
-    let mut resolved = Resolved {
-        shape: Err(Cause::RequestDeleting),
-        partial_demand: BTreeMap::new(),
-        labels: Vec::new(),
-        referenced: BTreeSet::new(),
-    };
-    resolved.shape = match &view.ask {
-        Ask::Bad(message) => Err(Cause::BadAnnotation(Arc::clone(message))),
-        Ask::Wants(_) if view.attempt.is_none() => Err(Cause::BadAnnotation(
+    let mut resolver = Resolver::default();
+    let shape = match &view.ask {
+        Ask::Wants(wants) if view.attempt.is_some() => resolver.resolve_shape(view, wants, context),
+        Ask::Wants(_) => Err(Cause::BadAnnotation(
             "invalid sluice.dev/attempt: expected a number or timed-out".into(),
         )),
-        Ask::Wants(wants) => resolved.demand(view, wants, context),
+        Ask::Bad(message) => Err(Cause::BadAnnotation(Arc::clone(message))),
     };
-    resolved
+    Resolved {
+        shape,
+        partial_demand: resolver.partial_demand,
+        labels: resolver.labels,
+        referenced: resolver.referenced,
+    }
 }
 
-impl Resolved {
-    fn demand(
+/// The parts of [`Resolved`] that accumulate while the shape is determined, even if that fails.
+#[derive(Default)]
+struct Resolver {
+    partial_demand: BTreeMap<LimitKey, Amount>,
+    labels: Vec<(Name, Option<Name>)>,
+    referenced: BTreeSet<LimitKey>,
+}
+
+impl Resolver {
+    /// Resolves every mention, and returns the shape or the first error.
+    fn resolve_shape(
         &mut self,
         view: &RequestView,
         wants: &ParsedRequest,
@@ -110,7 +128,7 @@ impl Resolved {
         for mention in wants.mentions.iter() {
             let referenced = context.limits.intern_key(&mention.limit);
             self.referenced.insert(referenced.clone());
-            let key = match self.serving_limit(view, &referenced, context) {
+            let key = match self.resolve_reference(view, &referenced, context) {
                 Ok(key) => key,
                 Err(cause) => {
                     error.get_or_insert(cause);
@@ -160,8 +178,9 @@ impl Resolved {
         }
     }
 
-    /// Returns the limit that serves a reference to the given limit.
-    fn serving_limit(
+    /// Returns the limit that serves a reference, which for a family is a worker's. Records the limits
+    /// and labels on which that depends.
+    fn resolve_reference(
         &mut self,
         view: &RequestView,
         referenced: &LimitKey,
@@ -191,7 +210,7 @@ impl Resolved {
             let value = view.labels.get(family.label.as_str()).map(Name::from);
             let worker = worker_of(referenced, &family.label, view);
             self.labels.push((family.label.clone(), value));
-            let key = worker.and_then(|worker| self.worker_limit(referenced, &worker, context));
+            let key = worker.and_then(|worker| self.resolve_worker(referenced, &worker, context));
             // A `Disabled` family blocks nobody, so it lets a request without a worker through itself.
             if key.is_err() && limit.is_some_and(Limit::is_disabled) {
                 return Ok(referenced.clone());
@@ -206,12 +225,12 @@ impl Resolved {
             if !context.serves(&parent, &view.namespace) {
                 return Err(Cause::Forbidden(parent));
             }
-            return self.worker_limit(&parent, &worker, context);
+            return self.resolve_worker(&parent, &worker, context);
         }
         Ok(referenced.clone())
     }
 
-    fn worker_limit(
+    fn resolve_worker(
         &mut self,
         family: &LimitKey,
         worker: &Name,

@@ -27,7 +27,7 @@ fn set_mode(harness: &mut Harness, mode: Mode) {
 fn reconcile_forever(harness: &mut Harness, object: &ReconcileKey, max: usize) {
     let ledger = &mut harness.controllers[0].ledger;
     let reconciles = (0..)
-        .take_while(|_| ledger.may_reconcile(|| object.clone()))
+        .take_while(|_| ledger.admit_reconcile(|| object.clone()))
         .count();
     assert!(reconciles <= LOOP_GUARD_THRESHOLD + max, "{reconciles}");
 }
