@@ -14,7 +14,7 @@ impl Request {
         let uid = self.uid();
         if let Phase::OpeningGate(plan, _) = &self.phase {
             for (key, entry) in &plan.entries {
-                if !self.is_backed(key, entry, context) {
+                if !self.can_complete(key, entry, context) {
                     let message = format!("{uid} is being opened without {key}: {entry:?}");
                     violations.push((3, message));
                 }
@@ -35,7 +35,7 @@ impl Request {
 
     /// Returns `true` if this plan entry is durable for the current attempt, as required before the
     /// gate opens.
-    fn is_backed(&self, key: &LimitKey, entry: &PlanEntry, context: &Context) -> bool {
+    fn can_complete(&self, key: &LimitKey, entry: &PlanEntry, context: &Context) -> bool {
         let object = context.limits.get(key).and_then(|limit| limit.object());
         match (entry, object) {
             (PlanEntry::Absent { unread }, _) => {

@@ -78,6 +78,15 @@ impl PlannedLease {
             (lease.amount, lease.attempt, lease.linger) == (self.amount, self.attempt, self.linger)
         })
     }
+
+    /// Like [`find`](Self::find), but returns what identifies the lease in a grant.
+    pub(super) fn find_durable(self, uid: &Uid, limit: &Limit) -> Option<DurableLease> {
+        let token = self.find(uid, limit)?.token;
+        Some(DurableLease {
+            limit_uid: limit.object()?.uid.clone(),
+            token,
+        })
+    }
 }
 
 impl PlanEntry {
@@ -124,7 +133,7 @@ impl Plan {
     }
 
     /// Returns `true` if every entry of the plan is durable or can still become durable.
-    pub(super) fn is_backed(&self, uid: &Uid, context: &Context) -> bool {
+    pub(super) fn can_complete(&self, uid: &Uid, context: &Context) -> bool {
         self.entries.iter().all(|(key, entry)| {
             let Some(limit) = context.limits.get(key) else {
                 return matches!(entry, PlanEntry::Absent { .. } | PlanEntry::BackOff);
