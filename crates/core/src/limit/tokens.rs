@@ -51,6 +51,13 @@ impl TokenAllocator {
         (token, uses)
     }
 
+    /// Returns `true` if the tokens for one more lease do not exceed [`Token::MAX`].
+    pub(super) fn can_allocate(&self, is_reused: bool) -> bool {
+        let mut trial = *self;
+        let (last, _) = trial.allocate(is_reused);
+        last <= Token::MAX
+    }
+
     /// Returns the highest token allocated.
     pub(super) fn last(&self) -> Option<Token> {
         self.last

@@ -115,8 +115,8 @@ impl Request {
         }
     }
 
-    /// Requests a live read on behalf of the ledger, even for a deleted Job.
-    pub(crate) fn read_soon(&self, context: &Context, actions: &mut Actions) {
+    /// Like [`request_read`](Self::request_read), but also reads a deleted Job.
+    fn read_soon(&self, context: &Context, actions: &mut Actions) {
         if self.presence.pods_may_remain() {
             actions.push(Action::Read);
         } else {
