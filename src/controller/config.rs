@@ -59,7 +59,7 @@ pub(super) const BATCH_MAX: usize = 512;
 /// Maximum number of in-flight patches to pods, claims and Jobs, such as opening a gate or raising
 /// an attempt.
 pub(super) const PATCHES_IN_FLIGHT: usize = 128;
-/// Maximum number of in-flight writes to statuses and derived limits.
+/// Maximum number of in-flight writes to statuses and worker limits.
 pub(super) const STATUS_WRITES_IN_FLIGHT: usize = 64;
 /// Each namespace is limited to `1 / NAMESPACE_SHARE` of the in-flight patches and status writes,
 /// so a hung webhook in one namespace cannot block the others.

@@ -131,7 +131,7 @@ pub enum Object {
     Namespace(Name, BTreeMap<Name, Name>),
     /// A node.
     Node {
-        /// Whether an operator has confirmed, with the out-of-service taint, that nothing is
+        /// Whether an administrator has confirmed, with the out-of-service taint, that nothing is
         /// running on the node.
         out_of_service: bool,
     },
@@ -329,7 +329,7 @@ pub trait Transport: Send + Sync + 'static {
         Box::pin(ticks.then(tokio::time::sleep))
     }
 
-    /// Creates, updates or deletes a derived limit, subject to the preconditions in `write`.
+    /// Creates, updates or deletes a worker limit, subject to the preconditions in `write`.
     async fn write_child(&self, write: &ChildWrite) -> Result<Option<Object>, Failure>;
 
     /// Replaces a status, subject to the precondition in `write.guard`.

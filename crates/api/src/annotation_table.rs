@@ -110,7 +110,7 @@ const fn other(
     }
 }
 
-/// Names that users and operators set.
+/// Names that users and administrators set.
 pub(super) const USER_NAMES: [AnnotationDoc; 12] = [
     annotation(
         names::SLOTS,

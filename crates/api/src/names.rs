@@ -75,10 +75,10 @@ pub const KUBELET: &str = "kubelet";
 
 // === on limits and locks ===
 
-/// Annotation set by operators: comma-separated UIDs of holders to release without confirming their
-/// termination.
+/// Annotation set by administrators: comma-separated UIDs of holders to release without confirming
+/// their termination.
 pub const RELEASE: &str = "sluice.dev/release";
-/// Annotation set by operators: the reason for quarantining a limit or lock. The controller grants
+/// Annotation set by administrators: the reason for quarantining a limit or lock. The controller grants
 /// nothing until it is removed, and then recounts the running holders.
 pub const QUARANTINE: &str = "sluice.dev/quarantine";
 /// Annotation set on a limit by `sluice report`: the number of slots used outside Sluice and the

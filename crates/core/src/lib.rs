@@ -8,7 +8,9 @@
 //! 2. Call [`Ledger::poll_effect`] and execute each effect, until it returns `None`.
 //! 3. Sleep until [`Ledger::poll_deadline`] or the next event.
 //!
-//! All other methods are getters.
+//! Methods that take `&self` are queries. Of the others, `enable_*` turns on the history or the
+//! timings, `take_*` drains those and the statistics, and [`Ledger::revoke_initial_credit`] prepares
+//! a ledger that only explains another leader's decisions.
 //!
 //! # Layers
 //!

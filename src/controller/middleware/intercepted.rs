@@ -19,7 +19,7 @@ use crate::ledger::{ChildWrite, ClaimDeletion, Name, RequestView, StatusWrite, U
 /// The kind of an intercepted write.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(in crate::controller) enum WriteKind {
-    /// A derived limit.
+    /// A worker limit.
     Child,
     /// A status.
     Status,

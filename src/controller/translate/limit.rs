@@ -19,7 +19,7 @@ use crate::ledger::{
 
 /// Maximum number of uids read from the release annotation.
 pub(crate) const RELEASES_MAX: usize = 1_000;
-/// Maximum number of characters displayed from an operator's quarantine reason.
+/// Maximum number of characters displayed from an administrator's quarantine reason.
 const QUARANTINE_CHARS_MAX: usize = 200;
 
 /// The subset of a limit or lock that the controller deserializes. Spec and status are parsed
@@ -119,7 +119,7 @@ fn text(error: serde_json::Error) -> String {
 /// Returns the family that owns a worker's limit.
 ///
 /// Backups are often restored without owner references, in which case only the annotation
-/// identifies the limit as derived.
+/// identifies it as a worker limit.
 fn owner(meta: &MetaWire) -> Option<Owner> {
     let annotation = |key| meta.annotations.get(key);
     let generation = annotation(names::PARENT_GENERATION)?.parse().ok()?;
@@ -140,7 +140,7 @@ fn owner(meta: &MetaWire) -> Option<Owner> {
     })
 }
 
-/// Returns the operator's quarantine reason, truncated for display.
+/// Returns the administrator's quarantine reason, truncated for display.
 fn quarantine_reason(meta: &MetaWire) -> Option<Arc<str>> {
     let reason = meta.annotations.get(names::QUARANTINE)?;
     let truncated: String = reason.chars().take(QUARANTINE_CHARS_MAX).collect();

@@ -1,4 +1,4 @@
-//! Builds the manifest that creates a worker's derived limit, and the patch that updates its spec.
+//! Builds the manifest that creates a worker limit, and the patch that updates its spec.
 
 use serde_json::{Value, json};
 
@@ -11,7 +11,7 @@ use crate::ledger::{
     Requirement, Sharing, Span, Uid,
 };
 
-/// Returns the manifest for a new derived limit.
+/// Returns the manifest for a new worker limit.
 pub fn child_manifest(limit: &LimitKey, family: &FamilyRef, spec: &LimitSpec) -> Value {
     let mut metadata = json!({
         "name": limit.name.as_str(),
@@ -50,11 +50,11 @@ fn owners(family: &FamilyRef) -> Value {
     }])
 }
 
-/// Returns a patch that updates the spec of a derived limit, conditional on its uid, its generation
+/// Returns a patch that updates the spec of a worker limit, conditional on its uid, its generation
 /// and the family generation of its last update.
 ///
-/// Labels and annotations added by operators are preserved. If the limit was restored from a backup
-/// without its owner reference (`is_lost`), the patch adds the reference again.
+/// Labels and annotations added by administrators are preserved. If the limit was restored from a
+/// backup without its owner reference (`is_lost`), the patch adds the reference again.
 pub fn child_patch(
     uid: &Uid,
     generation: i64,

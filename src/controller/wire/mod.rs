@@ -154,7 +154,7 @@ pub(in crate::controller) fn namespace(object: DynamicObject) -> Object {
     Object::Namespace(name, translate::label_map(object.metadata.labels))
 }
 
-/// Returns whether an operator has confirmed, with the out-of-service taint, that nothing is
+/// Returns whether an administrator has confirmed, with the out-of-service taint, that nothing is
 /// running on the node.
 ///
 /// Like Kubernetes, this ignores the taint while the node is ready: it may be left over from a

@@ -15,7 +15,7 @@ use crate::backoff::Backoff;
 const BACKOFF_MIN: Duration = Duration::from_millis(100);
 /// Maximum backoff. Grants may resume up to this long after an API server outage ends.
 const BACKOFF_MAX: Duration = Duration::from_secs(1);
-/// Maximum backoff after a 403, which persists until an operator changes a role.
+/// Maximum backoff after a 403, which persists until an administrator changes a role.
 const FORBIDDEN_BACKOFF_MAX: Duration = Duration::from_secs(10);
 
 /// Backoff range after a 429 without a `Retry-After`.

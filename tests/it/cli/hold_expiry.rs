@@ -42,7 +42,7 @@ async fn wait_for_release_not_before(namespace: &TestNamespace, limit: &str, ear
     );
 }
 
-/// Like [`is_freed_after`], but also checks a deadline.
+/// Like [`wait_for_release_not_before`], but also checks a deadline.
 async fn is_freed_between(
     namespace: &TestNamespace,
     limit: &str,

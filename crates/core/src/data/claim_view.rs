@@ -60,7 +60,7 @@ pub enum RevokeReason {
     PodGone,
     /// The maximum hold time was reached.
     MaxHold,
-    /// An operator released the slots.
+    /// An administrator released the slots.
     ReleasedByOperator,
 }
 

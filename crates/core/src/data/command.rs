@@ -157,9 +157,9 @@ pub enum Command {
         /// `None` if the read failed.
         out_of_service: Option<bool>,
     },
-    /// The creation, update or deletion of a derived limit completed.
+    /// The creation, update or deletion of a worker limit completed.
     ChildWritten {
-        /// The derived limit.
+        /// The worker limit.
         limit: LimitKey,
         /// The result of the write.
         outcome: ChildOutcome,
@@ -281,7 +281,7 @@ pub enum PatchOutcome {
     Unknown,
 }
 
-/// The result of a write to a derived limit.
+/// The result of a write to a worker limit.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum ChildOutcome {
     /// The write was applied. Contains the object from the response.

@@ -42,7 +42,7 @@ pub enum Effect {
     },
     /// Reads a node live. Completed by [`super::Command::NodeRead`].
     ReadNode(Name),
-    /// Creates, updates or deletes a derived limit. Completed by [`super::Command::ChildWritten`].
+    /// Creates, updates or deletes a worker limit. Completed by [`super::Command::ChildWritten`].
     WriteChild(Box<ChildWrite>),
     /// Deletes a finished claim. Completed by [`super::Command::ClaimDeleted`].
     DeleteClaim(Box<ClaimDeletion>),
@@ -301,12 +301,12 @@ pub struct OpenGate {
     pub is_confirmed_by_kubelet: bool,
 }
 
-/// A write to a derived limit.
+/// A write to a worker limit.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum ChildWrite {
     /// Creates the limit.
     Create {
-        /// The key of the derived limit.
+        /// The key of the worker limit.
         limit: LimitKey,
         /// The owning family.
         family: FamilyRef,
@@ -315,7 +315,7 @@ pub enum ChildWrite {
     },
     /// Updates the limit's spec. It ignores the resource version, so status writes cannot stall it.
     Update {
-        /// The key of the derived limit.
+        /// The key of the worker limit.
         limit: LimitKey,
         /// The UID of its incarnation.
         uid: Uid,
@@ -332,7 +332,7 @@ pub enum ChildWrite {
     },
     /// Deletes the limit if the preconditions hold.
     Delete {
-        /// The key of the derived limit.
+        /// The key of the worker limit.
         limit: LimitKey,
         /// The UID of its incarnation.
         uid: Uid,
@@ -342,7 +342,7 @@ pub enum ChildWrite {
 }
 
 impl ChildWrite {
-    /// Returns the key of the derived limit.
+    /// Returns the key of the worker limit.
     pub fn limit(&self) -> &LimitKey {
         match self {
             Self::Create { limit, .. }
@@ -352,7 +352,7 @@ impl ChildWrite {
     }
 }
 
-/// A reference from a derived limit to its family.
+/// A reference from a worker limit to its family.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct FamilyRef {
     /// The name of the family.

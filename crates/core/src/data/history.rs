@@ -77,7 +77,7 @@ pub enum ReleaseCause {
     Confirmed,
     /// The holder vanished or its lease expired, and the settling time has elapsed.
     Presumed,
-    /// An operator released the slots.
+    /// An administrator released the slots.
     Forced,
     /// The pod became Ready under a startup limit.
     Ready,

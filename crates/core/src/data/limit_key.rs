@@ -82,7 +82,7 @@ impl LimitKey {
         }))
     }
 
-    /// Returns the key of this family's derived limit for `worker`.
+    /// Returns the key of this family's limit for `worker`.
     pub fn child(&self, worker: &Name) -> Self {
         let name = format!("{}{SEGMENT_SEPARATOR}{worker}", self.name);
         Self::new(self.kind, self.namespace.clone(), name.into())
@@ -102,7 +102,7 @@ impl LimitKey {
         (!worker.contains(SEGMENT_SEPARATOR)).then_some(worker)
     }
 
-    /// Returns the family and the worker, if this key has the form of a derived limit's key.
+    /// Returns the family and the worker, if this key has the form of a worker limit's key.
     pub fn parent(&self) -> Option<(Self, Name)> {
         let name = self.name.as_str();
         // Most names contain no separator, and a byte scan detects that faster than a substring

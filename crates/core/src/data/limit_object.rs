@@ -53,10 +53,10 @@ pub struct LimitObject {
     pub status: Parsed<Arc<LimitState>>,
     /// The family that this limit is derived from, if any.
     pub owner: Option<Owner>,
-    /// Holders whose leases an operator has released by annotation.
+    /// Holders whose leases an administrator has released by annotation.
     pub released: BTreeSet<Uid>,
-    /// The operator's reason, if the limit is quarantined by annotation. A quarantined limit grants
-    /// nothing, and recounts its running holders afterwards.
+    /// The administrator's reason, if the limit is quarantined by annotation. A quarantined limit
+    /// grants nothing, and recounts its running holders afterwards.
     pub set_aside: Option<Arc<str>>,
     /// The reported usage outside Sluice, if any.
     pub outside: Option<ExternalUsage>,
@@ -116,7 +116,7 @@ impl ExternalUsage {
     }
 }
 
-/// The owner reference of a derived limit.
+/// The owner reference of a worker limit.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Owner {
     /// The UID of the family. Empty if the limit was restored from a backup without its owner.
@@ -132,7 +132,7 @@ pub struct Owner {
 }
 
 impl Owner {
-    /// Returns `true` if the derived limit was restored without its owner reference.
+    /// Returns `true` if the worker limit was restored without its owner reference.
     pub(crate) fn is_orphaned(&self) -> bool {
         self.uid.as_str().is_empty()
     }
@@ -215,7 +215,7 @@ pub struct LimitSpec {
     pub terminating_timeout: Option<Span>,
     /// Set for a startup limit: how long a pod that is not Ready retains its slots.
     pub startup_timeout: Option<Span>,
-    /// Set for a family, whose slots are held in one derived limit per worker.
+    /// Set for a family, whose slots are held in one limit per worker.
     pub family: Option<FamilySpec>,
     /// The refill rate, if this is a limit with decay.
     pub decay: Option<Decay>,
@@ -226,7 +226,7 @@ pub struct LimitSpec {
     /// How long slots remain occupied after a claim's lease expires.
     pub lock_delay: Span,
     /// Idle time, with no holders and no waiting requests, after which the limit is deleted.
-    /// Derived limits use their family's setting instead.
+    /// Worker limits use their family's setting instead.
     pub idle: Option<Span>,
     /// The slot names and the paused names, if this is a named limit.
     pub names: Option<Arc<NamedSlots>>,
@@ -351,9 +351,9 @@ pub struct FamilySpec {
     pub label: Name,
     /// Slot counts for individual workers, by key segment. All other workers get the family's count.
     pub overrides: BTreeMap<Name, u32>,
-    /// The maximum number of derived limits.
+    /// The maximum number of worker limits.
     pub workers_max: usize,
-    /// Idle time, with no holders and no waiting requests, after which a derived limit is deleted.
+    /// Idle time, with no holders and no waiting requests, after which a worker limit is deleted.
     pub idle: Span,
 }
 
@@ -385,7 +385,7 @@ pub struct LimitState {
     pub taken: Option<Units>,
     /// The number of waiting requests. Informational.
     pub waiting: i64,
-    /// For a family, the workers whose derived limits may exist.
+    /// For a family, the workers whose limits may exist.
     pub workers: BTreeSet<Name>,
     /// The leases of the current holders.
     pub leases: Vec<Lease>,

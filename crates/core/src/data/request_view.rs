@@ -127,7 +127,8 @@ pub struct ParsedRequest {
     pub only_latest: Option<Name>,
 }
 
-/// One entry of a request.
+/// One entry of a request as the user wrote it, such as `gpu=2`. Resolution replaces a family with
+/// one of its workers, and merges the mentions of one limit.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct Mention {
     /// The referenced limit.
@@ -173,7 +174,8 @@ pub struct GrantedLease {
     pub via: Option<Via>,
 }
 
-/// How a request reached the limit that granted it.
+/// How a request reached the limit that granted it. The grant record stores this, so that the holder
+/// is counted in the right limit after its family has changed.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum Via {
     /// The limit was not a worker's.

@@ -15,7 +15,7 @@ pub struct Stats {
     pub releases_presumed: u64,
     /// Leases of claims that ended without a release, such as holds at their end time.
     pub releases_expired: u64,
-    /// Leases released by an operator's annotation.
+    /// Leases released by an administrator's annotation.
     pub releases_forced: u64,
     /// Leases on startup limits released because the pod was Ready.
     pub releases_ready: u64,

@@ -116,7 +116,7 @@ impl Ledger {
         reasons
     }
 
-    /// Returns the requests that cannot start until a user or operator acts, grouped by namespace
+    /// Returns the requests that cannot start until a user or administrator acts, grouped by namespace
     /// and cause.
     pub fn troubles(&self) -> Vec<BlockedRequests> {
         let mut troubles: BTreeMap<(&Name, &'static str, Option<LimitKey>), BlockedRequests> =

@@ -277,7 +277,7 @@ impl Limit {
             && self.standing() == Standing::Current
     }
 
-    /// Returns `true` if an operator has released this holder, because it has terminated or its
+    /// Returns `true` if an administrator has released this holder, because it has terminated or its
     /// slots are to be freed regardless.
     pub(crate) fn is_released(&self, uid: &Uid) -> bool {
         let released = self.object().map(|cached| &cached.released);

@@ -1,7 +1,7 @@
 //! Quarantine: a limit stops granting while it is invalid, while the controller cannot read a
-//! namespace that it serves, or at an operator's request.
+//! namespace that it serves, or at an administrator's request.
 //!
-//! An invalid limit leaves quarantine when it is corrected. An operator quarantines a limit with
+//! An invalid limit leaves quarantine when it is corrected. An administrator quarantines a limit with
 //! the `sluice.dev/quarantine` annotation, after a restore that the controller cannot detect, and
 //! lifts the quarantine by removing the annotation. Until then the status has `fenced: false`, so
 //! the leader recounts the limit like a new incarnation before granting again.
@@ -51,7 +51,7 @@ impl Limit {
         Some(Quarantine::Invalid(cause.into()))
     }
 
-    /// Returns the reason an operator gave for quarantining this limit or its family.
+    /// Returns the reason an administrator gave for quarantining this limit or its family.
     pub(crate) fn manual_quarantine(&self) -> Option<Arc<str>> {
         let own = self.object().and_then(|cached| cached.set_aside.clone());
         own.or_else(|| self.inherited.quarantine.clone())

@@ -12,8 +12,8 @@ use super::names::constrain_worker_spec;
 use super::{DesiredWorker, Limit};
 use crate::data::{FamilyRef, LimitObject, Name, Owner, Uid, Units};
 
-/// Whether a limit's spec is authoritative. Every limit counts and releases, but only a current one
-/// grants.
+/// A worker limit's relation to its family, which decides whether its spec is authoritative. Every
+/// limit counts and releases, but only a current one grants.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) enum Standing {
     /// The limit belongs to no family, or has the spec that its family prescribes.
@@ -31,7 +31,7 @@ pub(crate) enum Standing {
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) struct Inherited {
     standing: Standing,
-    /// The reason an operator gave for quarantining the family.
+    /// The reason an administrator gave for quarantining the family.
     pub(super) quarantine: Option<Arc<str>>,
     /// Whether older CRDs have pruned the family's slot names.
     pub(super) has_lost_names: bool,

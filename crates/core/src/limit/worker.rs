@@ -294,7 +294,7 @@ impl Limit {
             _ if busy => None,
             Some(owner) if owner.is_orphaned() || self.retained_state(now).is_some() => None,
             Some(_) => Some(after),
-            // An operator may want to inspect a paused or quarantined lock.
+            // An administrator may want to inspect a paused or quarantined lock.
             None if !self.still_grants() => None,
             None => idle,
         };

@@ -171,7 +171,7 @@ impl Request {
         }
 
         // The API server is responding, but the attempt cannot be raised. Report the cause on the
-        // request; only an operator can free its slots.
+        // request; only an administrator can free its slots.
         if let Some(id) = self.queue_state.shape()
             && abort
                 .retry

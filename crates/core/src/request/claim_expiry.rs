@@ -2,10 +2,10 @@
 //! `ttl`).
 //!
 //! A claim is revoked when its lease expires, its hold ends (`hold.rs`), its maximum hold time is
-//! reached, its pod terminates or an operator releases it. The revocation is conditional on the
+//! reached, its pod terminates or an administrator releases it. The revocation is conditional on the
 //! latest observed renewal, so a concurrent renewal makes it fail. The slots are freed only after
 //! that write succeeds (`release.rs`), with one exception: if the claim cannot be revoked or read,
-//! an operator can free them anyway. See `claim.rs` for the tests.
+//! an administrator can free them anyway. See `claim.rs` for the tests.
 
 use super::claim::Renewal;
 use super::{Action, Actions, Request};

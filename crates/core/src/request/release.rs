@@ -2,7 +2,7 @@
 //!
 //! A lease is removed only on stable evidence (docs/internals/design.md 5.2, 5.3). Confirmed
 //! termination frees the slots immediately, and presumed termination frees them after the limit's
-//! settling time. A limit may require proof instead: the node is out of service, or an operator
+//! settling time. A limit may require proof instead: the node is out of service, or an administrator
 //! releases the slots. A DELETED watch event is never sufficient; a live read must confirm that the
 //! pod is gone.
 //!
@@ -30,7 +30,7 @@ use crate::queue::{Context, QueueState};
 enum ReleaseTime {
     Now(ReleaseReason),
     At(Tick),
-    /// Only after proof of termination, or by an operator.
+    /// Only after proof of termination, or by an administrator.
     OnProof,
 }
 
@@ -197,7 +197,7 @@ impl Request {
             rates.map(|(key, _, lease)| self.release_action(key, lease, ReleaseReason::Rate)),
         );
         if self.is_claim() {
-            // A claim is revoked before its slots are freed, even if an operator releases them.
+            // A claim is revoked before its slots are freed, even if an administrator releases them.
             self.check_lease(context, actions);
             self.shrink_leases(context, actions);
         } else {
@@ -207,7 +207,7 @@ impl Request {
         }
 
         if self.is_back_off() {
-            // An operator can revoke it through an annotation on one of these limits.
+            // An administrator can revoke it through an annotation on one of these limits.
             let limits = self.back_off_limits().cloned().collect();
             return actions.push(Action::References(limits));
         }
@@ -268,8 +268,8 @@ impl Request {
         self.finish(context, actions);
     }
 
-    /// Frees the slots that an operator has released, regardless of the pod's state and even if the
-    /// request is lease-only.
+    /// Frees the slots that an administrator has released, regardless of the pod's state and even
+    /// if the request is lease-only.
     pub(super) fn free_if_released(&self, context: &Context, actions: &mut Actions) {
         let leases = self.leases(context);
         let released = leases.filter(|(_, limit, _)| limit.is_released(self.uid()));
@@ -278,8 +278,8 @@ impl Request {
         );
     }
 
-    /// Returns a limit from which an operator has released this gated pod or Job. The release would
-    /// also remove its next lease, so it must not start. A claim is revoked instead.
+    /// Returns a limit from which an administrator has released this gated pod or Job. The release
+    /// would also remove its next lease, so it must not start. A claim is revoked instead.
     pub(super) fn released_while_gated<'a>(&self, context: &'a Context) -> Option<&'a LimitKey> {
         if self.is_claim() {
             return None;
@@ -315,7 +315,7 @@ impl Request {
         }
 
         if !self.presence.is_gone() {
-            // All slots were freed, on proof or by an operator, so no further proof is needed.
+            // All slots were freed, on proof or by an administrator, so no further proof is needed.
             let end = classify(&self.view, None);
             if self.view.finalizer {
                 let wanted = end == End::Presumed && self.may_require_proof(context);

@@ -91,7 +91,7 @@ pub(crate) enum ReleaseReason {
     Confirmed,
     /// The holder's termination is presumed, and the limit's settling time has elapsed.
     Presumed,
-    /// An operator released the lease.
+    /// An administrator released the lease.
     Forced,
     /// The pod is Ready, and the lease is on a startup limit.
     Ready,

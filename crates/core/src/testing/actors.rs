@@ -1,4 +1,4 @@
-//! The actors of the random histories: users, clients, kubelets and operators.
+//! The actors of the random histories: users, clients, kubelets and administrators.
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use super::random::family;
 use super::server::limit;
 use super::{claim, limit_spec, lock, pod};
 
-/// Releases the leases of vanished pods, as an operator would. A limit that requires proof of
+/// Releases the leases of vanished pods, as an administrator would. A limit that requires proof of
 /// termination otherwise retains the slots of a pod that vanished while no controller was watching.
 pub(super) fn operator_acts(harness: &mut Harness) {
     let entries = status(harness, "proof").entries();

@@ -76,7 +76,7 @@ pub(crate) fn edit(harness: &mut Harness, name: &str, edit: impl FnOnce(&mut Lim
     harness.server.edit_spec(&limit(name), edit);
 }
 
-/// Releases a holder of a limit, as an operator would.
+/// Releases a holder of a limit, as an administrator would.
 pub(crate) fn operator_release(harness: &mut Harness, name: &str, uid: &Uid) {
     harness.server.touch_limit(&limit(name), [uid.clone()]);
 }

@@ -1,5 +1,5 @@
 //! The actors that exercise named slots in the random histories: users of the limit `env` and the
-//! family `cards`, and operators who pause, reorder, scale and recreate them.
+//! family `cards`, and administrators who pause, reorder, scale and recreate them.
 
 use std::sync::Arc;
 

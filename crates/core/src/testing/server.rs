@@ -166,7 +166,7 @@ impl Server {
         }
     }
 
-    /// Sets or removes the `sluice.dev/quarantine` annotation of a limit or lock, as an operator
+    /// Sets or removes the `sluice.dev/quarantine` annotation of a limit or lock, as an administrator
     /// would.
     pub fn set_quarantine(&mut self, key: &LimitKey, quarantined: bool) {
         self.change_limit(key, |it| it.set_aside = quarantined.then(|| "drill".into()));

@@ -41,7 +41,7 @@ pub struct LimitSummary {
     pub waiting: usize,
     /// Whether the running holders have been counted, so that the limit may grant.
     pub fenced: bool,
-    /// Whether the limit has stopped granting until its problem is fixed or an operator lifts the
+    /// Whether the limit has stopped granting until its problem is fixed or an administrator lifts the
     /// quarantine.
     pub quarantined: bool,
 }
@@ -96,7 +96,8 @@ pub struct Wait {
     pub slots: Units,
 }
 
-/// Requests in one namespace that cannot start, for the same reason, until a user or operator acts.
+/// Requests in one namespace that cannot start, for the same reason, until a user or administrator
+/// acts.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct BlockedRequests {
     /// The namespace of the requests.

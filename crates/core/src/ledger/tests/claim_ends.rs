@@ -1,4 +1,4 @@
-//! Tests for how claims finish: cancellation, release by an operator, the maximum hold time and
+//! Tests for how claims finish: cancellation, release by an administrator, the maximum hold time and
 //! lease expiry.
 
 use crate::testing::claim_helpers::{claim, phase, release, renew};
@@ -35,7 +35,7 @@ fn operator_release_revokes_the_claim_and_frees_its_slots() {
     assert_eq!(holders(&harness, "gpu"), [""; 0]);
 }
 
-/// An operator can free a claim's slots even if the server rejects every write to the claim. The
+/// An administrator can free a claim's slots even if the server rejects every write to the claim. The
 /// controller revokes the claim as soon as the server allows it.
 #[test]
 fn operator_frees_the_slots_of_a_claim_that_cannot_be_revoked() {

@@ -88,8 +88,8 @@ fn repeated_release_frees_only_its_own_slot() {
     let one = create(&mut harness, claim("one", "gpu=1", 600));
     let two = create(&mut harness, claim("two", "gpu=1", 600));
     harness.settle_seconds(1);
-    // The claim is released by its holder, by an operator, and by its holder again while a response
-    // is lost. It is then deleted.
+    // The claim is released by its holder, by an administrator, and by its holder again while a
+    // response is lost. It is then deleted.
     release(&mut harness, &one);
     operator_release(&mut harness, "gpu", &one);
     harness.lose_next = true;
