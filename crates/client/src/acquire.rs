@@ -13,7 +13,7 @@ use futures::future::BoxFuture;
 use futures::{FutureExt as _, TryFutureExt as _};
 use tokio_util::sync::CancellationToken;
 
-use crate::claim::{self, Attempt, AttemptError, Hooks, PendingAcquire, Slots, WaitMode};
+use crate::claim::{self, Hooks, PendingAcquire, Slots, Submission, SubmissionError, WaitMode};
 use crate::client::Client;
 use crate::data::{AcquireError, ClaimRef, IfUnavailable, OnLoss, Plan, RunError, TryAcquireError};
 use crate::engine::Engine;
@@ -209,10 +209,14 @@ impl Client {
         self.engine().log_in(self.defaults().draft.timeout).await?;
 
         let pod = self.pod().cloned();
-        let hold = HolderState::new(self.engine().clock(), claim.name.as_str().into());
-        let pending = claim::launch(self.engine(), hold, |task_guard, hold, reply| {
-            claim::resume(task_guard, hold, claim, pod, reply)
-        })?;
+        let holder_state = HolderState::new(self.engine().clock(), claim.name.as_str().into());
+        let pending = claim::launch(
+            self.engine(),
+            holder_state,
+            |task_guard, holder_state, reply| {
+                claim::resume(task_guard, holder_state, claim, pod, reply)
+            },
+        )?;
         pending.held().await
     }
 }
@@ -318,25 +322,25 @@ async fn acquire_in_queue(request: Request) -> Result<Slots, AcquireError> {
 async fn acquire_existing(request: Request) -> Result<Slots, AcquireError> {
     let is_remote = request.client.engine().store().direct().is_none();
     let mode = WaitMode::first(request.draft.timeout, request.draft.deducted, is_remote);
-    let Some(successor) = mode.successor() else {
-        return start_attempt(request, mode, Duration::ZERO)?.held().await;
+    let Some(follow_up) = mode.follow_up() else {
+        return submit(request, mode, Duration::ZERO)?.held().await;
     };
 
     // Only the controller knows whether the slots are free, so a request with a timeout must not do
     // worse than one that tries once.
-    let first = start_attempt(request.clone(), mode, Duration::ZERO)?;
+    let first = submit(request.clone(), mode, Duration::ZERO)?;
     match first.result().await {
         Ok(slots) => Ok(slots),
-        Err(AttemptError::Failed(error)) => Err(error),
-        Err(AttemptError::ExpiredInProcess { waited }) => {
-            start_attempt(request, successor, waited)?.held().await
+        Err(SubmissionError::Failed(error)) => Err(error),
+        Err(SubmissionError::ExpiredInProcess { waited }) => {
+            submit(request, follow_up, waited)?.held().await
         }
     }
 }
 
-/// Starts an attempt and returns its guard before anything is granted. An empty request is held
-/// immediately. `spent` is the duration of an earlier attempt.
-fn start_attempt(
+/// Submits a request, and returns its guard before anything is granted. An empty request is held
+/// immediately. `spent` is the duration of an earlier submission.
+fn submit(
     mut request: Request,
     mode: WaitMode,
     spent: Duration,
@@ -356,8 +360,8 @@ fn start_attempt(
     }
 
     let may_share = plan.may_share;
-    let attempt = Attempt {
-        plan: if mode.is_successor() {
+    let submission = Submission {
+        plan: if mode.is_follow_up() {
             plan.tried_once()
         } else {
             plan
@@ -371,33 +375,36 @@ fn start_attempt(
         },
     };
 
-    let pending = route(cache, attempt)?;
-    if let (Some(tracker), Some(hold)) = (&request.tracker, pending.slots.hold()) {
-        tracker.add(hold);
+    let pending = route(cache, submission)?;
+    if let (Some(tracker), Some(holder_state)) = (&request.tracker, pending.slots.holder_state()) {
+        tracker.add(holder_state);
     }
     Ok(if may_share { pending.shared() } else { pending })
 }
 
 /// Routes an acquisition to an in-process store, a rate allotment, a pooled claim or a dedicated
 /// claim.
-fn route(cache: &Arc<ReuseCache>, mut attempt: Attempt) -> Result<PendingAcquire, AcquireError> {
+fn route(
+    cache: &Arc<ReuseCache>,
+    mut submission: Submission,
+) -> Result<PendingAcquire, AcquireError> {
     let engine = cache.engine();
-    if attempt.plan.id.is_none()
-        && attempt.plan.on_loss == OnLoss::Stop
-        && has_template_limits(engine, &attempt.plan)
+    if submission.plan.id.is_none()
+        && submission.plan.on_loss == OnLoss::Stop
+        && has_template_limits(engine, &submission.plan)
         && let Some(direct) = engine.store().direct()
     {
-        return claim::begin_in_process(engine, direct, attempt);
+        return claim::begin_in_process(engine, direct, submission);
     }
-    if let Some(takes) = attempt.plan.takes() {
-        return cache.begin_take(attempt, takes);
+    if let Some(takes) = submission.plan.takes() {
+        return cache.begin_take(submission, takes);
     }
 
-    attempt.plan.name_pool();
-    match cache.check_out(&attempt.plan) {
-        Checkout::Claim(pooled) => cache.lend(pooled, attempt.plan.summary),
-        Checkout::Wait if attempt.plan.may_wait() => cache.begin_pooled(attempt),
-        Checkout::Wait | Checkout::Dedicated => claim::begin_dedicated(engine, attempt),
+    submission.plan.name_pool();
+    match cache.check_out(&submission.plan) {
+        Checkout::Claim(pooled) => cache.lend(pooled, submission.plan.summary),
+        Checkout::Wait if submission.plan.may_wait() => cache.begin_pooled(submission),
+        Checkout::Wait | Checkout::Dedicated => claim::begin_dedicated(engine, submission),
     }
 }
 

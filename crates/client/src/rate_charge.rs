@@ -232,12 +232,12 @@ impl RateCharge {
 
     /// Returns the time of a grant for which the caller had to wait.
     fn granted_at(&mut self, slots: &Slots) -> Option<Stamp> {
-        let hold = slots.hold()?;
-        let received_at = hold.grant(|it| it.granted_at)?;
+        let holder_state = slots.holder_state()?;
+        let received_at = holder_state.grant(|it| it.granted_at)?;
         if self.was_delayed {
             return Some(received_at);
         }
-        let transit = hold.grant(|it| it.transit);
+        let transit = holder_state.grant(|it| it.transit);
         self.was_delayed = !transit.is_zero();
         Some(Stamp {
             monotonic: received_at.monotonic.saturating_sub(transit),

@@ -97,8 +97,8 @@ impl Client {
         let guard = ScopeCleanup(Arc::clone(&tracker));
         let result = body(scope).await;
 
-        for hold in tracker.release_all() {
-            if let Err(error) = hold.finished().await {
+        for holder_state in tracker.release_all() {
+            if let Err(error) = holder_state.finished().await {
                 tracing::warn!(target: "sluice::client", %error, "failed to release slots when leaving a scope");
             }
         }

@@ -14,16 +14,19 @@ use crate::data::{AcquireError, Explanation, Plan, random};
 use crate::engine::{Engine, TaskCountGuard};
 use crate::hold::HolderState;
 
-/// One attempt to acquire a validated request.
-pub(crate) struct Attempt {
+/// A validated request on its way to a claim, a pool or an allotment.
+///
+/// An acquisition usually needs one submission. If its timeout expires before it has a claim, a
+/// second one *follows up* by trying once.
+pub(crate) struct Submission {
     pub(crate) plan: Plan,
     pub(crate) mode: WaitMode,
-    /// How long the request has waited in an earlier attempt.
+    /// How long the request has waited in an earlier submission.
     pub(crate) spent: Duration,
     pub(crate) hooks: Hooks,
 }
 
-/// The ways in which a caller controls and observes its attempt.
+/// The ways in which a caller controls and observes its submission.
 #[derive(Default)]
 pub(crate) struct Hooks {
     pub(crate) cancel: Option<CancellationToken>,
@@ -36,27 +39,27 @@ pub(crate) struct Hooks {
 /// A callback that receives a claim when the controller recalls some of its slots.
 pub(crate) type RecallCallback = Box<dyn Fn(&Arc<HolderState>) + Send + Sync>;
 
-/// Why an attempt was not granted.
+/// Why a submission was not granted.
 #[derive(Debug)]
-pub(crate) enum AttemptError {
+pub(crate) enum SubmissionError {
     /// The request has failed.
     Failed(AcquireError),
     /// The timeout expired before the request had a claim.
     ExpiredInProcess { waited: Duration },
 }
 
-/// Sends the result of an attempt to its caller.
-pub(crate) type Reply = oneshot::Sender<Result<(), AttemptError>>;
+/// Sends the result of a submission to its caller.
+pub(crate) type Reply = oneshot::Sender<Result<(), SubmissionError>>;
 
 /// An acquisition in progress.
 pub(crate) struct PendingAcquire {
     pub(crate) slots: Slots,
     /// Receives the result; `None` if the slots are already held.
-    pub(crate) receiver: Option<oneshot::Receiver<Result<(), AttemptError>>>,
+    pub(crate) receiver: Option<oneshot::Receiver<Result<(), SubmissionError>>>,
 }
 
-impl Attempt {
-    /// Creates an attempt that the client makes for its waiting callers.
+impl Submission {
+    /// Creates the client's own submission on behalf of its waiting callers.
     pub(crate) fn background(plan: Plan, on_recall: Option<RecallCallback>) -> Self {
         Self {
             plan,
@@ -89,21 +92,21 @@ impl PendingAcquire {
 
     /// Waits until the slots are held. Dropping the future drops the guard, which cancels the
     /// acquisition.
-    pub(crate) async fn result(self) -> Result<Slots, AttemptError> {
+    pub(crate) async fn result(self) -> Result<Slots, SubmissionError> {
         let Some(receiver) = self.receiver else {
             return Ok(self.slots);
         };
         match receiver.await {
             Ok(result) => result.map(|()| self.slots),
-            Err(_) => Err(AttemptError::Failed(AcquireError::Closed)),
+            Err(_) => Err(SubmissionError::Failed(AcquireError::Closed)),
         }
     }
 
-    /// Like [`PendingAcquire::result`], for an attempt that no other follows.
+    /// Like [`PendingAcquire::result`], for a submission that no other follows.
     pub(crate) async fn held(self) -> Result<Slots, AcquireError> {
         self.result().await.map_err(|error| match error {
-            AttemptError::Failed(error) => error,
-            AttemptError::ExpiredInProcess { .. } => AcquireError::Unavailable(
+            SubmissionError::Failed(error) => error,
+            SubmissionError::ExpiredInProcess { .. } => AcquireError::Unavailable(
                 "the request timed out before it had a claim; retry it".to_owned(),
             ),
         })
@@ -113,28 +116,28 @@ impl PendingAcquire {
 /// Starts an acquisition with a dedicated claim.
 pub(crate) fn begin_dedicated(
     engine: &Arc<Engine>,
-    attempt: Attempt,
+    submission: Submission,
 ) -> Result<PendingAcquire, AcquireError> {
-    let hold = HolderState::named_later(engine.clock());
-    let hold = if attempt.plan.spec.reusable {
-        hold.pooled()
+    let holder_state = HolderState::named_later(engine.clock());
+    let holder_state = if submission.plan.spec.reusable {
+        holder_state.pooled()
     } else {
-        hold
+        holder_state
     };
 
-    match (&attempt.plan.id, &attempt.plan.pod) {
-        (Some(id), _) => hold.set_name(id),
-        (None, None) => hold.set_name(&random::name("claim-")),
+    match (&submission.plan.id, &submission.plan.pod) {
+        (Some(id), _) => holder_state.set_name(id),
+        (None, None) => holder_state.set_name(&random::name("claim-")),
         // Locking a claim name in a pod costs a socket, so defer it until the request is admitted.
         (None, Some(pod)) => {
             if !engine.restart_reaper_started.swap(true, Ordering::Relaxed) {
-                reap_after_restart::spawn_reaper(engine, pod.clone(), attempt.plan.lease());
+                reap_after_restart::spawn_reaper(engine, pod.clone(), submission.plan.lease());
             }
         }
     }
 
-    let pending = launch(engine, hold, |task_guard, hold, reply| {
-        run_dedicated(task_guard, hold, attempt, reply)
+    let pending = launch(engine, holder_state, |task_guard, holder_state, reply| {
+        run_dedicated(task_guard, holder_state, submission, reply)
     });
     // The reaper runs only while an acquisition is waiting, so start it after this one.
     reap_dead_process::spawn_reaper(engine);
@@ -144,22 +147,22 @@ pub(crate) fn begin_dedicated(
 /// Adds an acquisition to the engine's task count and spawns its task.
 pub(crate) fn launch<F>(
     engine: &Arc<Engine>,
-    hold: HolderState,
+    holder_state: HolderState,
     work: impl FnOnce(TaskCountGuard, Arc<HolderState>, Reply) -> F,
 ) -> Result<PendingAcquire, AcquireError>
 where
     F: Future<Output = ()> + Send + 'static,
 {
-    let hold = Arc::new(hold);
-    let task_guard = TaskCountGuard::new(engine, engine.track_task(&hold)?);
-    Ok(spawn_task(engine, task_guard, hold, work))
+    let holder_state = Arc::new(holder_state);
+    let task_guard = TaskCountGuard::new(engine, engine.track_task(&holder_state)?);
+    Ok(spawn_task(engine, task_guard, holder_state, work))
 }
 
 /// Like [`launch`], for an acquisition that is already counted.
 pub(super) fn spawn_task<F>(
     engine: &Arc<Engine>,
     task_guard: TaskCountGuard,
-    hold: Arc<HolderState>,
+    holder_state: Arc<HolderState>,
     work: impl FnOnce(TaskCountGuard, Arc<HolderState>, Reply) -> F,
 ) -> PendingAcquire
 where
@@ -168,9 +171,9 @@ where
     watch_dispatch::start_watch(engine);
 
     let (reply, receiver) = oneshot::channel();
-    engine.spawn(work(task_guard, Arc::clone(&hold), reply));
+    engine.spawn(work(task_guard, Arc::clone(&holder_state), reply));
     PendingAcquire {
-        slots: Slots::new(hold, Arc::clone(engine)),
+        slots: Slots::new(holder_state, Arc::clone(engine)),
         receiver: Some(receiver),
     }
 }

@@ -1,4 +1,8 @@
 //! Tracks the caller of an acquisition: its deadline, cancellation and reply channel.
+//!
+//! The caller gets exactly one result. The task sends it with `succeed` or a `fail` method, unless
+//! the caller *gives up* first: its deadline expires, it is cancelled, its client closes, or it drops
+//! the guard. Every wait of the task therefore races against [`Caller::wait_for_give_up`].
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -13,7 +17,7 @@ use tracing::{info, warn};
 use super::deadline::{Deadline, Expiry, LocalWait};
 use super::diagnosis::diagnose;
 use super::events::StoreResponse;
-use super::{Attempt, AttemptError, Hooks, Reply};
+use super::{Hooks, Reply, Submission, SubmissionError};
 use crate::data::{AcquireError, Plan, SeededBug, Stamp, seconds, sleep};
 use crate::engine::Engine;
 use crate::hold::{EventKind, EventSink, HolderState, Intent};
@@ -49,7 +53,7 @@ enum Evidence {
 /// The caller of an acquisition.
 pub(crate) struct Caller {
     engine: Arc<Engine>,
-    hold: Arc<HolderState>,
+    holder_state: Arc<HolderState>,
     plan: Arc<Plan>,
     /// `None` once the result has been sent.
     reply: Option<Reply>,
@@ -57,7 +61,7 @@ pub(crate) struct Caller {
     /// The start by the runtime's clock, which the deadline counts from.
     timer_started: Instant,
     deadline: Deadline,
-    /// How long the request has waited in an earlier attempt.
+    /// How long the request has waited in an earlier submission.
     spent: Duration,
     hooks: Hooks,
     /// The error of the latest request, if it may have hidden the controller's decision.
@@ -74,30 +78,30 @@ pub(crate) struct Caller {
 impl Caller {
     pub(crate) fn new(
         engine: &Arc<Engine>,
-        hold: &Arc<HolderState>,
-        attempt: Attempt,
+        holder_state: &Arc<HolderState>,
+        submission: Submission,
         reply: Reply,
     ) -> Self {
         let caller = Self {
             engine: Arc::clone(engine),
-            hold: Arc::clone(hold),
-            deadline: Deadline::new(attempt.mode, attempt.plan.timeout),
-            plan: Arc::new(attempt.plan),
+            holder_state: Arc::clone(holder_state),
+            deadline: Deadline::new(submission.mode, submission.plan.timeout),
+            plan: Arc::new(submission.plan),
             reply: Some(reply),
             started: engine.now(),
             timer_started: Instant::now(),
-            spent: attempt.spent,
-            hooks: attempt.hooks,
+            spent: submission.spent,
+            hooks: submission.hooks,
             last_error: None,
             was_recounting: false,
             has_checked_controller: false,
             has_expired_in_process: false,
             closing: engine.closing(),
-            intents: hold.intents(),
+            intents: holder_state.intents(),
             guard_dropped: false,
         };
 
-        if EventSink::is_logged() && !hold.is_pooled() {
+        if EventSink::is_logged() && !holder_state.is_pooled() {
             caller.log_long_wait();
         }
         caller
@@ -106,18 +110,19 @@ impl Caller {
     /// Logs the cause if the acquisition is still waiting after [`LONG_WAIT`].
     fn log_long_wait(&self) {
         let engine = Arc::downgrade(&self.engine);
-        let hold = Arc::downgrade(&self.hold);
+        let holder_state = Arc::downgrade(&self.holder_state);
         let plan = Arc::clone(&self.plan);
         self.engine.spawn(async move {
             tokio::time::sleep(LONG_WAIT).await;
-            let (Some(engine), Some(hold)) = (engine.upgrade(), hold.upgrade()) else {
+            let (Some(engine), Some(holder_state)) = (engine.upgrade(), holder_state.upgrade())
+            else {
                 return;
             };
-            if hold.lease_state().is_some() || hold.intent() != Intent::Keep {
+            if holder_state.lease_state().is_some() || holder_state.intent() != Intent::Keep {
                 return;
             }
 
-            if let Ok((why, _)) = diagnose(&engine, &hold, &plan, LONG_WAIT, None).await {
+            if let Ok((why, _)) = diagnose(&engine, &holder_state, &plan, LONG_WAIT, None).await {
                 info!(target: "sluice::client", request = plan.summary, why, "waiting");
             }
         });
@@ -168,7 +173,7 @@ impl Caller {
         self.deadline.on_server_failing();
     }
 
-    /// Returns whether another attempt follows this one, which never had a claim.
+    /// Returns whether another submission follows this one, which never had a claim.
     pub(crate) fn has_expired_in_process(&self) -> bool {
         self.has_expired_in_process
     }
@@ -212,7 +217,7 @@ impl Caller {
         }
 
         self.has_checked_controller = true;
-        let diagnosis = diagnose(&self.engine, &self.hold, &self.plan, waited, None);
+        let diagnosis = diagnose(&self.engine, &self.holder_state, &self.plan, waited, None);
         let engine = Arc::clone(&self.engine);
         let request = self.plan.summary.clone();
         self.engine.spawn(async move {
@@ -228,27 +233,29 @@ impl Caller {
         tokio::select! {
             biased;
             output = event => Some(output),
-            _ = self.gives_up() => None,
+            _ = self.wait_for_give_up() => None,
         }
     }
 
     /// Waits until the caller gives up, and sends it the matching error. After the result has been
     /// sent, only waits for the guard to be dropped.
-    pub(crate) async fn gives_up(&mut self) -> GiveUpReason {
+    pub(crate) async fn wait_for_give_up(&mut self) -> GiveUpReason {
         loop {
             let why = self.next_reason().await;
             let now = self.timer_started.elapsed();
-            let local_wait = || local_wait(&self.engine, &self.plan, &self.hold, self.started);
+            let local_wait =
+                || local_wait(&self.engine, &self.plan, &self.holder_state, self.started);
             if why == GiveUpReason::TimedOut && self.deadline.defer(now, local_wait) {
                 continue;
             }
 
             self.guard_dropped |= matches!(why, GiveUpReason::GuardDropped(_));
-            self.give_up(why);
+            self.report_give_up(why);
             return why;
         }
     }
 
+    /// Waits for the next reason to give up. An expired deadline may still be deferred.
     async fn next_reason(&mut self) -> GiveUpReason {
         let is_waiting = self.reply.is_some();
         let was_dropped = self.guard_dropped;
@@ -260,7 +267,7 @@ impl Caller {
                 std::future::pending::<()>().await;
             }
             let dropped = self.intents.wait_for(|intent| *intent != Intent::Keep);
-            // `self.hold` owns the sender, so it outlives this receiver.
+            // `self.holder_state` owns the sender, so it outlives this receiver.
             dropped.await.map_or(Intent::Release, |intent| *intent)
         };
         let cancelled = async {
@@ -278,10 +285,11 @@ impl Caller {
         }
     }
 
-    fn give_up(&mut self, why: GiveUpReason) {
+    /// Sends the error that matches the reason, unless nobody is left to receive it.
+    fn report_give_up(&mut self, why: GiveUpReason) {
         match why {
             GiveUpReason::GuardDropped(Intent::Yield) => self.fail(AcquireError::IdConflict {
-                id: self.hold.name().to_owned(),
+                id: self.holder_state.name().to_owned(),
                 detail: "a later acquisition by this client took it over".to_owned(),
             }),
             GiveUpReason::GuardDropped(_) => self.reply = None,
@@ -290,12 +298,13 @@ impl Caller {
                 let request = self.plan.summary.clone();
                 self.fail(AcquireError::Cancelled { request });
             }
-            GiveUpReason::TimedOut => self.expire(),
+            GiveUpReason::TimedOut => self.on_deadline_expired(),
         }
     }
 
-    fn expire(&mut self) {
-        let local_wait = || local_wait(&self.engine, &self.plan, &self.hold, self.started);
+    /// Sends the result of an expired deadline, which depends on how far the request has got.
+    fn on_deadline_expired(&mut self) {
+        let local_wait = || local_wait(&self.engine, &self.plan, &self.holder_state, self.started);
         let now = self.timer_started.elapsed();
         match self.deadline.expiry(now, local_wait) {
             Expiry::TimedOut => self.fail_with_timeout(Evidence::Earlier),
@@ -304,7 +313,7 @@ impl Caller {
             Expiry::InProcess => {
                 self.has_expired_in_process = true;
                 let waited = self.waited();
-                self.send_result(Err(AttemptError::ExpiredInProcess { waited }));
+                self.send_result(Err(SubmissionError::ExpiredInProcess { waited }));
             }
         }
     }
@@ -328,7 +337,7 @@ impl Caller {
             )));
         }
 
-        let diagnosis = diagnose(&self.engine, &self.hold, &self.plan, waited, None);
+        let diagnosis = diagnose(&self.engine, &self.holder_state, &self.plan, waited, None);
         self.fail_after_diagnosis(async move {
             match diagnosis.await {
                 Ok((_, obstacles)) if obstacles.is_recounting => unfinished_recount(&request),
@@ -347,7 +356,7 @@ impl Caller {
 
         let mut respond = Box::pin(async move {
             // The caller may be gone by now.
-            let _ = reply.send(Err(AttemptError::Failed(error.await)));
+            let _ = reply.send(Err(SubmissionError::Failed(error.await)));
         });
         // Start the diagnosis before the claim is released and loses its queue position.
         if respond.as_mut().now_or_never().is_none() {
@@ -356,9 +365,9 @@ impl Caller {
     }
 
     /// Invokes the recall callback, if any.
-    pub(super) fn recalled(&self) {
+    pub(super) fn notify_recalled(&self) {
         if let Some(recalled) = &self.hooks.on_recall {
-            recalled(&self.hold);
+            recalled(&self.holder_state);
         }
     }
 
@@ -370,7 +379,7 @@ impl Caller {
     /// Notifies the caller of the grant. Returns false if the caller is gone.
     pub(crate) fn succeed(&mut self) -> bool {
         let now = self.engine.now();
-        self.hold
+        self.holder_state
             .grant(|it| it.granted_at = it.granted_at.or(Some(now)));
         self.on_controller_response();
         self.send_result(Ok(()))
@@ -378,11 +387,11 @@ impl Caller {
 
     /// Sends an error to the caller.
     pub(crate) fn fail(&mut self, error: AcquireError) {
-        self.send_result(Err(AttemptError::Failed(error)));
+        self.send_result(Err(SubmissionError::Failed(error)));
     }
 
-    /// Handles a timeout reported by the controller.
-    pub(crate) fn timed_out(&mut self) {
+    /// Sends a timeout error when the slots are known to be in use, as when the controller reports it.
+    pub(crate) fn fail_with_confirmed_timeout(&mut self) {
         self.fail_with_timeout(Evidence::Current);
     }
 
@@ -395,17 +404,23 @@ impl Caller {
 
         let waited = self.spent + self.waited();
         let request = self.plan.summary.clone();
-        let uid = Some(self.hold.uid()).filter(|uid| !uid.is_empty());
+        let uid = Some(self.holder_state.uid()).filter(|uid| !uid.is_empty());
         let kind = || EventKind::TimedOut { waited };
         let events = self.engine.events();
-        events.emit(self.hold.name(), uid.as_deref(), &request, kind);
+        events.emit(self.holder_state.name(), uid.as_deref(), &request, kind);
 
         let probe = match evidence {
             Evidence::Current => None,
             Evidence::Earlier if self.last_error.is_none() => Some(OutageEvidence::Failure),
             Evidence::Earlier | Evidence::None => Some(OutageEvidence::FailureOrDelay),
         };
-        let diagnosis = diagnose(&self.engine, &self.hold, &self.plan, self.waited(), probe);
+        let diagnosis = diagnose(
+            &self.engine,
+            &self.holder_state,
+            &self.plan,
+            self.waited(),
+            probe,
+        );
         let explanation = self.hooks.explanation.clone();
         let was_recounting = self.was_recounting;
         self.fail_after_diagnosis(async move {
@@ -438,15 +453,20 @@ impl Caller {
     }
 
     /// Sends the result, at most once. Returns whether the caller received it.
-    fn send_result(&mut self, result: Result<(), AttemptError>) -> bool {
+    fn send_result(&mut self, result: Result<(), SubmissionError>) -> bool {
         let reply = self.reply.take();
         reply.is_some_and(|reply| reply.send(result).is_ok())
     }
 }
 
 /// Returns what a request that has waited `since` then is waiting for in its own process.
-fn local_wait(engine: &Engine, plan: &Plan, hold: &Arc<HolderState>, since: Stamp) -> LocalWait {
-    if engine.is_blocked_locally(plan, hold, since) {
+fn local_wait(
+    engine: &Engine,
+    plan: &Plan,
+    holder_state: &Arc<HolderState>,
+    since: Stamp,
+) -> LocalWait {
+    if engine.is_blocked_locally(plan, holder_state, since) {
         LocalWait::Blocked
     } else if plan.needs_permit {
         LocalWait::Shared

@@ -1,7 +1,7 @@
-//! The deadline of one attempt to acquire, and what its expiry means. No I/O.
+//! The deadline of one submission, and what its expiry means. No I/O.
 //!
 //! Only the controller knows whether slots are free, so a deadline can be deferred until it has
-//! reported. Times are durations since the start of the attempt.
+//! reported. Times are durations since the start of the submission.
 
 use std::time::Duration;
 
@@ -19,7 +19,7 @@ const RESUME_TIMEOUT: Duration = Duration::from_secs(30);
 /// A response that takes this long indicates a slow API server.
 const SLOW_RESPONSE: Duration = Duration::from_millis(500);
 
-/// How an attempt waits.
+/// How a submission waits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum WaitMode {
     /// In the queue, with no timeout or one that an in-process store decides immediately.
@@ -39,12 +39,12 @@ pub(crate) enum WaitMode {
     AfterLong,
     /// For the takeover of a detached claim.
     Resume,
-    /// Until it is cancelled. The client makes such attempts for its waiting callers.
+    /// Until it is cancelled. The client submits such requests for its waiting callers.
     Background,
 }
 
 impl WaitMode {
-    /// Returns the mode of a request's first attempt, after `deducted` of its timeout has been used.
+    /// Returns the mode of a request's first submission, after `deducted` of its timeout has been used.
     /// `is_remote` is false for an in-process store.
     pub(crate) fn first(timeout: Option<Duration>, deducted: Duration, is_remote: bool) -> Self {
         match timeout {
@@ -57,8 +57,8 @@ impl WaitMode {
         }
     }
 
-    /// Returns the mode of the attempt that follows if this one expires in the process.
-    pub(crate) fn successor(self) -> Option<Self> {
+    /// Returns the mode of the submission that follows if this one expires in the process.
+    pub(crate) fn follow_up(self) -> Option<Self> {
         match self {
             Self::Short => Some(Self::AfterShort),
             Self::Long | Self::Remainder => Some(Self::AfterLong),
@@ -66,8 +66,8 @@ impl WaitMode {
         }
     }
 
-    /// Returns whether the attempt's claim tries once, whatever the request's timeout.
-    pub(crate) fn is_successor(self) -> bool {
+    /// Returns whether the submission's claim tries once, whatever the request's timeout.
+    pub(crate) fn is_follow_up(self) -> bool {
         matches!(self, Self::AfterShort | Self::AfterLong)
     }
 }
@@ -85,7 +85,7 @@ pub(super) enum Expiry {
     Undecided,
 }
 
-/// What an attempt without a report is waiting for in its own process.
+/// What a submission without a report is waiting for in its own process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum LocalWait {
     /// A holder that excludes it, or a claim that is reported as blocked.
@@ -96,7 +96,7 @@ pub(super) enum LocalWait {
     Dedicated,
 }
 
-/// The progress of an attempt's claim.
+/// The progress of a submission's claim.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Progress {
     InProcess,
@@ -104,14 +104,14 @@ enum Progress {
     Created { since: Duration },
 }
 
-/// The deadline of one attempt.
+/// The deadline of one submission.
 #[derive(Debug)]
 pub(super) struct Deadline {
     mode: WaitMode,
     /// The request's timeout.
     timeout: Option<Duration>,
     progress: Progress,
-    /// While the controller's report is outstanding, the time before which the attempt continues.
+    /// While the controller's report is outstanding, the time before which the submission continues.
     deferred_until: Option<Duration>,
     /// Whether the request is known to be blocked.
     is_blocked: bool,
@@ -131,7 +131,7 @@ impl Deadline {
         }
     }
 
-    /// Returns when the attempt gives up, if ever.
+    /// Returns when the submission gives up, if ever.
     pub(super) fn due(&self) -> Option<Duration> {
         let due = match self.mode {
             WaitMode::Plain | WaitMode::Long | WaitMode::Short | WaitMode::Remainder => {
@@ -154,7 +154,7 @@ impl Deadline {
         !self.is_blocked && !self.is_server_failing
     }
 
-    /// Returns whether the server has returned a claim with the attempt's name.
+    /// Returns whether the server has returned a claim with the submission's name.
     pub(super) fn has_claim(&self) -> bool {
         matches!(self.progress, Progress::Created { .. })
     }
@@ -164,7 +164,7 @@ impl Deadline {
         matches!(
             self.mode,
             WaitMode::Short | WaitMode::Remainder | WaitMode::TryOnce
-        ) || self.mode.is_successor()
+        ) || self.mode.is_follow_up()
     }
 
     /// Returns for how long the claim has existed without a report.
@@ -175,7 +175,7 @@ impl Deadline {
         }
     }
 
-    /// Records that the attempt is about to create its claim.
+    /// Records that the submission is about to create its claim.
     pub(super) fn on_creating(&mut self, now: Duration) {
         self.progress = Progress::Creating { since: now };
         if self.depends_on_report() {
@@ -247,7 +247,7 @@ impl Deadline {
     }
 
     /// Returns what it means that the deadline has expired. `local_wait` is called only if the
-    /// attempt has no report.
+    /// submission has no report.
     pub(super) fn expiry(&self, now: Duration, local_wait: impl FnOnce() -> LocalWait) -> Expiry {
         if self.mode == WaitMode::TryOnce || self.was_never_queued(now) {
             return Expiry::Undecided;
@@ -280,7 +280,7 @@ mod tests {
 
     const SECOND: Duration = Duration::from_secs(1);
 
-    /// How far an attempt gets.
+    /// How far a submission gets.
     #[derive(Clone, Copy, Debug, PartialEq)]
     enum Reached {
         Process,
@@ -352,7 +352,7 @@ mod tests {
     }
 
     #[test]
-    fn attempt_after_a_long_timeout_waits_longer_only_for_a_slow_server() {
+    fn follow_up_of_a_long_timeout_waits_longer_only_for_a_slow_server() {
         for (latency, expected) in [(0, 2), (1, 6), (3, 18)] {
             let mut deadline = Deadline::new(WaitMode::AfterLong, Some(Duration::ZERO));
             deadline.on_creating(Duration::ZERO);

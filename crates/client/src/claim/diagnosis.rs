@@ -21,7 +21,7 @@ const SKIPPED: &str = "the cause was not queried, because many requests of this 
 /// Reads what blocks an acquisition. With `probe`, also checks that the API server responds.
 pub(super) fn diagnose(
     engine: &Engine,
-    hold: &HolderState,
+    holder_state: &HolderState,
     plan: &Plan,
     waited: Duration,
     probe: Option<OutageEvidence>,
@@ -29,8 +29,8 @@ pub(super) fn diagnose(
     let wanted = plan.wanted();
     let has_id = plan.id.is_some();
     let store = Arc::clone(engine.store());
-    let name = hold.name().to_owned();
-    let has_claim = !hold.uid().is_empty();
+    let name = holder_state.name().to_owned();
+    let has_claim = !holder_state.uid().is_empty();
     let claim = if has_claim {
         Some(name.clone())
     } else {

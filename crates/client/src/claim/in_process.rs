@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use super::begin::{Attempt, PendingAcquire, begin_dedicated, spawn_task};
+use super::begin::{PendingAcquire, Submission, begin_dedicated, spawn_task};
 use super::{Slots, WaitMode, run_in_process};
 use crate::data::{AcquireError, Stamp};
 use crate::engine::{Engine, TaskCountGuard};
@@ -21,26 +21,26 @@ const IN_PROCESS_USER: &str = "embedded";
 pub(crate) fn begin_in_process(
     engine: &Arc<Engine>,
     store: &dyn InProcessStore,
-    mut attempt: Attempt,
+    mut submission: Submission,
 ) -> Result<PendingAcquire, AcquireError> {
     let name = engine.in_process_name();
     let started = engine.now();
-    let hold = Arc::new(HolderState::new(engine.clock(), Arc::clone(&name)));
-    let task = engine.track_task(&hold)?;
+    let holder_state = Arc::new(HolderState::new(engine.clock(), Arc::clone(&name)));
+    let task = engine.track_task(&holder_state)?;
 
-    let is_take = attempt.plan.is_take();
-    let ignores_missing = attempt.plan.spec.if_missing == ClaimIfMissing::Ignore;
-    let plan_for_missing = ignores_missing.then(|| attempt.plan.clone());
-    let mut spec = attempt.plan.spec;
+    let is_take = submission.plan.is_take();
+    let ignores_missing = submission.plan.spec.if_missing == ClaimIfMissing::Ignore;
+    let plan_for_missing = ignores_missing.then(|| submission.plan.clone());
+    let mut spec = submission.plan.spec;
     engine.session().clone_into(&mut spec.session);
     spec.user = IN_PROCESS_USER.to_owned();
-    let holder: Arc<dyn Holder> = Arc::clone(&hold) as _;
-    let extension = &attempt.plan.extension;
+    let holder: Arc<dyn Holder> = Arc::clone(&holder_state) as _;
+    let extension = &submission.plan.extension;
     let outcome = match store.claim_extended(NewClaim { name, spec }, extension, holder) {
         Ok(outcome) => outcome,
         Err(error) => {
             engine.untrack_task(task);
-            let description = &attempt.plan.summary;
+            let description = &submission.plan.summary;
             return Err(AcquireError::Invalid(format!("{description}: {error}")));
         }
     };
@@ -50,38 +50,46 @@ pub(crate) fn begin_in_process(
             if let Some(wanted) = plan_for_missing {
                 let granted = store.tokens(&id);
                 let missing = wanted.missing(&granted, engine.store().namespace());
-                hold.grant(|it| it.missing = missing);
+                holder_state.grant(|it| it.missing = missing);
             }
             if !extension.slots.is_empty() {
                 // The claim is deleted below, and the caller needs the amounts.
                 let granted = store.tokens(&id);
-                hold.grant(|it| it.tokens = granted);
+                holder_state.grant(|it| it.tokens = granted);
             }
 
-            let description = attempt.plan.summary;
-            hold_inline(engine, &hold, task, id, description, started, is_take);
-            let slots = Slots::new(hold, Arc::clone(engine));
+            let description = submission.plan.summary;
+            hold_inline(
+                engine,
+                &holder_state,
+                task,
+                id,
+                description,
+                started,
+                is_take,
+            );
+            let slots = Slots::new(holder_state, Arc::clone(engine));
             Ok(PendingAcquire::ready(slots))
         }
         ClaimOutcome::Waits(id, mut spec) => {
             // The spec was moved to avoid a copy. A plan has neither a user nor a session.
             spec.user.clear();
             spec.session.clear();
-            attempt.plan.spec = spec;
-            if attempt.mode == WaitMode::TryOnce && !is_take {
+            submission.plan.spec = spec;
+            if submission.mode == WaitMode::TryOnce && !is_take {
                 // A guard with a task releases in the background, and only a task can wait for that.
                 store.release_claim(&id);
                 engine.untrack_task(task);
-                return begin_dedicated(engine, attempt);
+                return begin_dedicated(engine, submission);
             }
 
             let task_guard = TaskCountGuard::new(engine, task);
             Ok(spawn_task(
                 engine,
                 task_guard,
-                hold,
-                |task_guard, hold, reply| {
-                    run_in_process(task_guard, hold, attempt, reply, id, started)
+                holder_state,
+                |task_guard, holder_state, reply| {
+                    run_in_process(task_guard, holder_state, submission, reply, id, started)
                 },
             ))
         }
@@ -91,7 +99,7 @@ pub(crate) fn begin_in_process(
 /// Emits the `Acquired` event of an immediate grant, and makes its guard release it without a task.
 fn hold_inline(
     engine: &Arc<Engine>,
-    hold: &Arc<HolderState>,
+    holder_state: &Arc<HolderState>,
     task: u64,
     id: InProcessId,
     description: String,
@@ -99,12 +107,14 @@ fn hold_inline(
     is_take: bool,
 ) {
     let uid = Some(id.as_str());
-    let event = engine.events().emit(hold.name(), uid, &description, || {
-        let waited = engine.now().at_most_since(started);
-        EventKind::Acquired { waited }
-    });
+    let event = engine
+        .events()
+        .emit(holder_state.name(), uid, &description, || {
+            let waited = engine.now().at_most_since(started);
+            EventKind::Acquired { waited }
+        });
     // Slots taken from a rate limit have no `Released` event.
-    hold.set_acquired_event(if is_take { 0 } else { event });
+    holder_state.set_acquired_event(if is_take { 0 } else { event });
 
     let inline = InlineGuard {
         backing: BackingClaim::Store(id.clone(), Arc::clone(engine.store())),
@@ -113,7 +123,7 @@ fn hold_inline(
         events: Arc::clone(engine.events()),
     };
     let tracker = Arc::clone(engine);
-    hold.begin_inline(inline, move |intent| {
+    holder_state.begin_inline(inline, move |intent| {
         if let Some(store) = tracker.store().direct() {
             match intent {
                 Intent::Keep => {}
@@ -126,7 +136,7 @@ fn hold_inline(
 
     if is_take {
         // Slots taken from a rate limit are not held; they refill over time.
-        hold.set_intent(Intent::Release);
+        holder_state.set_intent(Intent::Release);
     }
 }
 

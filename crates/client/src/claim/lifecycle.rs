@@ -135,7 +135,7 @@ impl ClaimLifecycle {
     /// Returns a new state machine for the same request, for use after this one has released its
     /// claim. `create_in_doubt` is whether a create of this one may still be applied.
     pub(super) fn restart(&self, plan: Arc<Plan>, create_in_doubt: bool) -> Self {
-        let timeout = if plan.is_requeued {
+        let timeout = if plan.is_work_running {
             None
         } else {
             self.params.timeout
@@ -268,7 +268,7 @@ impl ClaimLifecycle {
     ) -> Option<LifecycleState> {
         let is_wanted = self.is_wanted();
         let is_idle = self.may_send(cx);
-        let is_reported = self.intent != Intent::Keep || self.params.plan.is_requeued;
+        let is_reported = self.intent != Intent::Keep || self.params.plan.is_work_running;
         let may_end = matches!(
             self.in_flight,
             None | Some(StoreCall::User | StoreCall::Read)
@@ -474,7 +474,7 @@ impl ClaimLifecycle {
                 })
             }
             _ if claim.has_expired() && self.may_requeue_unused() => Some(self.requeue(None, cx)),
-            ClaimPhase::Revoked | ClaimPhase::Released if self.params.plan.is_requeued => {
+            ClaimPhase::Revoked | ClaimPhase::Released if self.params.plan.is_work_running => {
                 let loss = Loss::Revoked(format!("{}: {}", status.reason, status.message));
                 Some(self.fail(loss, ""))
             }
@@ -577,7 +577,7 @@ impl ClaimLifecycle {
             && self.params.plan.may_wait()
             && self.params.plan.spec.only_latest.is_none()
             && self.params.detached.is_none()
-            && (self.params.plan.is_requeued || !self.origin.predecessor_may_hold())
+            && (self.params.plan.is_work_running || !self.origin.predecessor_may_hold())
     }
 
     /// Releases an expired claim, which frees its name for the next one.
@@ -695,7 +695,7 @@ impl ClaimLifecycle {
     /// waiting caller gets `message`.
     fn fail(&mut self, loss: Loss, message: &str) -> LifecycleState {
         let plan = &self.params.plan;
-        self.actions.push(if plan.is_requeued {
+        self.actions.push(if plan.is_work_running {
             Action::Lost(loss)
         } else {
             Action::Fail(AcquireError::Unavailable(format!(

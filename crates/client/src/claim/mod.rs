@@ -11,7 +11,7 @@
 //! | `task` | executes the decisions of both |
 //! | `store_calls` | maps requests to store calls |
 //! | `caller` | the caller's cancellation and reply channel |
-//! | `deadline` | when an attempt gives up, and what that means |
+//! | `deadline` | when a submission gives up, and what that means |
 //! | `diagnosis` | explains why the caller is still waiting |
 //! | `begin`, `in_process` | start an acquisition; with an in-process store, most need no task |
 //! | `external` | waits for a claim that no client owns, as `sluice hold` does |
@@ -62,7 +62,8 @@ use crate::hold::{HolderState, Origin};
 use crate::store::InProcessId;
 
 pub(crate) use begin::{
-    Attempt, AttemptError, Hooks, PendingAcquire, RecallCallback, Reply, begin_dedicated, launch,
+    Hooks, PendingAcquire, RecallCallback, Reply, Submission, SubmissionError, begin_dedicated,
+    launch,
 };
 pub(crate) use caller::Caller;
 use claiming::{AcquireParams, Claimed};
@@ -83,14 +84,14 @@ const RELEASES_TIMEOUT: Duration = Duration::from_secs(2);
 /// Runs an acquisition with a dedicated claim to completion.
 async fn run_dedicated(
     task_guard: TaskCountGuard,
-    hold: Arc<HolderState>,
-    attempt: Attempt,
+    holder_state: Arc<HolderState>,
+    submission: Submission,
     reply: Reply,
 ) {
     let engine = Arc::clone(task_guard.engine());
-    let mode = attempt.mode;
-    let spent = attempt.spent;
-    let mut caller = Caller::new(&engine, &hold, attempt, reply);
+    let mode = submission.mode;
+    let spent = submission.spent;
+    let mut caller = Caller::new(&engine, &holder_state, submission, reply);
     let plan = Arc::clone(caller.plan());
 
     let permit = enqueue(&engine, &plan);
@@ -103,17 +104,19 @@ async fn run_dedicated(
     let admitted = match &permit {
         Some(permit) => caller.wait_for(permit.admitted()).await,
         // An acquisition of this client holds the claim with this id.
-        None if !plan.may_wait() && engine.is_held_for(hold.name(), &plan) => Some(Admitted::Full),
+        None if !plan.may_wait() && engine.is_held_for(holder_state.name(), &plan) => {
+            Some(Admitted::Full)
+        }
         None => Some(Admitted::Yes),
     };
     if admitted != Some(Admitted::Yes) {
         // This has no effect if the caller has given up.
-        caller.timed_out();
-        return hold.finish(Ok(()));
+        caller.fail_with_confirmed_timeout();
+        return holder_state.finish(Ok(()));
     }
 
     // Boxed, so that an acquisition that is only queued needs little memory.
-    Box::pin(run_admitted(task_guard, hold, caller, permit)).await;
+    Box::pin(run_admitted(task_guard, holder_state, caller, permit)).await;
 }
 
 /// Enqueues a request for a permit. Returns `None` for requests that are exempt from admission control.
@@ -133,7 +136,7 @@ fn enqueue(engine: &Engine, plan: &Plan) -> Option<Permit> {
 /// no other process is using.
 fn reserve_name(
     engine: &Engine,
-    hold: &HolderState,
+    holder_state: &HolderState,
     plan: &Plan,
 ) -> Result<Option<NameLock>, String> {
     if engine.claim_count() >= CLAIMS_MAX {
@@ -152,88 +155,100 @@ fn reserve_name(
     let name_lock = name_lock.ok_or_else(|| {
         format!("this container already has {NUMBERS_MAX} claims for the same request")
     })?;
-    hold.set_name(name_lock.as_str());
+    holder_state.set_name(name_lock.as_str());
     Ok(Some(name_lock))
 }
 
 /// Creates the claim for an admitted acquisition and runs its task to completion.
 async fn run_admitted(
     task_guard: TaskCountGuard,
-    hold: Arc<HolderState>,
+    holder_state: Arc<HolderState>,
     mut caller: Caller,
     permit: Option<Permit>,
 ) {
     let engine = Arc::clone(task_guard.engine());
     let plan = Arc::clone(caller.plan());
-    let name_lock = match reserve_name(&engine, &hold, &plan) {
+    let name_lock = match reserve_name(&engine, &holder_state, &plan) {
         Ok(name_lock) => name_lock,
         Err(cause) => {
             let message = format!("{}: {cause}; start fewer tasks at a time", plan.summary);
             caller.fail(AcquireError::Unavailable(message));
-            return hold.finish(Ok(()));
+            return holder_state.finish(Ok(()));
         }
     };
 
     let ready = async {
-        let registered = task_guard.register(hold.name(), &hold, Some(&plan)).await;
+        let registered = task_guard
+            .register(holder_state.name(), &holder_state, Some(&plan))
+            .await;
         while name_lock.as_ref().is_some_and(NameLock::is_guarded) {
             tokio::time::sleep(GUARDIAN_POLL_INTERVAL).await;
         }
         registered
     };
-    let Some((registration, previous)) = registered(&mut caller, &hold, ready).await else {
+    let Some((registration, previous)) = registered(&mut caller, &holder_state, ready).await else {
         return;
     };
 
     if caller.on_creating() && !engine.has_bug(SeededBug::TryOnceOvertakesRelease) {
         // The controller would report slots as held that this client has already released.
         let releases = engine.releases_for(&plan);
-        let released = join_all(releases.iter().map(|hold| hold.finished()));
+        let released = join_all(releases.iter().map(|holder_state| holder_state.finished()));
         let released = tokio::time::timeout(RELEASES_TIMEOUT, released);
         if !releases.is_empty() && caller.wait_for(released).await.is_none() {
-            return hold.finish(Ok(()));
+            return holder_state.finish(Ok(()));
         }
     }
 
-    let mut acquire_params = acquire_params(&engine, &hold, &plan);
+    let mut acquire_params = acquire_params(&engine, &holder_state, &plan);
     acquire_params.previous = previous;
     if !engine.has_bug(SeededBug::TakeoverCannotFinish) {
         acquire_params.timeout = caller.timeout();
-        acquire_params.unfinished = engine.unfinished_takeover(hold.name());
+        acquire_params.unfinished = engine.unfinished_takeover(holder_state.name());
     }
 
     let limits = plan.template.iter().flat_map(|(keys, _)| keys);
     let limits = limits.filter(|key| !engine.knows_limit(key)).cloned();
     let lifecycle = ClaimLifecycle::new(acquire_params, limits.collect());
-    let task = Task::new(lifecycle, caller, hold, registration, task_guard, name_lock);
+    let task = Task::new(
+        lifecycle,
+        caller,
+        holder_state,
+        registration,
+        task_guard,
+        name_lock,
+    );
     task.with_permit(permit).run().await;
 }
 
 /// Continues an acquisition that an in-process store did not grant immediately.
 async fn run_in_process(
     task_guard: TaskCountGuard,
-    hold: Arc<HolderState>,
-    attempt: Attempt,
+    holder_state: Arc<HolderState>,
+    submission: Submission,
     reply: Reply,
     id: InProcessId,
     first_sent: Stamp,
 ) {
     let engine = Arc::clone(task_guard.engine());
-    let mut caller = Caller::new(&engine, &hold, attempt, reply);
+    let mut caller = Caller::new(&engine, &holder_state, submission, reply);
     let plan = Arc::clone(caller.plan());
 
     // The name is unique, and the watch reports the claim only once it is detached from its inline
     // guard below.
-    let (registration, _) = match task_guard.register(hold.name(), &hold, Some(&plan)).await {
+    let (registration, _) = match task_guard
+        .register(holder_state.name(), &holder_state, Some(&plan))
+        .await
+    {
         Ok(registered) => registered,
-        Err(detail) => return conflict(&mut caller, &hold, detail),
+        Err(detail) => return conflict(&mut caller, &holder_state, detail),
     };
 
     let store = engine.store().direct();
     let Some(claim) = store.and_then(|store| store.detach_claim(&id)) else {
         let gone = format!("{}: the claim was deleted while waiting", plan.summary);
         caller.fail(AcquireError::Unavailable(gone));
-        return hold.finish(Ok(()));
+        return holder_state.finish(Ok(()));
     };
 
     let claimed = Claimed {
@@ -241,24 +256,31 @@ async fn run_in_process(
         origin: Origin::Created { first_sent },
     };
     let lifecycle = ClaimLifecycle::with_claim(
-        acquire_params(&engine, &hold, &plan),
+        acquire_params(&engine, &holder_state, &plan),
         claimed,
         &event_context(&engine),
     );
-    let task = Task::new(lifecycle, caller, hold, registration, task_guard, None);
+    let task = Task::new(
+        lifecycle,
+        caller,
+        holder_state,
+        registration,
+        task_guard,
+        None,
+    );
     task.run().await;
 }
 
 /// Resumes a detached claim. `pod` is the pod that this process runs in.
 pub(crate) async fn resume(
     task_guard: TaskCountGuard,
-    hold: Arc<HolderState>,
+    holder_state: Arc<HolderState>,
     claim: ClaimRef,
     pod: Option<Pod>,
     reply: Reply,
 ) {
     let engine = Arc::clone(task_guard.engine());
-    let attempt = Attempt {
+    let submission = Submission {
         plan: Plan {
             id: Some(claim.name.clone()),
             summary: format!("claim {}", claim.name),
@@ -268,18 +290,25 @@ pub(crate) async fn resume(
         spent: Duration::ZERO,
         hooks: Hooks::default(),
     };
-    let mut caller = Caller::new(&engine, &hold, attempt, reply);
+    let mut caller = Caller::new(&engine, &holder_state, submission, reply);
 
     // Pass no plan: a resumed claim has no request to compare with an earlier one.
-    let ready = task_guard.register(hold.name(), &hold, None);
-    let Some((registration, _)) = registered(&mut caller, &hold, ready).await else {
+    let ready = task_guard.register(holder_state.name(), &holder_state, None);
+    let Some((registration, _)) = registered(&mut caller, &holder_state, ready).await else {
         return;
     };
 
-    let mut acquire_params = acquire_params(&engine, &hold, caller.plan());
+    let mut acquire_params = acquire_params(&engine, &holder_state, caller.plan());
     acquire_params.detached = Some((claim, pod.as_ref().map(Pod::reference)));
     let lifecycle = ClaimLifecycle::new(acquire_params, Vec::new());
-    let task = Task::new(lifecycle, caller, hold, registration, task_guard, None);
+    let task = Task::new(
+        lifecycle,
+        caller,
+        holder_state,
+        registration,
+        task_guard,
+        None,
+    );
     task.run().await;
 }
 
@@ -287,39 +316,39 @@ pub(crate) async fn resume(
 /// different request owns the name.
 async fn registered<T>(
     caller: &mut Caller,
-    hold: &HolderState,
+    holder_state: &HolderState,
     ready: impl Future<Output = Result<T, String>>,
 ) -> Option<T> {
     let registered = tokio::select! {
         biased;
         registered = ready => registered,
-        _ = caller.gives_up() => {
-            hold.finish(Ok(()));
+        _ = caller.wait_for_give_up() => {
+            holder_state.finish(Ok(()));
             return None;
         }
     };
     match registered {
         Ok(registered) => Some(registered),
         Err(detail) => {
-            conflict(caller, hold, detail);
+            conflict(caller, holder_state, detail);
             None
         }
     }
 }
 
-fn conflict(caller: &mut Caller, hold: &HolderState, detail: String) {
-    let id = hold.name().to_owned();
+fn conflict(caller: &mut Caller, holder_state: &HolderState, detail: String) {
+    let id = holder_state.name().to_owned();
     caller.fail(AcquireError::IdConflict { id, detail });
-    hold.finish(Ok(()));
+    holder_state.finish(Ok(()));
 }
 
-fn acquire_params(engine: &Engine, hold: &HolderState, plan: &Arc<Plan>) -> AcquireParams {
+fn acquire_params(engine: &Engine, holder_state: &HolderState, plan: &Arc<Plan>) -> AcquireParams {
     AcquireParams {
         plan: Arc::clone(plan),
-        name: hold.name().to_owned(),
+        name: holder_state.name().to_owned(),
         session: engine.session().to_owned(),
         namespace: engine.store().namespace().to_owned(),
-        create_in_doubt: engine.is_in_doubt(hold.name()),
+        create_in_doubt: engine.is_in_doubt(holder_state.name()),
         ..AcquireParams::default()
     }
 }

@@ -50,7 +50,7 @@ pub struct Slots {
 }
 
 struct SlotsInner {
-    hold: Arc<HolderState>,
+    holder_state: Arc<HolderState>,
     engine: Arc<Engine>,
     /// Whether other acquisitions may use the same claim.
     may_share: bool,
@@ -74,10 +74,10 @@ impl Slots {
     }
 
     /// Creates the guard for an acquisition, which may not have been granted yet.
-    pub(crate) fn new(hold: Arc<HolderState>, engine: Arc<Engine>) -> Self {
+    pub(crate) fn new(holder_state: Arc<HolderState>, engine: Arc<Engine>) -> Self {
         Self {
             held: Some(SlotsInner {
-                hold,
+                holder_state,
                 engine,
                 may_share: false,
             }),
@@ -102,7 +102,8 @@ impl Slots {
     /// Returns the fencing tokens, one for each limit and lock.
     pub fn tokens(&self) -> Vec<Token> {
         let held = self.held.as_ref();
-        held.map(|held| held.hold.tokens()).unwrap_or_default()
+        held.map(|held| held.holder_state.tokens())
+            .unwrap_or_default()
     }
 
     /// Returns the fencing token for the limit or lock with this key, or for the [`OnDemandLock`]
@@ -191,7 +192,7 @@ impl Slots {
         let held = self.held.as_ref();
         let key = with_segments(key);
         let query = NameQuery::new(&key, held.map_or("", |it| it.engine.store().namespace()));
-        let found = held.and_then(|held| held.hold.slot_names().find(&query));
+        let found = held.and_then(|held| held.holder_state.slot_names().find(&query));
         let found = found.ok_or_else(|| query.error(&self.tokens(), &self.missing()));
         // Checked last, because an in-process store forgets the grant of a lost claim.
         self.check().map_err(NameError::Lost)?;
@@ -214,7 +215,9 @@ impl Slots {
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     pub fn names_by_segment(&self) -> BTreeMap<String, Vec<String>> {
-        let names = self.hold().map(|hold| hold.slot_names());
+        let names = self
+            .holder_state()
+            .map(|holder_state| holder_state.slot_names());
         names.unwrap_or_default().by_segment()
     }
 
@@ -225,25 +228,28 @@ impl Slots {
     /// lists the ones that were granted.
     pub fn missing(&self) -> Vec<Wanted> {
         let held = self.held.as_ref();
-        held.map(|held| held.hold.missing()).unwrap_or_default()
+        held.map(|held| held.holder_state.missing())
+            .unwrap_or_default()
     }
 
     /// Returns the name of the claim, as listed by `kubectl get sclaim`, or `None` if the request
     /// was empty.
     pub fn claim(&self) -> Option<String> {
-        self.held.as_ref().map(|held| held.hold.name().to_owned())
+        self.held
+            .as_ref()
+            .map(|held| held.holder_state.name().to_owned())
     }
 
     /// Returns the UID of the claim, or `None` if the request was empty.
     pub fn uid(&self) -> Option<String> {
-        self.held.as_ref().map(|held| held.hold.uid())
+        self.held.as_ref().map(|held| held.holder_state.uid())
     }
 
     /// Returns the current state of the lease.
     pub fn state(&self) -> LeaseState {
         match &self.held {
             None => LeaseState::Held,
-            Some(held) => held.hold.lease_state().unwrap_or(LeaseState::Lost),
+            Some(held) => held.holder_state.lease_state().unwrap_or(LeaseState::Lost),
         }
     }
 
@@ -253,22 +259,22 @@ impl Slots {
     /// Use this to stop external work before the slots are lost. Returns `None` if there is no
     /// lease, as for an empty request.
     pub fn lease(&self) -> Option<(Duration, Duration)> {
-        let hold = self.hold()?;
-        hold.lease(|lease, now| (lease.changes_in(now), lease.duration()))
+        let holder_state = self.holder_state()?;
+        holder_state.lease(|lease, now| (lease.changes_in(now), lease.duration()))
     }
 
     /// Returns why the latest renewal failed, or `None` if one has succeeded since.
     ///
     /// This explains [`LeaseState::Suspect`] and [`Loss::Expired`]. The message is human-readable.
     pub fn renewal_error(&self) -> Option<String> {
-        self.hold()?.renewal_error()
+        self.holder_state()?.renewal_error()
     }
 
     /// Formats a loss of these slots, followed by [`Slots::renewal_error`].
     #[doc(hidden)]
     pub fn describe_loss(&self, loss: impl fmt::Display) -> String {
-        match self.hold() {
-            Some(hold) => hold.describe_loss(loss),
+        match self.holder_state() {
+            Some(holder_state) => holder_state.describe_loss(loss),
             None => loss.to_string(),
         }
     }
@@ -283,7 +289,7 @@ impl Slots {
     /// Returns the cause if the slots have been lost.
     pub fn check(&self) -> Result<(), Loss> {
         match (&self.held, self.state()) {
-            (Some(held), LeaseState::Lost) => Err(held.hold.loss().unwrap_or(Loss::Closed)),
+            (Some(held), LeaseState::Lost) => Err(held.holder_state.loss().unwrap_or(Loss::Closed)),
             _ => Ok(()),
         }
     }
@@ -305,7 +311,7 @@ impl Slots {
     /// # }
     /// ```
     pub fn lost(&self) -> impl Future<Output = Loss> + Send + Sync + 'static + use<> {
-        let losses = self.held.as_ref().map(|held| held.hold.losses());
+        let losses = self.held.as_ref().map(|held| held.holder_state.losses());
         async move {
             if let Some(mut losses) = losses
                 && let Ok(loss) = losses.wait_for(Option::is_some).await
@@ -331,24 +337,27 @@ impl Slots {
         let Some(held) = &self.held else {
             return Ok(());
         };
-        let hold = Arc::clone(&held.hold);
+        let holder_state = Arc::clone(&held.holder_state);
         if let Err(loss) = self.check() {
-            hold.set_intent(Intent::Release);
+            holder_state.set_intent(Intent::Release);
             return Err(ReleaseError::Lost {
-                claim: hold.name().to_owned(),
+                claim: holder_state.name().to_owned(),
                 loss,
             });
         }
 
         drop(self);
-        hold.finished().await
+        holder_state.finished().await
     }
 
     /// Like dropping the guard, but returns a future that waits up to three seconds for the release's
     /// write. Returns `None` if the slots are pooled or embedded, or during a known outage.
     #[doc(hidden)]
     pub fn start_release(self) -> Option<BoxFuture<'static, ()>> {
-        let held = self.held.as_ref().filter(|it| it.hold.holds_alone())?;
+        let held = self
+            .held
+            .as_ref()
+            .filter(|it| it.holder_state.holds_alone())?;
         if held.engine.store().direct().is_some() {
             return None;
         }
@@ -360,11 +369,11 @@ impl Slots {
         }
 
         let engine = Arc::clone(&held.engine);
-        let hold = Arc::clone(&held.hold);
+        let holder_state = Arc::clone(&held.holder_state);
         Some(Box::pin(async move {
             tokio::select! {
                 biased;
-                _ = hold.finished() => {}
+                _ = holder_state.finished() => {}
                 () = engine.sleep(RELEASE_WAIT_MAX) => {}
             }
         }))
@@ -396,17 +405,17 @@ impl Slots {
         let Some(held) = self.held.as_ref().filter(|held| !held.may_share) else {
             return Err(self);
         };
-        if held.hold.continues_on_loss() {
+        if held.holder_state.continues_on_loss() {
             tracing::warn!(target: "sluice::client", "on_loss does not apply to a resumed \
                  claim; use a longer lease instead");
         }
 
-        held.engine.mark_untouchable(&held.hold.uid());
-        held.hold.set_intent(Intent::Detach);
+        held.engine.mark_untouchable(&held.holder_state.uid());
+        held.holder_state.set_intent(Intent::Detach);
         Ok(ClaimRef {
             namespace: held.engine.store().namespace().to_owned(),
-            name: held.hold.name().to_owned(),
-            uid: held.hold.uid(),
+            name: held.holder_state.name().to_owned(),
+            uid: held.holder_state.uid(),
             session: held.engine.session().to_owned(),
         })
     }
@@ -414,14 +423,15 @@ impl Slots {
     /// Reduces the claim to this many copies.
     pub(crate) fn reduce_copies(&self, copies: u32) {
         if let Some(held) = &self.held {
-            held.hold.lease(|lease, _| lease.reduce_copies(copies));
-            held.engine.wake_task(held.hold.name());
+            held.holder_state
+                .lease(|lease, _| lease.reduce_copies(copies));
+            held.engine.wake_task(held.holder_state.name());
         }
     }
 
     /// Returns the state that this guard shares with the I/O thread.
-    pub(crate) fn hold(&self) -> Option<&Arc<HolderState>> {
-        self.held.as_ref().map(|held| &held.hold)
+    pub(crate) fn holder_state(&self) -> Option<&Arc<HolderState>> {
+        self.held.as_ref().map(|held| &held.holder_state)
     }
 }
 
@@ -429,12 +439,14 @@ impl Drop for Slots {
     fn drop(&mut self) {
         if let Some(held) = &self.held {
             let engine = &held.engine;
-            let hold = &held.hold;
-            if engine.idle_claims.is_enabled() && hold.holds_alone() {
+            let holder_state = &held.holder_state;
+            if engine.idle_claims.is_enabled() && holder_state.holds_alone() {
                 // The process may exit before the release is sent.
-                engine.idle_claims.add(&hold.uid(), hold.name());
+                engine
+                    .idle_claims
+                    .add(&holder_state.uid(), holder_state.name());
             }
-            hold.set_intent(Intent::Release);
+            holder_state.set_intent(Intent::Release);
         }
     }
 }

@@ -32,7 +32,7 @@ type InFlightCall = BoxFuture<'static, Result<StoreResponse, StoreError>>;
 pub(super) struct Task {
     lifecycle: ClaimLifecycle,
     caller: Caller,
-    hold: Arc<HolderState>,
+    holder_state: Arc<HolderState>,
     engine: Arc<Engine>,
     updates: watch::Receiver<Option<ClaimUpdate>>,
     /// Locks the claim name in the pod until the claim is released or this task finishes.
@@ -49,7 +49,7 @@ impl Task {
     pub(super) fn new(
         lifecycle: ClaimLifecycle,
         caller: Caller,
-        hold: Arc<HolderState>,
+        holder_state: Arc<HolderState>,
         registration: Registration,
         task_guard: TaskCountGuard,
         name_lock: Option<NameLock>,
@@ -57,7 +57,7 @@ impl Task {
         Self {
             lifecycle,
             caller,
-            hold,
+            holder_state,
             engine: Arc::clone(task_guard.engine()),
             updates: registration.updates.clone(),
             name_lock,
@@ -88,7 +88,7 @@ impl Task {
                 }
                 NextStep::Requeue => {
                     if !self.requeue().await {
-                        return self.hold.finish(Ok(()));
+                        return self.holder_state.finish(Ok(()));
                     }
                 }
                 NextStep::ContinueUncounted { delay } => {
@@ -105,7 +105,8 @@ impl Task {
             return Demand::WaitingCaller;
         }
 
-        let is_running = self.hold.intent() == Intent::Keep && self.hold.loss().is_none();
+        let is_running =
+            self.holder_state.intent() == Intent::Keep && self.holder_state.loss().is_none();
         if self.stage.is_some() && is_running {
             Demand::RunningWork
         } else {
@@ -146,7 +147,7 @@ impl Task {
             }
             OptionFuture::from(permit.map(Permit::admitted)).await
         };
-        let left = self.hold.check_max_hold().unwrap_or(Duration::MAX);
+        let left = self.holder_state.check_max_hold().unwrap_or(Duration::MAX);
         self.caller
             .wait_for(tokio::time::timeout(left, ready))
             .await;
@@ -159,8 +160,8 @@ impl Task {
     }
 
     fn restart(&mut self, create_in_doubt: bool) {
-        self.engine.record_done(&self.hold.uid());
-        self.hold.set_uid("");
+        self.engine.record_done(&self.holder_state.uid());
+        self.holder_state.set_uid("");
         let plan = Arc::clone(self.caller.plan());
         self.lifecycle = self.lifecycle.restart(plan, create_in_doubt);
     }
@@ -180,7 +181,7 @@ impl Task {
     fn check_continuation(&mut self) -> Option<Duration> {
         let stage = self.stage.as_mut()?;
         let lease = self
-            .hold
+            .holder_state
             .lease(|it, _| it.loss().is_none().then(|| it.is_overdue()));
         match (*stage, lease.flatten()) {
             (Stage::Counted, Some(true)) => stage.enter(Stage::Overdue, self.caller.plan()),
@@ -188,7 +189,7 @@ impl Task {
             _ => {}
         }
 
-        self.hold.check_max_hold()
+        self.holder_state.check_max_hold()
     }
 
     /// Drives the state machine until its claim has ended.
@@ -198,7 +199,7 @@ impl Task {
         let mut event = LifecycleEvent::Timer;
         loop {
             let cx = event_context(&self.engine);
-            let (actions, next_wakeup) = self.hold.with_lease(|lease| {
+            let (actions, next_wakeup) = self.holder_state.with_lease(|lease| {
                 let actions = self.lifecycle.handle(event, lease, &cx);
                 (actions, self.lifecycle.next_wakeup(lease.as_ref(), &cx))
             });
@@ -238,7 +239,7 @@ impl Task {
             };
             event = tokio::select! {
                 biased;
-                why = self.caller.gives_up() => match why {
+                why = self.caller.wait_for_give_up() => match why {
                     GiveUpReason::GuardDropped(intent) => LifecycleEvent::GuardDropped(intent),
                     _ => LifecycleEvent::GaveUp,
                 },
@@ -267,7 +268,7 @@ impl Task {
     fn perform(&mut self, action: Action) {
         match action {
             Action::Claimed(claim) => {
-                self.hold.set_uid(&claim.uid);
+                self.holder_state.set_uid(&claim.uid);
                 // A claim that can be taken over keeps its queue position for the next process.
                 let plan = self.caller.plan();
                 if plan.id.is_none() && !plan.spec.takeover {
@@ -280,7 +281,7 @@ impl Task {
                 self.fail(error);
             }
             Action::Requeue => {
-                self.hold.with_lease(|lease| *lease = None);
+                self.holder_state.with_lease(|lease| *lease = None);
                 if let Some(stage) = &mut self.stage {
                     stage.enter(Stage::Queued, self.caller.plan());
                 }
@@ -289,7 +290,7 @@ impl Task {
                 if let Some(permit) = self.permit.take() {
                     permit.report_full();
                 }
-                self.caller.timed_out();
+                self.caller.fail_with_confirmed_timeout();
             }
             Action::Blocked => {
                 self.set_blocked(true);
@@ -304,7 +305,7 @@ impl Task {
                     self.engine.record_limit(&wanted.key, false);
                 }
             }
-            Action::Recalled => self.caller.recalled(),
+            Action::Recalled => self.caller.notify_recalled(),
             Action::ReleaseLater(at, last) => {
                 self.engine.spawn(orphans::release(&self.engine, at, last));
             }
@@ -342,7 +343,7 @@ impl Task {
             granted_at: None,
             transit: self.transit_time(claim),
         };
-        self.hold.grant(|it| *it = grant);
+        self.holder_state.grant(|it| *it = grant);
 
         let plan = Arc::clone(self.caller.plan());
         if let Some(stage) = &mut self.stage {
@@ -353,27 +354,28 @@ impl Task {
         if plan.on_loss == OnLoss::Continue && !takes {
             if let Some(error) = requeue::reject_names(claim, &plan) {
                 self.caller.fail(error);
-                return self.hold.set_intent(Intent::Release);
+                return self.holder_state.set_intent(Intent::Release);
             }
             let max_hold = plan.spec.max_hold_seconds.map(i32::unsigned_abs);
-            self.hold
+            self.holder_state
                 .continue_on_loss(max_hold.map(|it| Duration::from_secs(it.into())));
             self.stage = Some(Stage::Counted);
         }
 
         // A pooled claim emits an event for each use instead.
-        if !self.hold.is_pooled() {
+        if !self.holder_state.is_pooled() {
             // The claim is in use from now on.
             self.engine.idle_claims.remove(&claim.uid);
             let waited = self.caller.waited();
             let event = self.emit(EventKind::Acquired { waited });
             // Slots taken from a rate limit have no `Released` event.
-            self.hold.set_acquired_event(if takes { 0 } else { event });
+            self.holder_state
+                .set_acquired_event(if takes { 0 } else { event });
         }
 
         if !self.caller.succeed() || takes {
             // The caller is gone, or has nothing to hold.
-            self.hold.set_intent(Intent::Release);
+            self.holder_state.set_intent(Intent::Release);
         }
     }
 
@@ -401,33 +403,34 @@ impl Task {
     }
 
     fn lost(&mut self, loss: Loss) {
-        self.hold.lose(loss.clone());
-        if let Some(error) = self.hold.renewal_error() {
-            warn!(target: "sluice::client", claim = self.hold.name(), error, "failed to renew the lease; the slots are lost");
+        self.holder_state.lose(loss.clone());
+        if let Some(error) = self.holder_state.renewal_error() {
+            warn!(target: "sluice::client", claim = self.holder_state.name(), error, "failed to renew the lease; the slots are lost");
         }
 
-        let follows = self.hold.acquired_event();
+        let follows = self.holder_state.acquired_event();
         if follows == 0 {
             let why = format!(
                 "{}: the claim was lost before the slots were acquired: {}",
                 self.caller.plan().summary,
-                self.hold.describe_loss(&loss)
+                self.holder_state.describe_loss(&loss)
             );
             self.caller.fail(AcquireError::Unavailable(why));
         } else {
             self.emit_lost(loss.clone(), follows);
         }
 
-        let claim = self.hold.name().to_owned();
-        self.hold.finish(Err(ReleaseError::Lost { claim, loss }));
+        let claim = self.holder_state.name().to_owned();
+        self.holder_state
+            .finish(Err(ReleaseError::Lost { claim, loss }));
     }
 
     /// Finishes the task. No further requests are sent.
     fn finish(mut self, outcome: TaskOutcome) {
-        let claim = self.hold.name().to_owned();
-        let uid = self.hold.uid();
-        let held = self.hold.held_for();
-        let follows = self.hold.acquired_event();
+        let claim = self.holder_state.name().to_owned();
+        let uid = self.holder_state.uid();
+        let held = self.holder_state.held_for();
+        let follows = self.holder_state.acquired_event();
 
         let result = match outcome {
             TaskOutcome::NoClaim {
@@ -479,12 +482,12 @@ impl Task {
                 })
             }
         };
-        self.hold.finish(result);
+        self.holder_state.finish(result);
 
         // The watch delivered to this task any claim that a late create has made in the meantime.
         self.registration = None;
         if let Some(ClaimUpdate::Version(version)) = &*self.updates.borrow()
-            && version.uid != self.hold.uid()
+            && version.uid != self.holder_state.uid()
         {
             orphans::reap_if_stray(&self.engine, version);
         }
@@ -496,7 +499,9 @@ impl Task {
         self.engine.idle_claims.remove(&uid);
         self.engine.mark_untouchable(&uid);
 
-        let wait = self.hold.lease(|lease, now| lease.predecessor_wait(now));
+        let wait = self
+            .holder_state
+            .lease(|lease, now| lease.predecessor_wait(now));
         if let Some((seq, since)) = wait.flatten() {
             let takeover = UnfinishedTakeover { uid, seq, since };
             self.engine.record_unfinished_takeover(claim, takeover);
@@ -506,15 +511,15 @@ impl Task {
     fn emit_lost(&self, loss: Loss, follows: u64) {
         self.emit(EventKind::Lost {
             loss,
-            held: self.hold.held_for(),
+            held: self.holder_state.held_for(),
             follows,
         });
     }
 
     /// Emits an event and returns its ID.
     fn emit(&self, kind: EventKind) -> u64 {
-        let name = self.hold.name();
-        let uid = self.hold.uid();
+        let name = self.holder_state.name();
+        let uid = self.holder_state.uid();
         let description = &self.caller.plan().summary;
         self.engine
             .events()
@@ -524,7 +529,7 @@ impl Task {
     /// Sends a request.
     fn send(&mut self, request: StoreCall) -> InFlightCall {
         if request == StoreCall::LockName {
-            self.name_lock = self.engine.claim_names.take(self.hold.name());
+            self.name_lock = self.engine.claim_names.take(self.holder_state.name());
             let taken = match self.name_lock {
                 Some(_) => Ok(StoreResponse::Done),
                 None => Err(StoreError::Unknown(
@@ -534,14 +539,14 @@ impl Task {
             return std::future::ready(taken).boxed();
         }
 
-        let deletes_own = request == StoreCall::Delete(self.hold.uid());
+        let deletes_own = request == StoreCall::Delete(self.holder_state.uid());
         if deletes_own && self.engine.has_bug(SeededBug::EndedClaimRetained) {
             return std::future::ready(Ok(StoreResponse::Done)).boxed();
         }
 
         let engine = Arc::clone(&self.engine);
         let plan = Arc::clone(self.caller.plan());
-        let name = self.hold.name().to_owned();
+        let name = self.holder_state.name().to_owned();
         async move { store_calls::send(&engine, &name, &plan, request).await }.boxed()
     }
 }

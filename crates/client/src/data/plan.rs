@@ -76,7 +76,7 @@ pub(crate) struct Plan {
     pub(crate) on_demand: Vec<OnDemandLock>,
     pub(crate) on_loss: OnLoss,
     /// Whether the work is already running, and the claim only counts it again.
-    pub(crate) is_requeued: bool,
+    pub(crate) is_work_running: bool,
     /// How long the request may wait.
     pub(crate) timeout: Option<Duration>,
     /// Human-readable summary of the request.
@@ -230,7 +230,7 @@ impl Draft {
             extension,
             on_demand: self.on_demand,
             on_loss: self.on_loss,
-            is_requeued: false,
+            is_work_running: false,
             timeout: self.timeout,
             summary,
             template,
@@ -342,7 +342,7 @@ impl Plan {
         plan.spec.timeout_seconds = None;
         plan.spec.only_latest = None;
         plan.timeout = None;
-        plan.is_requeued = true;
+        plan.is_work_running = true;
         plan
     }
 

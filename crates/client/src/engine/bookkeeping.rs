@@ -92,7 +92,10 @@ impl Engine {
     /// Returns whether any acquisition is waiting for its grant.
     pub(crate) fn has_waiting(&self) -> bool {
         let inner = self.inner();
-        inner.tasks.values().any(|hold| hold.is_waiting())
+        inner
+            .tasks
+            .values()
+            .any(|holder_state| holder_state.is_waiting())
     }
 
     /// Records that a create of this name, or a copy of it, may still be applied.

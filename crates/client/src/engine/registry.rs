@@ -17,7 +17,7 @@ const ENDED_BLOCKS_MAX: usize = 64;
 /// The task that owns a claim name.
 pub(super) struct RegistryEntry {
     pub(super) task: u64,
-    pub(super) hold: Arc<HolderState>,
+    pub(super) holder_state: Arc<HolderState>,
     /// The task's request; `None` for a resumed claim.
     pub(super) plan: Option<Arc<Plan>>,
     pub(super) updates: Arc<watch::Sender<Option<ClaimUpdate>>>,
@@ -36,7 +36,7 @@ impl RegistryEntry {
     /// Returns whether the claim was granted, and has not been given up.
     fn is_held(&self) -> bool {
         // In this order, because a concurrent release also ends the wait.
-        !self.hold.is_waiting() && self.hold.intent() == Intent::Keep
+        !self.holder_state.is_waiting() && self.holder_state.intent() == Intent::Keep
     }
 
     /// Returns whether this claim proves that a request for `plan` cannot be granted now.
@@ -97,7 +97,7 @@ impl TaskCountGuard {
     pub(crate) async fn register(
         &self,
         name: &str,
-        hold: &Arc<HolderState>,
+        holder_state: &Arc<HolderState>,
         plan: Option<&Arc<Plan>>,
     ) -> Result<(Registration, Option<String>), String> {
         let mut previous = None;
@@ -114,7 +114,7 @@ impl TaskCountGuard {
                         let (updates, receiver) = watch::channel(None);
                         let entry = RegistryEntry {
                             task: self.task,
-                            hold: Arc::clone(hold),
+                            holder_state: Arc::clone(holder_state),
                             plan: plan.cloned(),
                             updates: Arc::new(updates),
                             is_blocked: false,
@@ -131,14 +131,14 @@ impl TaskCountGuard {
                     Some(entry) => {
                         if let (Some(plan), Some(other)) = (plan, &entry.plan)
                             && let Some(difference) =
-                                plan.difference(&other.spec, "", entry.hold.is_waiting())
+                                plan.difference(&other.spec, "", entry.holder_state.is_waiting())
                         {
                             return Err(difference);
                         }
-                        if plan.is_none() && entry.hold.intent() == Intent::Keep {
+                        if plan.is_none() && entry.holder_state.intent() == Intent::Keep {
                             return Err("it has already been resumed".to_owned());
                         }
-                        Arc::clone(&entry.hold)
+                        Arc::clone(&entry.holder_state)
                     }
                 }
             };
@@ -174,11 +174,11 @@ impl Engine {
     }
 
     /// Returns whether another acquisition of this client holds what `plan` needs, or has been
-    /// blocked ahead of it. `hold` is the acquisition of `plan`, which has waited `since` then.
+    /// blocked ahead of it. `holder_state` is the acquisition of `plan`, which has waited `since` then.
     pub(crate) fn is_blocked_locally(
         &self,
         plan: &Plan,
-        hold: &Arc<HolderState>,
+        holder_state: &Arc<HolderState>,
         since: Stamp,
     ) -> bool {
         let inner = self.inner();
@@ -186,7 +186,8 @@ impl Engine {
             |it: &EndedBlock| it.at > since.monotonic && it.plan.needs_no_more_than(plan);
         inner.ended_blocks.iter().any(was_ahead)
             || inner.names.iter().any(|(name, entry)| {
-                !Arc::ptr_eq(&entry.hold, hold) && entry.blocks(plan, name == hold.name())
+                !Arc::ptr_eq(&entry.holder_state, holder_state)
+                    && entry.blocks(plan, name == holder_state.name())
             })
     }
 
@@ -210,13 +211,16 @@ impl Engine {
 
         let inner = self.inner();
         let releasing = inner.names.values();
-        let releasing = releasing.filter(|entry| entry.hold.intent() == Intent::Release);
+        let releasing = releasing.filter(|entry| entry.holder_state.intent() == Intent::Release);
         // A resumed claim has no plan, and may hold anything.
         let competing = releasing.filter(|entry| entry.plan.as_ref().is_none_or(competes));
         let mut competing: Vec<&RegistryEntry> = competing.collect();
         // Sort to keep simulations deterministic.
         competing.sort_by_key(|entry| entry.task);
-        competing.iter().map(|it| Arc::clone(&it.hold)).collect()
+        competing
+            .iter()
+            .map(|it| Arc::clone(&it.holder_state))
+            .collect()
     }
 }
 
@@ -258,11 +262,11 @@ impl Drop for TaskCountGuard {
             return;
         }
 
-        let hold = self.engine.inner().tasks.remove(&self.task);
+        let holder_state = self.engine.inner().tasks.remove(&self.task);
         // Wake anyone waiting on the task, in case it panicked.
-        if let Some(hold) = hold {
-            hold.finish(Err(ReleaseError::Unavailable {
-                claim: hold.name().to_owned(),
+        if let Some(holder_state) = holder_state {
+            holder_state.finish(Err(ReleaseError::Unavailable {
+                claim: holder_state.name().to_owned(),
                 detail: "the claim's task stopped unexpectedly".to_owned(),
             }));
         }

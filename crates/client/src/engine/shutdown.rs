@@ -89,7 +89,7 @@ impl Engine {
             .inner()
             .tasks
             .values()
-            .map(|hold| hold.name().to_owned())
+            .map(|holder_state| holder_state.name().to_owned())
             .collect();
         DrainReport {
             unreleased: names,
@@ -99,10 +99,12 @@ impl Engine {
 
     /// Releases the slots of all live guards, which then report [`Loss::Closed`].
     pub(crate) fn release_all(&self) {
-        let holds: Vec<Arc<HolderState>> = self.inner().tasks.values().cloned().collect();
-        let guards = holds.iter().filter(|hold| !hold.is_pooled());
-        for hold in guards.filter(|hold| hold.intent() == Intent::Keep) {
-            hold.lose_and_release(Loss::Closed);
+        let holder_states: Vec<Arc<HolderState>> = self.inner().tasks.values().cloned().collect();
+        let guards = holder_states
+            .iter()
+            .filter(|holder_state| !holder_state.is_pooled());
+        for holder_state in guards.filter(|holder_state| holder_state.intent() == Intent::Keep) {
+            holder_state.lose_and_release(Loss::Closed);
         }
     }
 }
@@ -115,7 +117,9 @@ async fn drained(
     let mut changed = engine.changed.subscribe();
     // A pooled claim is not itself an acquisition.
     let count = |tasks: &BTreeMap<u64, Arc<HolderState>>| {
-        let acquisitions = tasks.values().filter(|hold| !hold.is_pooled());
+        let acquisitions = tasks
+            .values()
+            .filter(|holder_state| !holder_state.is_pooled());
         acquisitions.count()
     };
 
@@ -175,27 +179,28 @@ fn detach_remaining(
 ) -> Vec<(u64, String)> {
     let mut held_keys = BTreeSet::new();
     let mut left = Vec::new();
-    let mut leave = |task, hold: &HolderState| left.push((task, hold.name().to_owned()));
-    for (task, hold) in tasks {
-        if hold.is_pooled() && hold.is_in_use() {
+    let mut leave =
+        |task, holder_state: &HolderState| left.push((task, holder_state.name().to_owned()));
+    for (task, holder_state) in tasks {
+        if holder_state.is_pooled() && holder_state.is_in_use() {
             // The claim's fate follows that of the guard using it.
-            leave(task, &hold);
+            leave(task, &holder_state);
             continue;
         }
 
-        let state = hold.lease_state();
+        let state = holder_state.lease_state();
         if state == Some(LeaseState::Lost) {
-            hold.set_intent(Intent::Detach);
-            leave(task, &hold);
-        } else if hold.intent() == Intent::Keep && state.is_some() {
-            report.held.push(hold.name().to_owned());
-            held_keys.extend(hold.tokens().iter().map(describe));
-            engine.mark_untouchable(&hold.uid());
-            hold.lose(Loss::Closed);
-            hold.set_intent(Intent::Detach);
-            leave(task, &hold);
+            holder_state.set_intent(Intent::Detach);
+            leave(task, &holder_state);
+        } else if holder_state.intent() == Intent::Keep && state.is_some() {
+            report.held.push(holder_state.name().to_owned());
+            held_keys.extend(holder_state.tokens().iter().map(describe));
+            engine.mark_untouchable(&holder_state.uid());
+            holder_state.lose(Loss::Closed);
+            holder_state.set_intent(Intent::Detach);
+            leave(task, &holder_state);
         } else {
-            report.unreleased.push(hold.name().to_owned());
+            report.unreleased.push(holder_state.name().to_owned());
         }
     }
 

@@ -32,7 +32,7 @@ pub(crate) enum BackingClaim {
     Store(InProcessId, Arc<dyn Store>),
     /// A pooled claim.
     Claim {
-        hold: Arc<HolderState>,
+        holder_state: Arc<HolderState>,
         /// Index of the copy that the guard uses.
         index: usize,
         /// The number of uses left after this one. The claim stores the tokens for its last use, so
@@ -46,14 +46,14 @@ impl InlineGuard {
     pub(super) fn claim(&self) -> Option<&Arc<HolderState>> {
         match &self.backing {
             BackingClaim::Store(..) => None,
-            BackingClaim::Claim { hold, .. } => Some(hold),
+            BackingClaim::Claim { holder_state, .. } => Some(holder_state),
         }
     }
 
     pub(super) fn uid(&self) -> String {
         match &self.backing {
             BackingClaim::Store(id, _) => id.as_str().to_owned(),
-            BackingClaim::Claim { hold, .. } => hold.uid(),
+            BackingClaim::Claim { holder_state, .. } => holder_state.uid(),
         }
     }
 
@@ -64,7 +64,7 @@ impl InlineGuard {
                 store.map(|store| store.slot_names(id)).unwrap_or_default()
             }
             // A claim with names has one copy, so each use gets all of its names.
-            BackingClaim::Claim { hold, .. } => hold.slot_names(),
+            BackingClaim::Claim { holder_state, .. } => holder_state.slot_names(),
         }
     }
 
@@ -75,9 +75,11 @@ impl InlineGuard {
                 store.map(|store| store.tokens(id)).unwrap_or_default()
             }
             BackingClaim::Claim {
-                hold, uses_left, ..
+                holder_state,
+                uses_left,
+                ..
             } => {
-                let mut tokens = hold.tokens();
+                let mut tokens = holder_state.tokens();
                 for token in &mut tokens {
                     token.token = token.token.saturating_sub(i64::from(*uses_left));
                 }
@@ -105,9 +107,14 @@ impl HolderState {
         on_release: impl FnOnce(Intent) + Send + Sync + 'static,
     ) {
         let claim = inline.claim().cloned();
-        if let BackingClaim::Claim { hold, index, .. } = &inline.backing {
-            self.set_name(hold.name());
-            hold.set_user(*index, Arc::downgrade(self));
+        if let BackingClaim::Claim {
+            holder_state,
+            index,
+            ..
+        } = &inline.backing
+        {
+            self.set_name(holder_state.name());
+            holder_state.set_user(*index, Arc::downgrade(self));
         }
 
         let intent = {
@@ -160,8 +167,13 @@ impl HolderState {
             return;
         };
 
-        if let BackingClaim::Claim { hold, index, .. } = &inline.backing {
-            hold.set_user(*index, Weak::new());
+        if let BackingClaim::Claim {
+            holder_state,
+            index,
+            ..
+        } = &inline.backing
+        {
+            holder_state.set_user(*index, Weak::new());
         }
         (on_release.0)(intent);
 

@@ -106,7 +106,7 @@ pub(crate) struct Grant {
 
 /// The mutable state of a [`HolderState`].
 #[derive(Debug, Default)]
-struct HoldState {
+struct MutableState {
     uid: String,
     lease: Option<ClaimLease>,
     grant: Grant,
@@ -140,7 +140,7 @@ pub(crate) struct HolderState {
     is_dedicated: bool,
     /// Whether the claim is pooled for reuse by several acquisitions.
     is_pooled: bool,
-    state: Mutex<HoldState>,
+    state: Mutex<MutableState>,
     /// Notified when the acquisition finishes. A watch channel would wake its waiters in random order.
     on_finish: Notify,
 }
@@ -198,7 +198,7 @@ impl HolderState {
         self.is_pooled
     }
 
-    fn state(&self) -> MutexGuard<'_, HoldState> {
+    fn state(&self) -> MutexGuard<'_, MutableState> {
         locked(&self.state)
     }
 

@@ -12,26 +12,26 @@ pub(crate) struct ScopeTracker(Mutex<Vec<Weak<HolderState>>>);
 
 impl ScopeTracker {
     /// Adds an acquisition.
-    pub(crate) fn add(&self, hold: &Arc<HolderState>) {
-        let mut holds = locked(&self.0);
-        if holds.len() == holds.capacity() {
-            holds.retain(|hold| hold.strong_count() > 0);
+    pub(crate) fn add(&self, holder_state: &Arc<HolderState>) {
+        let mut holder_states = locked(&self.0);
+        if holder_states.len() == holder_states.capacity() {
+            holder_states.retain(|holder_state| holder_state.strong_count() > 0);
         }
-        holds.push(Arc::downgrade(hold));
+        holder_states.push(Arc::downgrade(holder_state));
     }
 
     fn take(&self) -> Vec<Arc<HolderState>> {
-        let mut holds = locked(&self.0);
-        let taken = std::mem::take(&mut *holds);
+        let mut holder_states = locked(&self.0);
+        let taken = std::mem::take(&mut *holder_states);
         taken.iter().filter_map(Weak::upgrade).collect()
     }
 
     /// Releases all remaining acquisitions. Guards that are still alive report a loss.
     pub(crate) fn release_all(&self) -> Vec<Arc<HolderState>> {
         let remaining = self.take();
-        for hold in &remaining {
-            if hold.intent() == Intent::Keep {
-                hold.lose_and_release(Loss::Closed);
+        for holder_state in &remaining {
+            if holder_state.intent() == Intent::Keep {
+                holder_state.lose_and_release(Loss::Closed);
             }
         }
         remaining

@@ -40,8 +40,9 @@ impl Locks {
         slots: Slots,
     ) -> Result<Vec<i64>, LockError> {
         let claim = self.shared_claim(key_holder, slots.uid().unwrap_or_default());
-        let hold = slots.hold();
-        let tokens = hold.map(|hold| hold.grant(|it| it.recorded_tokens.clone()));
+        let holder_state = slots.holder_state();
+        let tokens =
+            holder_state.map(|holder_state| holder_state.grant(|it| it.recorded_tokens.clone()));
         match slots.release().await {
             Ok(())
             | Err(ReleaseError::Lost {

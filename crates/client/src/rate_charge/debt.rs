@@ -223,8 +223,8 @@ impl RateCharge {
         };
         // A take from allotments has no token, and is granted in full.
         let granted = guard
-            .hold()
-            .and_then(|hold| hold.grant(|it| it.tokens.first().map(|it| it.slots)));
+            .holder_state()
+            .and_then(|holder_state| holder_state.grant(|it| it.tokens.first().map(|it| it.slots)));
         locked(self.client().rate_debt()).pay(&self.takes[index].limit, granted.unwrap_or(slots));
         Ok(())
     }

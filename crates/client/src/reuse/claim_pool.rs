@@ -75,9 +75,10 @@ pub(super) struct PoolScope {
     pub(super) priority: i32,
 }
 
-/// An order for one claim, possibly with several copies.
+/// An order: a claim that a pool has requested from the server and that is not granted yet. It may
+/// have several copies.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct PendingClaim<P> {
+pub(super) struct ClaimOrder<P> {
     /// Monotonically increasing, from the same counter as waiter tickets.
     pub(super) id: u64,
     pub(super) plan: P,
@@ -204,8 +205,8 @@ impl<U, W, P: Clone> ClaimPools<U, W, P> {
             .is_some_and(|it| !it.waiting.is_empty())
     }
 
-    /// Returns the next order, if the pending orders do not cover the demand.
-    pub(super) fn order(&mut self, pool: &str, now: Stamp) -> Option<PendingClaim<P>> {
+    /// Records and returns the next order, if the pending orders do not cover the demand.
+    pub(super) fn next_order(&mut self, pool: &str, now: Stamp) -> Option<ClaimOrder<P>> {
         let pool = self.pools.get_mut(pool)?;
         let missing = pool.needs(now).saturating_sub(pool.ordered());
         if missing == 0 {
@@ -221,7 +222,7 @@ impl<U, W, P: Clone> ClaimPools<U, W, P> {
         self.tickets = self.tickets.wrapping_add(1);
         let id = self.tickets;
         pool.orders.insert(id, copies);
-        Some(PendingClaim { id, plan, copies })
+        Some(ClaimOrder { id, plan, copies })
     }
 
     /// Returns whether the orders older than this one already cover the demand.

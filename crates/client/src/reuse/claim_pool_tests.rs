@@ -43,13 +43,17 @@ fn hot(pool: &str) -> TestPools {
     assert_eq!(check_out(&mut pools, pool, 0), Checkout::Dedicated);
     assert_eq!(check_out(&mut pools, pool, 500), Checkout::Wait);
     pools.wait(pool, "first", || "plan", at(500));
-    let one = PendingClaim {
+    let one = ClaimOrder {
         id: 2,
         plan: "plan",
         copies: 1,
     };
-    assert_eq!(pools.order(pool, at(500)), Some(one));
-    assert_eq!(pools.order(pool, at(500)), None, "one order per waiter");
+    assert_eq!(pools.next_order(pool, at(500)), Some(one));
+    assert_eq!(
+        pools.next_order(pool, at(500)),
+        None,
+        "one order per waiter"
+    );
     grant(&mut pools, pool, 1, 510);
     assert_eq!(
         pools.check_in(pool, 1, true, at(510)),
@@ -89,7 +93,7 @@ fn checked_in_claim_serves_the_next_waiter() {
 }
 
 fn ordered(pools: &mut TestPools, now: u64) -> usize {
-    let orders = std::iter::from_fn(|| pools.order("api", at(now)));
+    let orders = std::iter::from_fn(|| pools.next_order("api", at(now)));
     orders.map(|order| order.copies).sum()
 }
 
@@ -176,7 +180,7 @@ fn claims_are_released_for_a_competing_pool() {
 fn order_is_surplus_after_its_waiter_leaves() {
     let mut pools = hot("api");
     let ticket = pools.wait("api", "second", || "plan", at(600));
-    assert!(pools.order("api", at(600)).is_some() && !has_surplus_order(&pools, 600));
+    assert!(pools.next_order("api", at(600)).is_some() && !has_surplus_order(&pools, 600));
     assert!(pools.leave("api", ticket) && !pools.leave("api", ticket));
     assert!(has_surplus_order(&pools, 600));
 }
@@ -198,7 +202,7 @@ fn copies_are_ordered_as_one_claim_unless_contended() {
         pools.wait("api", name, || "plan", at(10));
     }
     let copies = |pools: &mut TestPools, now| {
-        let orders = std::iter::from_fn(|| pools.order("api", at(now)));
+        let orders = std::iter::from_fn(|| pools.next_order("api", at(now)));
         orders.map(|order| order.copies).collect::<Vec<usize>>()
     };
     assert_eq!(copies(&mut pools, 10), [4]);
@@ -253,7 +257,7 @@ fn final_error_fails_all_earlier_waiters() {
         let mut pools = hot("api");
         pools.wait("api", "one", || "plan", at(600));
         pools.wait("api", "two", || "plan", at(600));
-        let order = pools.order("api", at(600)).unwrap();
+        let order = pools.next_order("api", at(600)).unwrap();
         pools.wait("api", "later", || "plan", at(610));
         assert_eq!(pools.fail_order("api", order.id, is_final), failed);
     }

@@ -23,7 +23,7 @@ pub(crate) struct ReusedClaim {
 /// The state shared by all copies of a claim.
 #[derive(Debug)]
 struct SharedClaim {
-    hold: Arc<HolderState>,
+    holder_state: Arc<HolderState>,
     uid: String,
     /// The claim's guard. Dropping it releases the claim.
     slots: Slots,
@@ -39,14 +39,14 @@ impl ReusedClaim {
     /// Splits a granted claim into its copies.
     pub(super) fn split(
         pool: &Arc<str>,
-        hold: Arc<HolderState>,
+        holder_state: Arc<HolderState>,
         slots: Slots,
         ignores_recalls: bool,
     ) -> Vec<Self> {
-        let copies = hold.grant(|it| it.copies).max(1);
+        let copies = holder_state.grant(|it| it.copies).max(1);
         let claim = Arc::new(SharedClaim {
-            uid: hold.uid(),
-            hold,
+            uid: holder_state.uid(),
+            holder_state,
             slots,
             used: AtomicU32::new(0),
             copies: AtomicU32::new(copies),
@@ -67,8 +67,8 @@ impl ReusedClaim {
     }
 
     /// Returns the state of the claim's own guard.
-    pub(super) fn hold(&self) -> &Arc<HolderState> {
-        &self.claim.hold
+    pub(super) fn holder_state(&self) -> &Arc<HolderState> {
+        &self.claim.holder_state
     }
 
     /// Returns the UID of the claim.
@@ -86,7 +86,7 @@ impl ReusedClaim {
             return 0;
         }
         let copies = self.claim.copies.load(Ordering::Acquire);
-        copies.saturating_sub(self.claim.hold.allowed())
+        copies.saturating_sub(self.claim.holder_state.allowed())
     }
 
     /// Returns whether another acquisition may use this copy.
@@ -101,19 +101,22 @@ impl ReusedClaim {
     }
 
     fn has_uses_left(&self) -> bool {
-        let hold = &self.claim.hold;
+        let holder_state = &self.claim.holder_state;
         // Leave enough uses for every copy to start one concurrently.
         let copies = self.claim.copies.load(Ordering::Acquire);
         let used = self.claim.used.load(Ordering::Acquire);
-        used.saturating_add(copies) <= hold.grant(|it| it.uses)
-            && hold.lease_state() == Some(LeaseState::Held)
+        used.saturating_add(copies) <= holder_state.grant(|it| it.uses)
+            && holder_state.lease_state() == Some(LeaseState::Held)
     }
 
     /// Records one use of the claim, and returns the number of uses left.
     pub(super) fn use_once(&self) -> u32 {
         let before = self.claim.used.fetch_add(1, Ordering::AcqRel);
         let used = before.saturating_add(1);
-        self.claim.hold.grant(|it| it.uses).saturating_sub(used)
+        self.claim
+            .holder_state
+            .grant(|it| it.uses)
+            .saturating_sub(used)
     }
 }
 

@@ -41,13 +41,13 @@ use std::time::Duration;
 
 use tokio::sync::{Notify, oneshot};
 
-use crate::claim::{Attempt, PendingAcquire, RecallCallback, Slots, begin_dedicated};
+use crate::claim::{PendingAcquire, RecallCallback, Slots, Submission, begin_dedicated};
 use crate::data::{AcquireError, Plan, SeededBug, locked};
 use crate::engine::{DrainReport, Engine, is_io_thread};
 use crate::hold::{BackingClaim, EventKind, HolderState, InlineGuard, Intent};
 
 pub(crate) use back_offs::{BackOffs, Extended};
-use claim_pool::{Checkin, PendingClaim, PoolScope};
+use claim_pool::{Checkin, ClaimOrder, PoolScope};
 use copies::ReusedClaim;
 use rate::Rates;
 pub(crate) use rate_debt::{KnownLimit, PAYER_TURN, Payer, RateDebt, Role, Spend};
@@ -144,23 +144,23 @@ impl ReuseCache {
         copy: ReusedClaim,
         description: String,
     ) -> Result<PendingAcquire, AcquireError> {
-        let hold = Arc::new(HolderState::unnamed(self.engine.clock()));
-        match self.engine.track_task(&hold) {
-            Ok(task) => self.attach(&hold, task, copy, description, Duration::ZERO),
+        let holder_state = Arc::new(HolderState::unnamed(self.engine.clock()));
+        match self.engine.track_task(&holder_state) {
+            Ok(task) => self.attach(&holder_state, task, copy, description, Duration::ZERO),
             Err(error) => {
                 self.check_in_used(copy);
                 return Err(error);
             }
         }
 
-        let slots = Slots::new(hold, Arc::clone(&self.engine));
+        let slots = Slots::new(holder_state, Arc::clone(&self.engine));
         Ok(PendingAcquire::ready(slots))
     }
 
     /// Attaches a pooled claim to an acquisition, which then holds its slots.
     fn attach(
         self: &Arc<Self>,
-        hold: &Arc<HolderState>,
+        holder_state: &Arc<HolderState>,
         task: u64,
         copy: ReusedClaim,
         description: String,
@@ -170,34 +170,34 @@ impl ReuseCache {
             self.engine.idle_claims.begin_use(copy.uid());
         }
 
-        let claim = Arc::clone(copy.hold());
+        let claim = Arc::clone(copy.holder_state());
         let events = Arc::clone(self.engine.events());
         let event = events.emit(claim.name(), Some(copy.uid()), &description, || {
             EventKind::Acquired { waited }
         });
-        hold.set_acquired_event(event);
+        holder_state.set_acquired_event(event);
 
         let inline = InlineGuard {
             backing: BackingClaim::Claim {
                 uses_left: copy.use_once(),
                 index: copy.index(),
-                hold: claim,
+                holder_state: claim,
             },
             description,
             since: self.engine.now(),
             events,
         };
         let lender = Arc::clone(self);
-        hold.begin_inline(inline, move |intent| {
+        holder_state.begin_inline(inline, move |intent| {
             lender.end_use(copy, intent);
             lender.engine.untrack_task(task);
         });
     }
 
     /// Orders claims until the pending orders cover the demand.
-    fn order(self: &Arc<Self>, pool: &Arc<str>) {
+    fn order_claims(self: &Arc<Self>, pool: &Arc<str>) {
         loop {
-            let ordered = self.pools().order(pool, self.engine.now());
+            let ordered = self.pools().next_order(pool, self.engine.now());
             let Some(ordered) = ordered else { return };
             self.engine
                 .spawn(fetch(Arc::clone(self), Arc::clone(pool), ordered));
@@ -211,13 +211,13 @@ impl ReuseCache {
         order: u64,
         fetched: Result<Slots, AcquireError>,
     ) {
-        let claim = fetched.map(|slots| (slots.hold().cloned(), slots));
+        let claim = fetched.map(|slots| (slots.holder_state().cloned(), slots));
         match claim {
-            Ok((Some(hold), slots)) => {
-                let uses = hold.grant(|it| it.uses);
+            Ok((Some(holder_state), slots)) => {
+                let uses = holder_state.grant(|it| it.uses);
                 let ignores_recalls = self.engine.has_bug(SeededBug::PausedNameReused)
-                    && !hold.slot_names().is_empty();
-                let copies = ReusedClaim::split(pool, hold, slots, ignores_recalls);
+                    && !holder_state.slot_names().is_empty();
+                let copies = ReusedClaim::split(pool, holder_state, slots, ignores_recalls);
 
                 let mut pools = self.pools();
                 pools.on_granted(pool, order, copies.len(), self.engine.now());
@@ -242,7 +242,7 @@ impl ReuseCache {
             }
         }
 
-        self.order(pool);
+        self.order_claims(pool);
     }
 
     /// Returns a copy to its pool after use.
@@ -261,7 +261,7 @@ impl ReuseCache {
                 copy.is_usable()
             };
             let reusable = is_usable && !is_closing;
-            let hold = Arc::clone(copy.hold());
+            let holder_state = Arc::clone(copy.holder_state());
 
             let check_in = if is_new {
                 ClaimPools::check_in_granted
@@ -277,15 +277,15 @@ impl ReuseCache {
                 },
                 Checkin::Idle => {
                     // The controller may have recalled the claim just before it became idle.
-                    if hold.allowed() < u32::MAX {
-                        self.recall(&hold);
+                    if holder_state.allowed() < u32::MAX {
+                        self.recall(&holder_state);
                     }
                     return self.spawn_idle_reaper();
                 }
                 Checkin::Release(copy) => {
                     drop(copy);
                     // Any acquisition that was waiting for this copy needs a replacement.
-                    return self.order(&pool);
+                    return self.order_claims(&pool);
                 }
             }
         }
@@ -295,7 +295,7 @@ impl ReuseCache {
     fn end_use(self: &Arc<Self>, copy: ReusedClaim, intent: Intent) {
         if matches!(intent, Intent::Detach | Intent::Yield) {
             // The application may still be using the slots, so the claim stays marked as in use.
-            copy.hold().set_intent(intent);
+            copy.holder_state().set_intent(intent);
         } else {
             self.engine.idle_claims.end_use(copy.uid());
         }
@@ -305,19 +305,19 @@ impl ReuseCache {
     /// Returns the recall callback for a pooled claim or an allotment.
     fn recall_callback(self: &Arc<Self>) -> RecallCallback {
         let cache = Arc::downgrade(self);
-        Box::new(move |hold| {
+        Box::new(move |holder_state| {
             // If the cache is gone, there is nothing to release.
             if let Some(cache) = cache.upgrade() {
-                cache.recall(hold);
+                cache.recall(holder_state);
             }
         })
     }
 
     /// Handles a recall by immediately releasing the claim's surplus idle copies.
-    fn recall(&self, hold: &Arc<HolderState>) {
+    fn recall(&self, holder_state: &Arc<HolderState>) {
         let mut surplus = None;
         let recalled = self.pools().take_idle(|copy| {
-            if !Arc::ptr_eq(copy.hold(), hold) {
+            if !Arc::ptr_eq(copy.holder_state(), holder_state) {
                 return false;
             }
             let left = surplus.get_or_insert_with(|| copy.surplus());
@@ -327,7 +327,7 @@ impl ReuseCache {
         });
         drop(recalled);
 
-        if hold.grant(|it| it.refill.is_some()) {
+        if holder_state.grant(|it| it.refill.is_some()) {
             self.release_unwanted_allotments();
         }
     }
@@ -335,7 +335,7 @@ impl ReuseCache {
     /// Releases all idle claims.
     fn release_idle(&self) -> Vec<Arc<HolderState>> {
         let idle = self.pools().take_idle(|_| true);
-        let idle = idle.iter().map(|copy| Arc::clone(copy.hold()));
+        let idle = idle.iter().map(|copy| Arc::clone(copy.holder_state()));
         idle.chain(self.release_allotments()).collect()
     }
 
@@ -350,9 +350,9 @@ impl ReuseCache {
 
         let (done, all_done) = std::sync::mpsc::sync_channel(1);
         self.engine.spawn(async move {
-            for hold in idle {
+            for holder_state in idle {
                 // A claim whose release is not acknowledged expires.
-                let _ = hold.finished().await;
+                let _ = holder_state.finished().await;
             }
             let _ = done.send(());
         });
@@ -403,10 +403,11 @@ impl fmt::Debug for ReuseCache {
 }
 
 /// Acquires the claim for an order from the server.
-async fn fetch(cache: Arc<ReuseCache>, pool: Arc<str>, order: PendingClaim<Arc<Plan>>) {
+async fn fetch(cache: Arc<ReuseCache>, pool: Arc<str>, order: ClaimOrder<Arc<Plan>>) {
     let mut ordered = order.copies;
-    let attempt = Attempt::background(order.plan.copies(ordered), Some(cache.recall_callback()));
-    let pending = match begin_dedicated(&cache.engine, attempt) {
+    let submission =
+        Submission::background(order.plan.copies(ordered), Some(cache.recall_callback()));
+    let pending = match begin_dedicated(&cache.engine, submission) {
         Ok(pending) => pending,
         Err(error) => return cache.fetched(&pool, order.id, Err(error)),
     };
@@ -433,7 +434,7 @@ async fn fetch(cache: Arc<ReuseCache>, pool: Arc<str>, order: PendingClaim<Arc<P
                 .pools()
                 .mark_contended(&pool, order.id, cache.engine.now());
             ordered = 1;
-            cache.order(&pool);
+            cache.order_claims(&pool);
         }
         interval = ORDER_POLL_INTERVAL;
 

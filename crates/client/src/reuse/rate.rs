@@ -16,7 +16,7 @@ use super::ReuseCache;
 use super::allotments::{Allotment, Allotments, Recall, Take, TakeOutcome};
 use super::bucket::{Bucket, allotment_size};
 use super::take_queue::{TakeQueue, Ticket};
-use crate::claim::{Attempt, Caller, PendingAcquire, Slots, begin_dedicated, launch};
+use crate::claim::{Caller, PendingAcquire, Slots, Submission, begin_dedicated, launch};
 use crate::data::{AcquireError, Found, LeaseState, Plan, SeededBug, Stamp, locked};
 use crate::hold::{EventKind, Grant, HolderState};
 
@@ -29,7 +29,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// The claim of an allotment. Dropping it releases the claim.
 #[derive(Debug)]
 pub(crate) struct AllotmentClaim {
-    hold: Arc<HolderState>,
+    holder_state: Arc<HolderState>,
     _slots: Slots,
 }
 
@@ -93,17 +93,17 @@ impl AllotmentClaim {
     /// Returns the allotment that a claim was granted, or `None` if the controller granted a single
     /// take instead.
     fn allotment(slots: Slots, size: u32, now: Stamp) -> Option<Allotment<Self>> {
-        let hold = Arc::clone(slots.hold()?);
-        let bucket = Bucket::new(size, hold.grant(|it| it.refill)?, now);
+        let holder_state = Arc::clone(slots.holder_state()?);
+        let bucket = Bucket::new(size, holder_state.grant(|it| it.refill)?, now);
         let claim = Self {
-            hold,
+            holder_state,
             _slots: slots,
         };
         Some(Allotment::new(claim, bucket, now))
     }
 
     fn is_usable(&self) -> bool {
-        self.hold.lease_state() == Some(LeaseState::Held)
+        self.holder_state.lease_state() == Some(LeaseState::Held)
     }
 }
 
@@ -115,10 +115,10 @@ impl ReuseCache {
     /// Starts a take of these slots.
     pub(crate) fn begin_take(
         self: &Arc<Self>,
-        attempt: Attempt,
+        submission: Submission,
         slots: Vec<(String, u32)>,
     ) -> Result<PendingAcquire, AcquireError> {
-        let priority = attempt.plan.spec.priority.unwrap_or(0);
+        let priority = submission.plan.spec.priority.unwrap_or(0);
         let take = Take { slots, priority };
         let now = self.engine.now();
         let outcome = self
@@ -129,12 +129,14 @@ impl ReuseCache {
         match outcome {
             TakeOutcome::Done if self.engine.is_closed() => Err(AcquireError::Closed),
             TakeOutcome::Done => {
-                self.emit_taken(&attempt.plan, Duration::ZERO);
+                self.emit_taken(&submission.plan, Duration::ZERO);
                 Ok(PendingAcquire::ready(Slots::empty()))
             }
-            TakeOutcome::Wait(_) if attempt.plan.may_wait() => self.wait_for_take(attempt, take),
+            TakeOutcome::Wait(_) if submission.plan.may_wait() => {
+                self.wait_for_take(submission, take)
+            }
             TakeOutcome::Wait(_) | TakeOutcome::NeedsClaim => {
-                begin_dedicated(&self.engine, attempt)
+                begin_dedicated(&self.engine, submission)
             }
         }
     }
@@ -146,34 +148,38 @@ impl ReuseCache {
 
     fn wait_for_take(
         self: &Arc<Self>,
-        attempt: Attempt,
+        submission: Submission,
         take: Take,
     ) -> Result<PendingAcquire, AcquireError> {
-        let hold = HolderState::unnamed(self.engine.clock());
-        launch(&self.engine, hold, |task_guard, hold, reply| {
-            let cache = Arc::clone(self);
-            let mut caller = Caller::new(&self.engine, &hold, attempt, reply);
-            async move {
-                // Keep the acquisition in the task count until this task finishes.
-                let _task_guard = task_guard;
-                let plan = Arc::clone(caller.plan());
-                let taken = tokio::select! {
-                    biased;
-                    taken = cache.take_queued(&plan, take) => Some(taken),
-                    _ = caller.gives_up() => None,
-                };
+        let holder_state = HolderState::unnamed(self.engine.clock());
+        launch(
+            &self.engine,
+            holder_state,
+            |task_guard, holder_state, reply| {
+                let cache = Arc::clone(self);
+                let mut caller = Caller::new(&self.engine, &holder_state, submission, reply);
+                async move {
+                    // Keep the acquisition in the task count until this task finishes.
+                    let _task_guard = task_guard;
+                    let plan = Arc::clone(caller.plan());
+                    let taken = tokio::select! {
+                        biased;
+                        taken = cache.take_queued(&plan, take) => Some(taken),
+                        _ = caller.wait_for_give_up() => None,
+                    };
 
-                match taken {
-                    Some(Ok(grant)) => {
-                        hold.grant(|it| *it = grant);
-                        caller.succeed();
+                    match taken {
+                        Some(Ok(grant)) => {
+                            holder_state.grant(|it| *it = grant);
+                            caller.succeed();
+                        }
+                        Some(Err(error)) => caller.fail(error),
+                        None => {}
                     }
-                    Some(Err(error)) => caller.fail(error),
-                    None => {}
+                    holder_state.finish(Ok(()));
                 }
-                hold.finish(Ok(()));
-            }
-        })
+            },
+        )
     }
 
     /// Waits in the queue until the take is debited from allotments, or granted to an ordinary
@@ -197,9 +203,14 @@ impl ReuseCache {
             return Ok(Grant::default());
         }
 
-        let own = begin_dedicated(&self.engine, Attempt::background(Plan::clone(plan), None))?;
+        let own = begin_dedicated(
+            &self.engine,
+            Submission::background(Plan::clone(plan), None),
+        )?;
         let slots = own.held().await?;
-        let grant = slots.hold().map(|hold| hold.grant(std::mem::take));
+        let grant = slots
+            .holder_state()
+            .map(|holder_state| holder_state.grant(std::mem::take));
         Ok(grant.unwrap_or_default())
     }
 
@@ -336,8 +347,8 @@ impl ReuseCache {
         plan: Plan,
         limit: &str,
     ) -> Result<Option<Slots>, AcquireError> {
-        let attempt = Attempt::background(plan, Some(self.recall_callback()));
-        let mut held = std::pin::pin!(begin_dedicated(&self.engine, attempt)?.held());
+        let submission = Submission::background(plan, Some(self.recall_callback()));
+        let mut held = std::pin::pin!(begin_dedicated(&self.engine, submission)?.held());
         loop {
             if let Ok(granted) = tokio::time::timeout(POLL_INTERVAL, &mut held).await {
                 return granted.map(Some);
@@ -353,7 +364,7 @@ impl ReuseCache {
     /// underused. That is possible immediately, because takes hold nothing.
     pub(super) fn release_unwanted_allotments(&self) {
         let obeys_marks = !self.engine.has_bug(SeededBug::UnderusedAllotmentRetained);
-        let recall = |claim: &AllotmentClaim| match claim.hold.allowed() {
+        let recall = |claim: &AllotmentClaim| match claim.holder_state.allowed() {
             0 => Recall::Now,
             1 if obeys_marks => Recall::IfUnderused,
             _ => Recall::None,
@@ -370,6 +381,9 @@ impl ReuseCache {
     /// Releases all allotments.
     pub(super) fn release_allotments(&self) -> Vec<Arc<HolderState>> {
         let allotments = self.rate_state().allotments.remove_all();
-        allotments.iter().map(|it| Arc::clone(&it.hold)).collect()
+        allotments
+            .iter()
+            .map(|it| Arc::clone(&it.holder_state))
+            .collect()
     }
 }

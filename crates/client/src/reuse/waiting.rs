@@ -8,7 +8,7 @@ use tokio::sync::oneshot;
 
 use super::claim_pool::LONG_WAIT;
 use super::{ReuseCache, ReusedClaim};
-use crate::claim::{Attempt, Caller, PendingAcquire, launch};
+use crate::claim::{Caller, PendingAcquire, Submission, launch};
 use crate::data::AcquireError;
 use crate::engine::TaskCountGuard;
 use crate::hold::{HolderState, Intent};
@@ -20,7 +20,7 @@ const ORDER_AFTER: Duration = Duration::from_millis(2);
 struct Waiting {
     cache: Arc<ReuseCache>,
     task_guard: TaskCountGuard,
-    hold: Arc<HolderState>,
+    holder_state: Arc<HolderState>,
     pool: Arc<str>,
     /// The acquisition's ticket in its pool's queue.
     ticket: u64,
@@ -31,28 +31,32 @@ impl ReuseCache {
     /// Starts an acquisition that waits in its pool's queue.
     pub(crate) fn begin_pooled(
         self: &Arc<Self>,
-        attempt: Attempt,
+        submission: Submission,
     ) -> Result<PendingAcquire, AcquireError> {
-        let hold = HolderState::unnamed(self.engine.clock());
-        launch(&self.engine, hold, |task_guard, hold, reply| {
-            let (sender, served) = oneshot::channel();
-            let pool: Arc<str> = attempt.plan.pool.as_deref().unwrap_or_default().into();
-            let reusable = || Arc::new(attempt.plan.reusable());
-            let ticket = self
-                .pools()
-                .wait(&pool, sender, reusable, self.engine.now());
+        let holder_state = HolderState::unnamed(self.engine.clock());
+        launch(
+            &self.engine,
+            holder_state,
+            |task_guard, holder_state, reply| {
+                let (sender, served) = oneshot::channel();
+                let pool: Arc<str> = submission.plan.pool.as_deref().unwrap_or_default().into();
+                let reusable = || Arc::new(submission.plan.reusable());
+                let ticket = self
+                    .pools()
+                    .wait(&pool, sender, reusable, self.engine.now());
 
-            let caller = Caller::new(&self.engine, &hold, attempt, reply);
-            let waiting = Waiting {
-                cache: Arc::clone(self),
-                task_guard,
-                hold,
-                pool,
-                ticket,
-                caller,
-            };
-            waiting.run(served)
-        })
+                let caller = Caller::new(&self.engine, &holder_state, submission, reply);
+                let waiting = Waiting {
+                    cache: Arc::clone(self),
+                    task_guard,
+                    holder_state,
+                    pool,
+                    ticket,
+                    caller,
+                };
+                waiting.run(served)
+            },
+        )
     }
 }
 
@@ -64,10 +68,10 @@ impl Waiting {
             tokio::select! {
                 biased;
                 received = &mut served => break received.ok(),
-                _ = self.caller.gives_up() => break None,
+                _ = self.caller.wait_for_give_up() => break None,
                 () = tokio::time::sleep(delay.unwrap_or_default()), if delay.is_some() => {
                     delay = delays.next();
-                    self.cache.order(&self.pool);
+                    self.cache.order_claims(&self.pool);
                 }
             }
         };
@@ -83,7 +87,7 @@ impl Waiting {
                 }
             }
         }
-        self.hold.finish(Ok(()));
+        self.holder_state.finish(Ok(()));
     }
 
     /// Leaves the pool's queue. Returns false if the acquisition has already been served.
@@ -103,10 +107,10 @@ impl Waiting {
         let description = self.caller.plan().summary.clone();
         let task = self.task_guard.disarm();
         self.cache
-            .attach(&self.hold, task, copy, description, waited);
+            .attach(&self.holder_state, task, copy, description, waited);
 
         if !self.caller.succeed() {
-            self.hold.set_intent(Intent::Release);
+            self.holder_state.set_intent(Intent::Release);
         }
     }
 }

@@ -276,13 +276,13 @@ impl AdmissionQueue {
 
     /// Applies rule 4 to a window.
     fn preempt(&mut self, key: &str, now: Stamp) {
-        let Some((victim, successor)) = self.choose_preemption(key, now) else {
+        let Some((victim, promoted)) = self.choose_preemption(key, now) else {
             return;
         };
 
         self.set_status(victim, Status::Preempted);
-        if let Some(successor) = successor {
-            self.promote(successor, now);
+        if let Some(promoted) = promoted {
+            self.promote(promoted, now);
         }
     }
 
