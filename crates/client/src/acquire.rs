@@ -1,4 +1,18 @@
 //! The caller's side of an acquisition, which only waits for the I/O thread to report the result.
+//!
+//! An ordinary [`Request::acquire`] passes straight through these wrappers to `submit`, which
+//! validates the request. `route` then starts it on an in-process store, an allotment, a pooled claim
+//! or a dedicated claim (`claim/begin.rs`). From the outermost to the innermost:
+//!
+//! | wrapper | acts only if |
+//! |---|---|
+//! | `until_cancelled` | the request has a cancellation token |
+//! | `after_login` | a credential plugin must run first |
+//! | `fail_open::acquire_or_proceed` | the caller proceeds without slots during an outage |
+//! | `acquire_with_retries` | the caller polls with `max_retries` instead of queueing |
+//! | `acquire_across_logins` | the credentials expire during the wait |
+//! | `acquire_in_queue` | a lock must be created on demand |
+//! | `acquire_existing` | the timeout expires before the request has a claim |
 
 mod cancel;
 mod on_demand;
@@ -249,6 +263,7 @@ where
     result.map_err(|error| error.after_waiting(spent))
 }
 
+/// Tries once, and again up to `retries` times, without ever waiting in the queue.
 async fn acquire_with_retries(mut request: Request, retries: u32) -> Result<Slots, AcquireError> {
     let started = request.client.engine().now();
     let timeout = request.draft.timeout.unwrap_or(Duration::MAX);
@@ -256,13 +271,13 @@ async fn acquire_with_retries(mut request: Request, retries: u32) -> Result<Slot
 
     let mut retries_left = retries;
     loop {
-        let clock = Arc::clone(request.client.engine());
+        let engine = Arc::clone(request.client.engine());
         match acquire_across_logins(login_timeout, request.clone()).await {
             Ok(slots) => return Ok(slots),
             Err(AcquireError::Timeout {
                 request, detail, ..
             }) => {
-                let waited = clock.now().at_most_since(started);
+                let waited = engine.now().at_most_since(started);
                 if retries_left == 0 || waited >= timeout {
                     let tries = retries.saturating_sub(retries_left).saturating_add(1);
                     let attempts = if tries == 1 { "attempt" } else { "attempts" };
@@ -278,10 +293,10 @@ async fn acquire_with_retries(mut request: Request, retries: u32) -> Result<Slot
             Err(error) => return Err(error),
         }
 
-        let waited = clock.now().at_most_since(started);
+        let waited = engine.now().at_most_since(started);
         let delay = RETRY_DELAY.mul_f64(0.5 + fastrand::f64());
         let remaining = timeout.saturating_sub(waited);
-        clock.sleep(delay.min(remaining)).await;
+        engine.sleep(delay.min(remaining)).await;
         // A timeout of zero would mean trying once.
         login_timeout = Some(remaining.max(RETRY_DELAY));
     }
@@ -318,7 +333,7 @@ async fn acquire_in_queue(request: Request) -> Result<Slots, AcquireError> {
     }
 }
 
-/// Acquires without creating locks.
+/// Acquires without creating locks, and follows up a submission that expired without a claim.
 async fn acquire_existing(request: Request) -> Result<Slots, AcquireError> {
     let is_remote = request.client.engine().store().direct().is_none();
     let mode = WaitMode::first(request.draft.timeout, request.draft.deducted, is_remote);

@@ -14,6 +14,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 use tracing::{info, warn};
 
+use super::countdown::Countdown;
 use super::deadline::{Deadline, Expiry, LocalWait};
 use super::diagnosis::diagnose;
 use super::events::StoreResponse;
@@ -143,15 +144,18 @@ impl Caller {
         self.reply.is_some()
     }
 
-    /// Returns when the timeout expires, as a start and a length.
-    pub(super) fn timeout(&self) -> Option<(Stamp, Duration)> {
-        Some((self.started, self.plan.timeout?))
+    /// Returns the request's timeout, if it has one.
+    pub(super) fn timeout(&self) -> Option<Countdown> {
+        Some(Countdown::new(self.started, self.plan.timeout?))
     }
 
-    /// Records that the request is about to create its claim. Returns whether the controller's
-    /// report decides the result.
-    pub(super) fn on_creating(&mut self) -> bool {
+    /// Records that the request is about to create its claim.
+    pub(super) fn on_creating(&mut self) {
         self.deadline.on_creating(self.timer_started.elapsed());
+    }
+
+    /// Returns whether the controller's report decides the result, instead of the timeout.
+    pub(super) fn depends_on_report(&self) -> bool {
         self.deadline.depends_on_report()
     }
 

@@ -18,6 +18,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::countdown::Countdown;
 use super::events::{EventContext, StoreCall, StoreResponse};
 use crate::data::{AcquireError, Backoff, ClaimRef, Plan, Stamp, lease_or_default, resolve_keys};
 use crate::engine::{UnfinishedTakeover, host_id};
@@ -40,8 +41,8 @@ pub(super) struct AcquireParams {
     pub(super) session: String,
     /// Namespace of the claim.
     pub(super) namespace: String,
-    /// Start and length of the caller's timeout.
-    pub(super) timeout: Option<(Stamp, Duration)>,
+    /// The caller's timeout.
+    pub(super) timeout: Option<Countdown>,
     /// An earlier takeover of this name by this client, whose wait can be resumed.
     pub(super) unfinished: Option<UnfinishedTakeover>,
     /// UID of the claim that an earlier acquisition by this client held under this name and has
@@ -68,8 +69,8 @@ pub(super) struct Claiming {
     params: Arc<AcquireParams>,
     /// The request to send next. If `None`, `default_request` chooses one.
     next: Option<StoreCall>,
-    /// Start and length of the delay before the next request.
-    delay: (Stamp, Duration),
+    /// The delay before the next request.
+    delay: Countdown,
     backoff: Backoff,
     /// The authenticated user name, once it has been queried.
     user: Option<String>,
@@ -102,6 +103,21 @@ struct PendingTakeover {
     waiting_since: Option<Stamp>,
 }
 
+/// The origin of a live claim that already has the acquisition's name.
+#[derive(Debug)]
+enum Occupant {
+    /// This client created it, and the response was lost.
+    OwnCreate,
+    /// An earlier acquisition with the same ID created it, in this process or another.
+    Predecessor,
+    /// A process of this pod created it, usually before the container restarted.
+    BeforeRestart,
+    /// Another process took the ID over after this request's own claim had ended.
+    Replacement,
+    /// Another client has it although the name is random.
+    Stranger,
+}
+
 /// The result of a step; `None` if there is no claim yet.
 type Step = Result<Option<Claimed>, AcquireError>;
 
@@ -110,7 +126,7 @@ impl Claiming {
         Self {
             params,
             next: None,
-            delay: (Stamp::default(), Duration::ZERO),
+            delay: Countdown::default(),
             backoff: RETRY_BACKOFF,
             user: None,
             limits,
@@ -126,12 +142,11 @@ impl Claiming {
 
     /// Returns the time until the next request is due.
     pub(super) fn due_in(&self, now: Stamp) -> Duration {
-        let (since, delay) = self.delay;
-        delay.saturating_sub(now.at_most_since(since))
+        self.delay.left(now)
     }
 
-    /// Returns the next request, which the caller must send immediately.
-    pub(super) fn send(&mut self, now: Stamp) -> StoreCall {
+    /// Returns the next request and records it as sent, so the caller must send it immediately.
+    pub(super) fn start_request(&mut self, now: Stamp) -> StoreCall {
         let request = self.next.take().unwrap_or_else(|| self.default_request());
         if matches!(request, StoreCall::Create(_)) {
             self.first_sent.get_or_insert(now);
@@ -255,8 +270,6 @@ impl Claiming {
 
     /// Decides what to do with an existing claim of this name.
     fn found(&mut self, found: &Arc<ClaimVersion>, settled: bool, cx: &EventContext) -> Step {
-        let params = Arc::clone(&self.params);
-        let plan = &params.plan;
         if found.is_ending() {
             return self.wait_for_deletion(found, cx);
         }
@@ -264,43 +277,87 @@ impl Claiming {
             return Ok(self.taken_over(Arc::clone(found), cx));
         }
 
-        let own = found.spec.session == params.session;
-        let previous = params.previous.as_deref() == Some(found.uid.as_str());
-        // A clone of this process has the same session, so a matching session is not enough.
-        let is_untouched = found.spec.renew.seq == 0 && !settled;
-        let is_lost_response =
-            (self.in_doubt || params.create_in_doubt) && !previous && is_untouched;
-        let spec = resolved(&found.spec, &params.namespace);
-        let is_waiting = found.status.phase == ClaimPhase::Pending;
-        if own && is_lost_response && plan.difference(&spec, &spec.user, true).is_none() {
-            let mut claimed = self.created(Arc::clone(found), cx);
-            if params.create_in_doubt {
-                // The claim may be older than this acquisition's create, so it is renewed before use.
-                claimed.origin = Origin::AdoptedWaiting { sent: cx.now };
-            }
-            return Ok(Some(claimed));
+        let spec = resolved(&found.spec, &self.params.namespace);
+        match self.identify(found, &spec, settled) {
+            Occupant::OwnCreate => Ok(Some(self.found_own_create(found, cx))),
+            Occupant::Predecessor => self.found_predecessor(found, &spec, cx),
+            Occupant::BeforeRestart => self.found_after_restart(found, &spec, cx),
+            Occupant::Replacement => Err(self.conflict("another process took it over")),
+            Occupant::Stranger => Err(self.conflict("its name is already in use")),
+        }
+    }
+
+    /// Determines the origin of `found`. `spec` is its spec with resolved keys.
+    fn identify(&self, found: &ClaimVersion, spec: &SlotClaimSpec, settled: bool) -> Occupant {
+        let plan = &self.params.plan;
+        if !settled && self.matches_lost_create(found, spec) {
+            return Occupant::OwnCreate;
         }
 
-        if plan.id.is_none() && plan.pod.is_some() {
-            return self.found_after_restart(found, &spec, cx);
+        // The name is the caller's ID, or else derived from the pod, or else random.
+        match (&plan.id, &plan.pod) {
+            (Some(_), _) if self.params.is_requeued && !self.has_our_session(found) => {
+                Occupant::Replacement
+            }
+            (Some(_), _) => Occupant::Predecessor,
+            (None, Some(_)) => Occupant::BeforeRestart,
+            (None, None) => Occupant::Stranger,
         }
-        if plan.id.is_none() {
-            // The name is random, so this is no coincidence: the claim belongs to another client.
-            return Err(self.conflict("its name is already in use"));
+    }
+
+    /// Returns whether `found` is exactly what a create with an unknown outcome would have made.
+    fn matches_lost_create(&self, found: &ClaimVersion, spec: &SlotClaimSpec) -> bool {
+        let is_create_in_doubt = self.in_doubt || self.params.create_in_doubt;
+        // A clone of this process has the same session, so a matching session is not enough.
+        let is_unused = found.spec.renew.seq == 0 && !self.is_previous_claim(found);
+        is_create_in_doubt
+            && self.has_our_session(found)
+            && is_unused
+            && self
+                .params
+                .plan
+                .difference(spec, &spec.user, true)
+                .is_none()
+    }
+
+    fn has_our_session(&self, found: &ClaimVersion) -> bool {
+        found.spec.session == self.params.session
+    }
+
+    /// Returns whether an earlier acquisition by this client held `found`, and has given it up.
+    fn is_previous_claim(&self, found: &ClaimVersion) -> bool {
+        self.params.previous.as_deref() == Some(found.uid.as_str())
+    }
+
+    /// Returns the claim that a create without a response has made.
+    fn found_own_create(&self, found: &Arc<ClaimVersion>, cx: &EventContext) -> Claimed {
+        let mut claimed = self.created(Arc::clone(found), cx);
+        if self.params.create_in_doubt {
+            // The claim may be older than this acquisition's create, so it is renewed before use.
+            claimed.origin = Origin::AdoptedWaiting { sent: cx.now };
         }
-        if params.is_requeued && !own {
-            return Err(self.conflict("another process took it over"));
-        }
+        claimed
+    }
+
+    /// Takes over the claim of an earlier acquisition with the same ID, or waits for it to end. `spec`
+    /// is its spec with resolved keys.
+    fn found_predecessor(
+        &mut self,
+        found: &ClaimVersion,
+        spec: &SlotClaimSpec,
+        cx: &EventContext,
+    ) -> Step {
         let user = self.user.as_deref().unwrap_or_default();
-        if let Some(difference) = plan.difference(&spec, user, is_waiting) {
+        let is_pending = found.status.phase == ClaimPhase::Pending;
+        if let Some(difference) = self.params.plan.difference(spec, user, is_pending) {
             return Err(self.conflict(&difference));
         }
 
         // If the session is no longer ours, another process has taken over the claim and may be
         // using it.
-        let predecessor_stopped = previous && own;
+        let predecessor_stopped = self.is_previous_claim(found) && self.has_our_session(found);
         // A pod-bound claim never expires, so only a takeover can end it.
-        let expires = !is_waiting && found.spec.pod_ref.is_none();
+        let expires = !is_pending && found.spec.pod_ref.is_none();
         if expires && !predecessor_stopped && !self.can_wait_for_predecessor(found, cx) {
             self.is_occupied = true;
             return self.back_off(cx);
@@ -325,8 +382,8 @@ impl Claiming {
             return Err(self.conflict(why));
         }
 
-        let is_waiting = found.status.phase == ClaimPhase::Pending;
-        match plan.difference(spec, user, is_waiting) {
+        let is_pending = found.status.phase == ClaimPhase::Pending;
+        match plan.difference(spec, user, is_pending) {
             // A reusable claim cannot be taken over: its use count, and hence its next token,
             // is unknown.
             None if !found.spec.reusable => self.take_over(found, unused, cx),
@@ -355,9 +412,11 @@ impl Claiming {
             .map(|it| cx.now.at_least_since(it));
         let lease = lease_or_default(found.status.lease_duration_seconds);
         let needed = lease.saturating_sub(waited.unwrap_or_default());
-        self.params.timeout.is_none_or(|(since, timeout)| {
-            needed.is_zero() || timeout.saturating_sub(cx.now.at_most_since(since)) > needed
-        })
+        needed.is_zero()
+            || self
+                .params
+                .timeout
+                .is_none_or(|timeout| timeout.left(cx.now) > needed)
     }
 
     /// Takes over a detached claim, whose previous holder is known to have given it up.
@@ -483,7 +542,7 @@ impl Claiming {
 
     /// Schedules a retry with backoff.
     fn back_off(&mut self, cx: &EventContext) -> Step {
-        self.delay = (cx.now, self.backoff.pause(cx.jitter));
+        self.delay = Countdown::new(cx.now, self.backoff.pause(cx.jitter));
         Ok(None)
     }
 

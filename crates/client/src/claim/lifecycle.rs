@@ -280,7 +280,7 @@ impl ClaimLifecycle {
                 Some(self.finish(outcome))
             }
             LifecycleState::Claiming(claiming) if is_idle && claiming.due_in(cx.now).is_zero() => {
-                let request = claiming.send(cx.now);
+                let request = claiming.start_request(cx.now);
                 self.send(request)
             }
             LifecycleState::Waiting { read, jitter } => {

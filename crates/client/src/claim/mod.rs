@@ -7,6 +7,7 @@
 //! | `claiming`, `holding`, `releasing` | per-state logic |
 //! | `events` | the state machine's events, actions and requests |
 //! | `context` | samples the clock, jitter and watch health for each event |
+//! | `countdown` | the state machine's delays and timeouts |
 //! | `next_step` | whether the task finishes or queues again once its claim has ended |
 //! | `task` | executes the decisions of both |
 //! | `store_calls` | maps requests to store calls |
@@ -19,18 +20,21 @@
 //! | `watch_dispatch` | routes events from the client's single watch to claim tasks |
 //! | `transit` | how long a grant was delayed on its way to the client |
 //! | `recreate` | creates limits and locks again that were deleted during a wait |
-//! | `requeue` | whether work that continues after a loss is counted |
+//! | `requeue` | the task's handling of work that continues after a loss |
 //! | `orphans` | releases claims that this client created and no longer wants |
 //! | `reap_after_restart` | releases claims left by a previous process in this container |
 //! | `reap_dead_process` | releases idle claims left by dead processes on this host |
 //!
 //! This file has the three entry points of a claim task: `run_dedicated`, `run_in_process` and
-//! `resume`. Tested by `tests/embedded.rs` and `tests/it/sdk`.
+//! `resume`. The first is the ordinary one. It waits for a permit, which bounds the client's pending
+//! claims, then registers the claim's name and runs the [`Task`]. Tested by `tests/embedded.rs` and
+//! `tests/it/sdk`.
 
 mod begin;
 mod caller;
 mod claiming;
 mod context;
+mod countdown;
 mod deadline;
 mod diagnosis;
 mod events;
@@ -95,19 +99,16 @@ async fn run_dedicated(
     let plan = Arc::clone(caller.plan());
 
     let permit = enqueue(&engine, &plan);
-    // After a short timeout, an earlier claim may have been blocked only by this request's own pool.
-    if mode == WaitMode::AfterLong
-        && let Some(permit) = &permit
-    {
-        permit.backdate(spent);
-    }
     let admitted = match &permit {
-        Some(permit) => caller.wait_for(permit.admitted()).await,
-        // An acquisition of this client holds the claim with this id.
-        None if !plan.may_wait() && engine.is_held_for(holder_state.name(), &plan) => {
-            Some(Admitted::Full)
+        Some(permit) => {
+            // The follow-up of a long timeout counts as waiting since the first submission. After a
+            // short one, an earlier claim may have been blocked only by this request's own pool.
+            if mode == WaitMode::AfterLong {
+                permit.backdate(spent);
+            }
+            caller.wait_for(permit.admitted()).await
         }
-        None => Some(Admitted::Yes),
+        None => Some(admit_without_permit(&engine, &holder_state, &plan)),
     };
     if admitted != Some(Admitted::Yes) {
         // This has no effect if the caller has given up.
@@ -119,46 +120,6 @@ async fn run_dedicated(
     Box::pin(run_admitted(task_guard, holder_state, caller, permit)).await;
 }
 
-/// Enqueues a request for a permit. Returns `None` for requests that are exempt from admission control.
-fn enqueue(engine: &Engine, plan: &Plan) -> Option<Permit> {
-    let store = engine.store();
-    let is_exempt = !plan.needs_permit
-        || store.direct().is_some()
-        || engine.has_bug(SeededBug::UnboundedPendingClaims);
-    if is_exempt {
-        return None;
-    }
-
-    Some(engine.admission.enqueue(plan, engine.clock()))
-}
-
-/// Checks that the client is below its claim limit. For a pod-bound claim, also locks a name that
-/// no other process is using.
-fn reserve_name(
-    engine: &Engine,
-    holder_state: &HolderState,
-    plan: &Plan,
-) -> Result<Option<NameLock>, String> {
-    if engine.claim_count() >= CLAIMS_MAX {
-        return Err(format!("this client already has {CLAIMS_MAX} claims"));
-    }
-    if plan.id.is_some() {
-        return Ok(None);
-    }
-    let Some(pod) = &plan.pod else {
-        return Ok(None);
-    };
-
-    let name_lock = engine
-        .claim_names
-        .take_numbered(&pod.claim_name(&plan.spec));
-    let name_lock = name_lock.ok_or_else(|| {
-        format!("this container already has {NUMBERS_MAX} claims for the same request")
-    })?;
-    holder_state.set_name(name_lock.as_str());
-    Ok(Some(name_lock))
-}
-
 /// Creates the claim for an admitted acquisition and runs its task to completion.
 async fn run_admitted(
     task_guard: TaskCountGuard,
@@ -168,7 +129,9 @@ async fn run_admitted(
 ) {
     let engine = Arc::clone(task_guard.engine());
     let plan = Arc::clone(caller.plan());
-    let name_lock = match reserve_name(&engine, &holder_state, &plan) {
+    let reserved =
+        check_claim_count(&engine).and_then(|()| lock_name_in_pod(&engine, &holder_state, &plan));
+    let name_lock = match reserved {
         Ok(name_lock) => name_lock,
         Err(cause) => {
             let message = format!("{}: {cause}; start fewer tasks at a time", plan.summary);
@@ -181,35 +144,21 @@ async fn run_admitted(
         let registered = task_guard
             .register(holder_state.name(), &holder_state, Some(&plan))
             .await;
-        while name_lock.as_ref().is_some_and(NameLock::is_guarded) {
-            tokio::time::sleep(GUARDIAN_POLL_INTERVAL).await;
-        }
+        wait_for_previous_command(name_lock.as_ref()).await;
         registered
     };
-    let Some((registration, previous)) = registered(&mut caller, &holder_state, ready).await else {
+    let Some((registration, previous)) =
+        wait_for_registration(&mut caller, &holder_state, ready).await
+    else {
         return;
     };
 
-    if caller.on_creating() && !engine.has_bug(SeededBug::TryOnceOvertakesRelease) {
-        // The controller would report slots as held that this client has already released.
-        let releases = engine.releases_for(&plan);
-        let released = join_all(releases.iter().map(|holder_state| holder_state.finished()));
-        let released = tokio::time::timeout(RELEASES_TIMEOUT, released);
-        if !releases.is_empty() && caller.wait_for(released).await.is_none() {
-            return holder_state.finish(Ok(()));
-        }
+    caller.on_creating();
+    if caller.depends_on_report() && wait_for_own_releases(&engine, &mut caller).await.is_none() {
+        return holder_state.finish(Ok(()));
     }
 
-    let mut acquire_params = acquire_params(&engine, &holder_state, &plan);
-    acquire_params.previous = previous;
-    if !engine.has_bug(SeededBug::TakeoverCannotFinish) {
-        acquire_params.timeout = caller.timeout();
-        acquire_params.unfinished = engine.unfinished_takeover(holder_state.name());
-    }
-
-    let limits = plan.template.iter().flat_map(|(keys, _)| keys);
-    let limits = limits.filter(|key| !engine.knows_limit(key)).cloned();
-    let lifecycle = ClaimLifecycle::new(acquire_params, limits.collect());
+    let lifecycle = new_lifecycle(&engine, &holder_state, &caller, previous);
     let task = Task::new(
         lifecycle,
         caller,
@@ -219,6 +168,109 @@ async fn run_admitted(
         name_lock,
     );
     task.with_permit(permit).run().await;
+}
+
+/// Returns the state machine for a new claim. `previous` is the UID of the claim that an earlier
+/// acquisition by this client held under the same name.
+fn new_lifecycle(
+    engine: &Engine,
+    holder_state: &HolderState,
+    caller: &Caller,
+    previous: Option<String>,
+) -> ClaimLifecycle {
+    let plan = caller.plan();
+    let mut params = acquire_params(engine, holder_state, plan);
+    params.previous = previous;
+    if !engine.has_bug(SeededBug::TakeoverCannotFinish) {
+        params.timeout = caller.timeout();
+        params.unfinished = engine.unfinished_takeover(holder_state.name());
+    }
+
+    let limits_to_create = plan
+        .template
+        .iter()
+        .flat_map(|(keys, _)| keys)
+        .filter(|key| !engine.knows_limit(key))
+        .cloned()
+        .collect();
+    ClaimLifecycle::new(params, limits_to_create)
+}
+
+/// Enqueues a request for a permit. Returns `None` for requests that are exempt from admission control.
+fn enqueue(engine: &Engine, plan: &Plan) -> Option<Permit> {
+    let is_exempt = !plan.needs_permit
+        || engine.store().direct().is_some()
+        || engine.has_bug(SeededBug::UnboundedPendingClaims);
+    if is_exempt {
+        return None;
+    }
+
+    Some(engine.admission.enqueue(plan, engine.clock()))
+}
+
+/// Admits a request that is exempt from admission control, unless it tries once and another
+/// acquisition of this client holds the claim with its ID.
+fn admit_without_permit(engine: &Engine, holder_state: &HolderState, plan: &Plan) -> Admitted {
+    if !plan.may_wait() && engine.is_held_for(holder_state.name(), plan) {
+        Admitted::Full
+    } else {
+        Admitted::Yes
+    }
+}
+
+/// Checks that the client is below its claim limit.
+fn check_claim_count(engine: &Engine) -> Result<(), String> {
+    if engine.claim_count() >= CLAIMS_MAX {
+        return Err(format!("this client already has {CLAIMS_MAX} claims"));
+    }
+    Ok(())
+}
+
+/// Names a pod-bound claim that has no ID. The name derives from the pod, so that a restarted
+/// container finds the claim, and is locked, so that no other process of the pod uses it.
+fn lock_name_in_pod(
+    engine: &Engine,
+    holder_state: &HolderState,
+    plan: &Plan,
+) -> Result<Option<NameLock>, String> {
+    let (None, Some(pod)) = (&plan.id, &plan.pod) else {
+        return Ok(None);
+    };
+
+    let name_lock = engine
+        .claim_names
+        .take_numbered(&pod.claim_name(&plan.spec))
+        .ok_or_else(|| {
+            format!("this container already has {NUMBERS_MAX} claims for the same request")
+        })?;
+    holder_state.set_name(name_lock.as_str());
+    Ok(Some(name_lock))
+}
+
+/// Waits until the command of a previous `sluice run` with this claim name has exited. It may still
+/// be using the slots.
+async fn wait_for_previous_command(name_lock: Option<&NameLock>) {
+    while name_lock.is_some_and(NameLock::is_guarded) {
+        tokio::time::sleep(GUARDIAN_POLL_INTERVAL).await;
+    }
+}
+
+/// Waits briefly for this client's releases of the same limits. The controller would otherwise report
+/// those slots as held. Returns `None` if the caller gives up first.
+async fn wait_for_own_releases(engine: &Engine, caller: &mut Caller) -> Option<()> {
+    if engine.has_bug(SeededBug::TryOnceOvertakesRelease) {
+        return Some(());
+    }
+
+    let releases = engine.releases_for(caller.plan());
+    if !releases.is_empty() {
+        let released = join_all(releases.iter().map(|release| release.finished()));
+        // The request proceeds whether or not the releases finish in time.
+        let _ = caller
+            .wait_for(tokio::time::timeout(RELEASES_TIMEOUT, released))
+            .await?;
+    }
+    Some(())
 }
 
 /// Continues an acquisition that an in-process store did not grant immediately.
@@ -241,7 +293,7 @@ async fn run_in_process(
         .await
     {
         Ok(registered) => registered,
-        Err(detail) => return conflict(&mut caller, &holder_state, detail),
+        Err(detail) => return fail_with_conflict(&mut caller, &holder_state, detail),
     };
 
     let store = engine.store().direct();
@@ -294,7 +346,8 @@ pub(crate) async fn resume(
 
     // Pass no plan: a resumed claim has no request to compare with an earlier one.
     let ready = task_guard.register(holder_state.name(), &holder_state, None);
-    let Some((registration, _)) = registered(&mut caller, &holder_state, ready).await else {
+    let Some((registration, _)) = wait_for_registration(&mut caller, &holder_state, ready).await
+    else {
         return;
     };
 
@@ -314,7 +367,7 @@ pub(crate) async fn resume(
 
 /// Waits until the claim name is registered. Returns `None` if the caller gives up first or a
 /// different request owns the name.
-async fn registered<T>(
+async fn wait_for_registration<T>(
     caller: &mut Caller,
     holder_state: &HolderState,
     ready: impl Future<Output = Result<T, String>>,
@@ -330,13 +383,13 @@ async fn registered<T>(
     match registered {
         Ok(registered) => Some(registered),
         Err(detail) => {
-            conflict(caller, holder_state, detail);
+            fail_with_conflict(caller, holder_state, detail);
             None
         }
     }
 }
 
-fn conflict(caller: &mut Caller, holder_state: &HolderState, detail: String) {
+fn fail_with_conflict(caller: &mut Caller, holder_state: &HolderState, detail: String) {
     let id = holder_state.name().to_owned();
     caller.fail(AcquireError::IdConflict { id, detail });
     holder_state.finish(Ok(()));

@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use super::countdown::Countdown;
 use super::events::{EventContext, StoreCall, StoreResponse};
 use crate::data::{Backoff, Stamp};
 use crate::hold::RenewalSequence;
@@ -25,10 +26,10 @@ pub(super) struct Releasing {
     /// Used to detect that a clone of this process has renewed the claim, which is then no longer
     /// ours.
     sequence: RenewalSequence,
-    /// Start of the release, and how long it is retried.
-    budget: (Stamp, Duration),
-    /// Start and length of the delay before the next request.
-    delay: (Stamp, Duration),
+    /// How long the release is retried.
+    budget: Countdown,
+    /// The delay before the next request.
+    delay: Countdown,
     backoff: Backoff,
     /// Why the server rejected the release. The claim is read next, to check whether it is already
     /// finished.
@@ -59,8 +60,8 @@ impl Releasing {
         Self {
             at,
             sequence,
-            budget: (now, budget),
-            delay: (now, Duration::ZERO),
+            budget: Countdown::new(now, budget),
+            delay: Countdown::default(),
             backoff: Backoff::new(BACKOFF_MIN, BACKOFF_MAX),
             rejection: None,
         }
@@ -68,8 +69,7 @@ impl Releasing {
 
     /// Returns the time until the next request is due.
     pub(super) fn due_in(&self, now: Stamp) -> Duration {
-        let (since, delay) = self.delay;
-        delay.saturating_sub(now.at_most_since(since))
+        self.delay.left(now)
     }
 
     /// Returns the next request.
@@ -89,7 +89,7 @@ impl Releasing {
         cx: &EventContext,
     ) -> Option<Result<(), String>> {
         if outlasts_outage && response.as_ref().is_err_and(StoreError::is_outage) {
-            self.budget.0 = cx.now;
+            self.budget.restart(cx.now);
         }
 
         let message = match (self.rejection.take(), response) {
@@ -119,11 +119,10 @@ impl Releasing {
             }
         };
 
-        let (since, budget) = self.budget;
-        if cx.now.at_most_since(since) >= budget {
+        if self.budget.left(cx.now).is_zero() {
             return Some(Err(message));
         }
-        self.delay = (cx.now, self.backoff.pause(cx.jitter));
+        self.delay = Countdown::new(cx.now, self.backoff.pause(cx.jitter));
         None
     }
 }

@@ -109,14 +109,17 @@ impl<U> Allotment<U> {
         }
     }
 
-    /// Returns whether more than a quarter of the recent refill was wasted. A saturated limit would
-    /// otherwise deliver less than three quarters of its rate.
-    fn is_underused(&mut self, now: Stamp) -> bool {
-        let refill_time = self.bucket.refill_time(now);
+    /// Samples the bucket's refill time, if the last sample is at least a quantum old.
+    fn sample_usage(&mut self, now: Stamp) {
         if now.at_least_since(self.samples[1].0) >= QUANTUM {
-            self.samples = [self.samples[1], (now, refill_time)];
+            self.samples = [self.samples[1], (now, self.bucket.refill_time(now))];
         }
+    }
 
+    /// Returns whether more than a quarter of the refill since the older sample was wasted. A
+    /// saturated limit would otherwise deliver less than three quarters of its rate.
+    fn is_underused(&self, now: Stamp) -> bool {
+        let refill_time = self.bucket.refill_time(now);
         let (since, before) = self.samples[0];
         refill_time.saturating_sub(before) * 4 < now.at_least_since(since) * 3
     }
@@ -274,6 +277,7 @@ impl<U> Allotments<U> {
         {
             let mut all_underused = true;
             let unwanted = pool.allotments.extract_if(.., |allotment| {
+                allotment.sample_usage(now);
                 let is_underused = allotment.is_underused(now);
                 all_underused &= is_underused;
                 match recall(&allotment.claim) {

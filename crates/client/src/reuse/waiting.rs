@@ -79,10 +79,10 @@ impl Waiting {
         match received {
             Some(Ok(copy)) => return self.complete(copy),
             Some(Err(error)) => self.caller.fail(error),
-            None if self.leave() => {}
             None => {
+                let was_queued = self.leave_queue();
                 // A claim arrived just as the caller gave up, so return it to the pool.
-                if let Ok(Ok(copy)) = served.try_recv() {
+                if !was_queued && let Ok(Ok(copy)) = served.try_recv() {
                     self.cache.check_in_used(copy);
                 }
             }
@@ -91,7 +91,7 @@ impl Waiting {
     }
 
     /// Leaves the pool's queue. Returns false if the acquisition has already been served.
-    fn leave(&self) -> bool {
+    fn leave_queue(&self) -> bool {
         let mut pools = self.cache.pools();
         let has_left = pools.leave(&self.pool, self.ticket);
         // A try-once claim follows, which the pool's own order would block.
