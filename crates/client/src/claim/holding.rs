@@ -1,5 +1,5 @@
-//! The `Held` state of [`ClaimLifecycle`](super::lifecycle::ClaimLifecycle): renews a granted
-//! claim, or polls it if it is pod-bound. No I/O.
+//! The `Confirming` and `Held` states of [`ClaimLifecycle`](super::lifecycle::ClaimLifecycle): renews
+//! a granted claim, or polls it if it is pod-bound. No I/O.
 //!
 //! [`ClaimLease`] decides how each response affects the holder.
 

@@ -1,24 +1,26 @@
 //! Sans-I/O state machine for the lifecycle of one claim.
 //!
 //! ```text
-//!   Claiming ────► Waiting ────► Held ────► Releasing ────► Finished
-//!   create or      wait for      renew      retry until
-//!   take over      the grant      │         acknowledged       ▲
-//!                     │           │             ▲              │
-//!                     │           └──► Lost ────┘              │
-//!                     └──► Rejected: delete the claim ─────────┘
+//!   Claiming ────► Pending ────► Confirming ────► Held ────► Releasing ────► Finished
+//!   create or      wait for      until the lease  renew      retry until
+//!   take over      the grant     is valid          │         acknowledged       ▲
+//!                     │              │             ▼             ▲              │
+//!                     │              └──────────► Lost ──────────┘              │
+//!                     └──► Rejected: delete the claim ──────────────────────────┘
 //! ```
 //!
-//! It consumes [`LifecycleEvent`]s and returns [`Action`]s for the claim task to execute. The
-//! per-state logic is in `claiming`, `holding` and `releasing`. [`ClaimLease`] decides whether the
-//! lease is still valid and when to renew it.
+//! [`ClaimLifecycle::handle`] records a [`LifecycleEvent`], advances as far as possible, and returns
+//! [`Action`]s for the claim task to execute. An ordinary claim follows the top row, and passes
+//! through `Confirming` immediately. `claiming`, `holding` and `releasing` choose the requests of
+//! their states. [`ClaimLease`] decides whether the lease is still valid and when to renew it.
 //!
 //! A claim that expires before it is used, or under `on_loss(Continue)`, is released, and the task
 //! starts a new lifecycle for the same request.
 //!
 //! Invariants:
 //!
-//! - A claim that another process may still be using is never released; it is left to expire.
+//! - A claim that another process may still be using is never released; it is left to expire. That
+//!   process is the *predecessor*: the previous holder of a claim that this one took over by its ID.
 //! - A guard stops reporting its slots as held before the release is sent.
 //! - At most one request is in flight. Until the claim exists, a write is never abandoned, because
 //!   that could leak a claim.
@@ -29,6 +31,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::claiming::{AcquireParams, Claimed, Claiming};
+use super::countdown::Countdown;
 use super::events::{Action, EventContext, LifecycleEvent, StoreCall, StoreResponse, TaskOutcome};
 use super::holding;
 use super::releasing::Releasing;
@@ -49,27 +52,53 @@ const TICK: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
 enum LifecycleState {
+    /// The claim is being created or taken over.
     Claiming(Box<Claiming>),
-    Waiting {
-        read: Stamp,
-        jitter: f64,
-    },
+    /// The claim exists, and is waiting for its grant.
+    Pending(PollTimer),
+    /// The claim is granted, but the caller must not use it yet. After a long wait, a renewal must
+    /// first prove that the grant is still valid. After a takeover, the predecessor's lease must expire.
+    Confirming,
+    /// The caller has the slots.
     Held {
-        handed_over: bool,
-        /// The number of concurrent uses allowed, as last reported to the caller.
+        /// The number of concurrent uses that the controller allows a pooled claim, as last reported
+        /// to the caller.
         allowed: u32,
     },
+    /// The slots are lost, and the guard has not been dropped yet.
     Lost(Loss),
     /// The claim was denied or timed out. It is deleted once the caller has its error, whose
     /// explanation reads the claim.
     Rejected,
-    Releasing {
-        releasing: Box<Releasing>,
-        /// Whether the claim was lost before this release, in which case the guard has already been
-        /// notified.
-        lost: bool,
-    },
+    Releasing(Box<Releasing>, ReleaseCause),
     Finished,
+}
+
+/// When to read a pending claim, in case the watch has missed its grant.
+#[derive(Clone, Copy, Debug)]
+struct PollTimer {
+    started: Stamp,
+    /// A random number from 0 to 1.
+    jitter: f64,
+}
+
+/// Why a claim is being released.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum ReleaseCause {
+    /// The caller has finished with the slots, or has stopped waiting for them.
+    Unneeded,
+    /// The claim has expired, and the request needs its name for a new one.
+    Requeue,
+    /// The claim was lost, of which the guard has already been notified.
+    Lost,
+}
+
+/// What the task has been told about the wait, so that each fact is reported once.
+#[derive(Debug, Default)]
+struct Reported {
+    is_blocked: bool,
+    /// The controller's attempt number when it last found a limit or lock missing.
+    missing_in_attempt: Option<i64>,
 }
 
 /// The state machine of one claim.
@@ -80,23 +109,22 @@ pub(super) struct ClaimLifecycle {
     /// The latest version of our claim; empty until the claim exists.
     claim: Arc<ClaimVersion>,
     origin: Origin,
+
+    /// Whether the caller has stopped waiting for the grant.
+    has_caller_given_up: bool,
+    /// What the guard wants done with the claim. `Keep` until the guard is dropped.
+    intent: Intent,
+
     /// The request awaiting a response.
     in_flight: Option<StoreCall>,
-    /// Start and length of the delay requested by an overloaded server. Nothing is sent until it
-    /// has passed.
-    retry_after: (Stamp, Duration),
+    /// The delay requested by an overloaded server. Nothing is sent until it has passed.
+    retry_after: Countdown,
+    /// Whether the previous request failed because of an outage.
+    was_server_unreachable: bool,
     /// Whether the claim must be read because the watch may have missed a change.
-    stale: bool,
-    /// Whether the caller has been notified that the request is blocked.
-    is_blocked: bool,
-    /// The attempt in which the controller last reported a missing limit or lock.
-    missing_in: Option<i64>,
-    /// Whether the latest read of the pending claim got no response.
-    is_unreachable: bool,
-    /// Whether the claim is being released so that the request can be queued again.
-    is_requeueing: bool,
-    gave_up: bool,
-    intent: Intent,
+    needs_read: bool,
+
+    reported: Reported,
     actions: Vec<Action>,
 }
 
@@ -112,15 +140,13 @@ impl ClaimLifecycle {
             origin: Origin::Created {
                 first_sent: Stamp::default(),
             },
-            in_flight: None,
-            retry_after: (Stamp::default(), Duration::ZERO),
-            stale: false,
-            is_blocked: false,
-            missing_in: None,
-            is_unreachable: false,
-            is_requeueing: false,
-            gave_up: false,
+            has_caller_given_up: false,
             intent: Intent::Keep,
+            in_flight: None,
+            retry_after: Countdown::default(),
+            was_server_unreachable: false,
+            needs_read: false,
+            reported: Reported::default(),
             actions: Vec::new(),
         }
     }
@@ -128,8 +154,645 @@ impl ClaimLifecycle {
     /// Creates a state machine for an existing claim.
     pub(super) fn with_claim(params: AcquireParams, claimed: Claimed, cx: &EventContext) -> Self {
         let mut lifecycle = Self::new(params, Vec::new());
-        lifecycle.state = lifecycle.claimed(claimed, cx);
+        lifecycle.state = lifecycle.on_claimed(claimed, cx);
         lifecycle
+    }
+
+    /// Returns whether the claim exists and is waiting for its grant.
+    pub(super) fn is_pending(&self) -> bool {
+        matches!(self.state, LifecycleState::Pending(_))
+    }
+
+    /// Returns the latest version of the claim.
+    pub(super) fn claim(&self) -> &ClaimVersion {
+        &self.claim
+    }
+
+    /// Returns whether the current state consumes watch updates. Until it does, the channel retains
+    /// the latest one.
+    pub(super) fn wants_updates(&self) -> bool {
+        matches!(
+            self.state,
+            LifecycleState::Pending(_) | LifecycleState::Confirming | LifecycleState::Held { .. }
+        )
+    }
+
+    /// Handles an event and returns the resulting actions. `lease` is set once the claim is
+    /// granted.
+    pub(super) fn handle(
+        &mut self,
+        event: LifecycleEvent,
+        lease: &mut Option<ClaimLease>,
+        cx: &EventContext,
+    ) -> Vec<Action> {
+        match event {
+            LifecycleEvent::Response(response) => self.on_response(response, lease.as_mut(), cx),
+            LifecycleEvent::Watched(claim) => self.on_watch_event(claim, lease.as_mut(), cx),
+            LifecycleEvent::MaybeStale => self.needs_read = true,
+            LifecycleEvent::GuardDropped(intent) => self.intent = intent,
+            LifecycleEvent::GaveUp => self.has_caller_given_up = true,
+            LifecycleEvent::Timer => {}
+        }
+
+        while let Some(next) = self.advance(lease, cx) {
+            self.state = next;
+        }
+        std::mem::take(&mut self.actions)
+    }
+
+    /// Sends any request that is due, and returns the next state if a transition is possible
+    /// without another event.
+    fn advance(
+        &mut self,
+        lease: &mut Option<ClaimLease>,
+        cx: &EventContext,
+    ) -> Option<LifecycleState> {
+        let is_wanted = self.is_wanted();
+        let can_send = self.can_send(cx);
+        let is_writing = !matches!(
+            self.in_flight,
+            None | Some(StoreCall::User | StoreCall::Read)
+        );
+
+        match &mut self.state {
+            // A write in flight may create the claim, so its response is awaited first.
+            LifecycleState::Claiming(claiming) if !is_wanted && !is_writing => {
+                let outcome = no_claim(claiming, None);
+                Some(self.finish(outcome))
+            }
+            LifecycleState::Claiming(claiming) => {
+                if can_send && claiming.due_in(cx.now).is_zero() {
+                    let request = claiming.start_request(cx.now);
+                    self.send(request);
+                }
+                None
+            }
+            &mut LifecycleState::Pending(poll) => self.advance_pending(poll, lease, cx),
+            LifecycleState::Confirming => self.advance_confirming(lease.as_mut()?, cx),
+            LifecycleState::Held { allowed } => {
+                let lease = lease.as_mut()?;
+                // The controller has recalled copies of a pooled claim for a waiting request.
+                if lease.allowed() < *allowed {
+                    *allowed = lease.allowed();
+                    self.actions.push(Action::Recalled);
+                }
+                self.advance_held(lease, cx)
+            }
+            LifecycleState::Releasing(releasing, _) => {
+                if can_send && releasing.due_in(cx.now).is_zero() {
+                    let request = releasing.request();
+                    self.send(request);
+                }
+                None
+            }
+            LifecycleState::Lost(loss) if self.intent != Intent::Keep => {
+                let loss = loss.clone();
+                Some(self.release_lost(&loss, lease.as_ref(), cx))
+            }
+            LifecycleState::Rejected => {
+                self.delete_rejected();
+                None
+            }
+            LifecycleState::Lost(_) | LifecycleState::Finished => None,
+        }
+    }
+
+    /// Advances the `Pending` state using the latest version of the claim.
+    fn advance_pending(
+        &mut self,
+        poll: PollTimer,
+        lease: &mut Option<ClaimLease>,
+        cx: &EventContext,
+    ) -> Option<LifecycleState> {
+        if self.claim.spec.session != self.params.session {
+            return Some(self.on_taken_over());
+        }
+        self.report_cause();
+
+        match self.claim.status.phase {
+            ClaimPhase::Pending if self.claim.is_ending() => {
+                let message = "the claim was released by another process";
+                Some(self.fail_pending(Loss::ReleasedByAnother, message))
+            }
+            ClaimPhase::Pending | ClaimPhase::Granted if !self.is_wanted() => {
+                Some(self.abandon(self.origin.predecessor_may_hold(), None, cx))
+            }
+            ClaimPhase::Pending => {
+                if self.can_send(cx) && (self.needs_read || poll.due_in(cx).is_zero()) {
+                    self.needs_read = false;
+                    self.send(StoreCall::Read);
+                    self.state = LifecycleState::Pending(PollTimer::start(cx));
+                }
+                None
+            }
+            ClaimPhase::Granted => Some(self.on_granted(lease, cx)),
+            _ => Some(self.on_final_phase(cx)),
+        }
+    }
+
+    /// Reports the controller's cause for a pending claim, once it has written one.
+    fn report_cause(&mut self) {
+        let status = &self.claim.status;
+        if status.phase != ClaimPhase::Pending || status.reason.is_empty() || !self.is_wanted() {
+            return;
+        }
+
+        let missing_in_attempt = is_missing(&status.reason).then_some(status.attempt);
+        self.report_blocked();
+        // A limit or lock was deleted during the wait. If the request created it, it does so again.
+        if missing_in_attempt.is_some() && missing_in_attempt != self.reported.missing_in_attempt {
+            self.reported.missing_in_attempt = missing_in_attempt;
+            self.actions.push(Action::Recreate);
+        }
+    }
+
+    fn report_blocked(&mut self) {
+        if !self.reported.is_blocked {
+            self.reported.is_blocked = true;
+            self.actions.push(Action::Blocked);
+        }
+    }
+
+    /// Starts the lease of a claim whose grant was just observed.
+    fn on_granted(&mut self, lease: &mut Option<ClaimLease>, cx: &EventContext) -> LifecycleState {
+        if is_take(&self.claim) {
+            // Slots taken from a rate limit are not held but refill over time, so the claim is
+            // finished.
+            self.actions.push(Action::HandOver(Arc::clone(&self.claim)));
+            return self.release(ReleaseCause::Unneeded, None, cx);
+        }
+
+        let duration = lease_or_default(self.claim.status.lease_duration_seconds);
+        let seq = self.claim.spec.renew.seq;
+        let lease = lease.insert(ClaimLease::granted(
+            self.origin,
+            duration,
+            seq,
+            cx.now,
+            cx.jitter,
+        ));
+        // The watch retains only the latest version, so a recall can arrive with the grant.
+        lease.record_recall(&self.claim);
+        // A poll in flight must not delay the first renewal.
+        self.in_flight = None;
+        LifecycleState::Confirming
+    }
+
+    /// Advances the `Confirming` state, which hands the slots to the caller once the lease is valid.
+    fn advance_confirming(
+        &mut self,
+        lease: &mut ClaimLease,
+        cx: &EventContext,
+    ) -> Option<LifecycleState> {
+        let predecessor_may_hold = lease.predecessor_may_hold(cx.now);
+        if predecessor_may_hold {
+            self.on_occupied();
+        }
+        if !self.is_wanted() {
+            return Some(self.abandon(predecessor_may_hold, Some(lease), cx));
+        }
+
+        match lease.state(cx.now) {
+            Some(LeaseState::Held | LeaseState::Suspect) => {
+                if self.params.plan.on_loss == OnLoss::Continue {
+                    lease.outlive_expiry();
+                }
+                self.actions.push(Action::HandOver(Arc::clone(&self.claim)));
+                Some(LifecycleState::Held { allowed: u32::MAX })
+            }
+            None => {
+                self.renew_if_due(lease, cx);
+                None
+            }
+            // The grant expired before anyone used it, as in an outage, so the request waits again.
+            Some(LeaseState::Lost)
+                if lease.is_lost_by_expiry() && !lease.was_valid() && self.can_requeue_unused() =>
+            {
+                Some(self.requeue(Some(lease), cx))
+            }
+            Some(LeaseState::Lost) => Some(self.on_lost(lease)),
+        }
+    }
+
+    /// Advances the `Held` state, which lasts until the guard is dropped or the claim is lost.
+    fn advance_held(
+        &mut self,
+        lease: &mut ClaimLease,
+        cx: &EventContext,
+    ) -> Option<LifecycleState> {
+        // The wait for a predecessor is over, unless the wall clock has been set back since.
+        let predecessor_may_hold = lease.predecessor_may_hold(cx.now);
+        if predecessor_may_hold {
+            self.on_occupied();
+        }
+        if self.intent != Intent::Keep {
+            return Some(self.abandon(predecessor_may_hold, Some(lease), cx));
+        }
+
+        let continues_on_loss = self.params.plan.on_loss == OnLoss::Continue;
+        match lease.state(cx.now) {
+            Some(LeaseState::Held | LeaseState::Suspect) | None => {
+                self.renew_if_due(lease, cx);
+                None
+            }
+            // The work keeps running, and a new claim will count it again.
+            Some(LeaseState::Lost) if continues_on_loss && lease.is_lost_by_expiry() => {
+                Some(self.requeue(Some(lease), cx))
+            }
+            Some(LeaseState::Lost) => Some(self.on_lost(lease)),
+        }
+    }
+
+    /// Sends the renewal or the read that a granted claim needs now, if any.
+    fn renew_if_due(&mut self, lease: &mut ClaimLease, cx: &EventContext) {
+        if !self.can_send(cx) {
+            return;
+        }
+        let needs_read = std::mem::take(&mut self.needs_read);
+        if let Some(request) = holding::due(&self.claim, needs_read, lease, cx) {
+            self.send(request);
+        }
+    }
+
+    /// Gives up a claim that is no longer wanted. If `predecessor_may_hold`, it is left to expire
+    /// instead of being released.
+    fn abandon(
+        &mut self,
+        predecessor_may_hold: bool,
+        lease: Option<&ClaimLease>,
+        cx: &EventContext,
+    ) -> LifecycleState {
+        match self.intent {
+            Intent::Keep | Intent::Release if !predecessor_may_hold => {
+                self.release(ReleaseCause::Unneeded, lease, cx)
+            }
+            Intent::Keep | Intent::Release | Intent::Detach => self.finish(TaskOutcome::Detached),
+            Intent::Yield => self.finish(TaskOutcome::Yielded),
+        }
+    }
+
+    /// Starts a release that is retried until the server confirms it.
+    fn release(
+        &mut self,
+        cause: ReleaseCause,
+        lease: Option<&ClaimLease>,
+        cx: &EventContext,
+    ) -> LifecycleState {
+        // Do not wait for an in-flight read or renewal.
+        self.in_flight = None;
+
+        let releasing = Releasing::until_confirmed(
+            self.claim.at(),
+            self.sequence(lease),
+            self.is_pod_bound(),
+            lease.map(ClaimLease::duration).unwrap_or_default(),
+            cx.now,
+        );
+        LifecycleState::Releasing(Box::new(releasing), cause)
+    }
+
+    fn finish(&mut self, outcome: TaskOutcome) -> LifecycleState {
+        self.in_flight = None;
+        self.actions.push(Action::Finish(outcome));
+        LifecycleState::Finished
+    }
+
+    fn send(&mut self, request: StoreCall) {
+        self.in_flight = Some(request.clone());
+        self.actions.push(Action::Send(request));
+    }
+
+    /// Returns whether a request may be sent now.
+    fn can_send(&self, cx: &EventContext) -> bool {
+        self.in_flight.is_none() && self.retry_after.left(cx.now).is_zero()
+    }
+
+    /// Returns whether the caller has neither stopped waiting nor dropped its guard.
+    fn is_wanted(&self) -> bool {
+        !self.has_caller_given_up && self.intent == Intent::Keep
+    }
+
+    fn is_pod_bound(&self) -> bool {
+        self.claim.spec.pod_ref.is_some()
+    }
+
+    /// Returns the claim's renewal sequence. Without a lease, this process has never renewed the
+    /// claim.
+    fn sequence(&self, lease: Option<&ClaimLease>) -> RenewalSequence {
+        match lease {
+            Some(lease) => lease.sequence().clone(),
+            None => RenewalSequence::new(self.claim.spec.renew.seq),
+        }
+    }
+}
+
+/// Responses, watch events and timers.
+impl ClaimLifecycle {
+    /// Handles the response to the latest request.
+    fn on_response(
+        &mut self,
+        response: Result<StoreResponse, StoreError>,
+        lease: Option<&mut ClaimLease>,
+        cx: &EventContext,
+    ) {
+        if let Err(error) = &response {
+            self.on_request_failed(error, cx);
+        }
+        // A transition may have abandoned the request.
+        let Some(request) = self.in_flight.take() else {
+            return;
+        };
+
+        let is_outage = response.as_ref().is_err_and(StoreError::is_outage);
+        if let Some(next) = self.apply_response(&request, response, lease, cx) {
+            self.state = next;
+        }
+        self.was_server_unreachable = is_outage;
+    }
+
+    /// Obeys the server's retry delay, and reports an outage that delays the grant.
+    fn on_request_failed(&mut self, error: &StoreError, cx: &EventContext) {
+        self.retry_after = Countdown::new(cx.now, error.pause());
+
+        // The report lets the caller's timeout expire. It takes two failures in a row, so that one is
+        // retried even after a short timeout.
+        let awaits_grant = matches!(
+            self.state,
+            LifecycleState::Claiming(_) | LifecycleState::Pending(_)
+        );
+        if awaits_grant && error.is_outage() && self.was_server_unreachable {
+            self.actions.push(Action::ServerFailing);
+        }
+    }
+
+    /// Passes a response to the current state. Returns the next state if there is a transition.
+    fn apply_response(
+        &mut self,
+        request: &StoreCall,
+        response: Result<StoreResponse, StoreError>,
+        lease: Option<&mut ClaimLease>,
+        cx: &EventContext,
+    ) -> Option<LifecycleState> {
+        let is_wanted = self.is_wanted();
+        match &mut self.state {
+            LifecycleState::Claiming(claiming) => match claiming.on_response(request, response, cx)
+            {
+                Ok(Some(claimed)) => Some(self.on_claimed(claimed, cx)),
+                Ok(None) => {
+                    if claiming.is_occupied() {
+                        self.on_occupied();
+                    }
+                    None
+                }
+                Err(error) => {
+                    let outcome = no_claim(claiming, Some(error));
+                    Some(self.finish(outcome))
+                }
+            },
+            LifecycleState::Pending(_) => match response {
+                Ok(StoreResponse::Found { claim, .. }) if claim.uid == self.claim.uid => {
+                    self.claim = claim;
+                    None
+                }
+                Ok(_) => Some(self.on_pending_claim_gone(cx)),
+                // The next poll retries the read.
+                Err(_) => None,
+            },
+            LifecycleState::Confirming | LifecycleState::Held { .. } => {
+                let session = &self.params.session;
+                self.needs_read |=
+                    holding::on_response(request, response, &self.claim, session, lease?, cx);
+                None
+            }
+            &mut LifecycleState::Releasing(ref mut releasing, cause) => {
+                // The new claim needs this one's name, so the release is retried through an outage.
+                let outlasts_outage = cause == ReleaseCause::Requeue && is_wanted;
+                let is_outage = response.as_ref().is_err_and(StoreError::is_outage);
+                let released = releasing.on_response(response, outlasts_outage, cx)?;
+
+                if is_outage && let StoreCall::Release(at, last) = request {
+                    self.actions.push(Action::ReleaseLater(at.clone(), *last));
+                }
+                Some(self.finish(match cause {
+                    ReleaseCause::Unneeded | ReleaseCause::Requeue => {
+                        TaskOutcome::Released(released)
+                    }
+                    ReleaseCause::Lost => TaskOutcome::Finished,
+                }))
+            }
+            // If the deletion failed, the controller deletes the claim later.
+            LifecycleState::Rejected => Some(self.finish(TaskOutcome::Finished)),
+            LifecycleState::Lost(_) | LifecycleState::Finished => None,
+        }
+    }
+
+    /// Records the claim that was created or taken over.
+    fn on_claimed(&mut self, claimed: Claimed, cx: &EventContext) -> LifecycleState {
+        self.actions
+            .push(Action::Claimed(Arc::clone(&claimed.claim)));
+        self.claim = claimed.claim;
+        self.origin = claimed.origin;
+        LifecycleState::Pending(PollTimer::start(cx))
+    }
+
+    /// Handles a watch event for a claim with our name.
+    fn on_watch_event(
+        &mut self,
+        claim: Arc<ClaimVersion>,
+        lease: Option<&mut ClaimLease>,
+        cx: &EventContext,
+    ) {
+        let is_ours = claim.uid == self.claim.uid;
+        match self.state {
+            // A response may have overtaken the watch.
+            LifecycleState::Pending(_) if is_ours && claim.version >= self.claim.version => {
+                self.claim = claim;
+            }
+            LifecycleState::Confirming | LifecycleState::Held { .. } => match lease {
+                // A resumed watch replays an expiry before any later release, so a read must confirm it.
+                Some(lease) if lease.is_overdue() && claim.has_expired() => self.needs_read = true,
+                Some(lease) if is_ours => {
+                    lease.observe(&claim, &self.params.session, cx.now, cx.jitter);
+                }
+                // Another claim has our name. Only a read proves that ours is gone.
+                _ => self.needs_read = true,
+            },
+            _ => {}
+        }
+    }
+
+    /// Returns the time until the next timer event is needed, if any.
+    pub(super) fn next_wakeup(
+        &self,
+        lease: Option<&ClaimLease>,
+        cx: &EventContext,
+    ) -> Option<Duration> {
+        // While a request is in flight, its response is the next event.
+        let until_send = |due_in: Duration| {
+            self.in_flight
+                .is_none()
+                .then(|| due_in.max(self.retry_after.left(cx.now)))
+        };
+        let left = match &self.state {
+            LifecycleState::Claiming(claiming) => until_send(claiming.due_in(cx.now))?,
+            LifecycleState::Pending(poll) => until_send(poll.due_in(cx))?,
+            LifecycleState::Confirming | LifecycleState::Held { .. } => {
+                let lease = lease?;
+                let until_check = if lease.is_overdue() {
+                    TICK
+                } else {
+                    TICK.min(lease.changes_in(cx.now))
+                };
+                until_send(lease.due_in(cx.now)).map_or(until_check, |left| left.min(until_check))
+            }
+            LifecycleState::Releasing(releasing, _) => until_send(releasing.due_in(cx.now))?,
+            LifecycleState::Lost(_) | LifecycleState::Rejected | LifecycleState::Finished => {
+                return None;
+            }
+        };
+
+        // Add a millisecond, because a timer may fire slightly early.
+        Some(left + Duration::from_millis(1))
+    }
+}
+
+/// The rare cases: another process has the claim, or it is rejected, expires or is lost.
+impl ClaimLifecycle {
+    /// Handles the discovery that a predecessor may be using the claim with this name. A request that
+    /// tries once cannot wait for it.
+    fn on_occupied(&mut self) {
+        self.report_blocked();
+        if !self.params.plan.may_wait() && !self.has_caller_given_up {
+            self.has_caller_given_up = true;
+            self.actions.push(Action::TimedOut);
+        }
+    }
+
+    /// Handles a pending claim that another process with the same ID has taken over.
+    fn on_taken_over(&mut self) -> LifecycleState {
+        self.actions.push(Action::Fail(AcquireError::IdConflict {
+            id: self.params.name.clone(),
+            detail: "another process took it over".to_owned(),
+        }));
+        self.finish(TaskOutcome::Finished)
+    }
+
+    /// Handles a poll that did not find the pending claim.
+    fn on_pending_claim_gone(&mut self, cx: &EventContext) -> LifecycleState {
+        // It may have been granted, and have expired, while the server was unreachable.
+        if self.was_server_unreachable && self.can_requeue_unused() {
+            return self.requeue(None, cx);
+        }
+        self.fail_pending(Loss::Gone, "the claim was deleted while waiting")
+    }
+
+    /// Handles a pending claim that the controller moved to a final phase.
+    fn on_final_phase(&mut self, cx: &EventContext) -> LifecycleState {
+        // The claim was granted and expired before this process observed the grant.
+        if self.claim.has_expired() && self.can_requeue_unused() {
+            return self.requeue(None, cx);
+        }
+
+        let status = &self.claim.status;
+        let phase = status.phase;
+        // Running work has no caller to receive an error, so it loses its slots.
+        if self.params.plan.is_work_running
+            && matches!(phase, ClaimPhase::Revoked | ClaimPhase::Released)
+        {
+            let loss = Loss::Revoked(format!("{}: {}", status.reason, status.message));
+            self.actions.push(Action::Lost(loss));
+            return self.finish(TaskOutcome::Finished);
+        }
+
+        if is_missing(&status.reason) {
+            self.actions.push(Action::LimitsMissing);
+        }
+        self.actions.push(match phase {
+            ClaimPhase::TimedOut => Action::TimedOut,
+            _ => Action::Fail(final_error(&self.claim, &self.params.plan)),
+        });
+
+        if matches!(phase, ClaimPhase::TimedOut | ClaimPhase::Denied) {
+            // The response to an in-flight read must not be mistaken for that of the deletion.
+            self.in_flight = None;
+            return LifecycleState::Rejected;
+        }
+        self.finish(TaskOutcome::Finished)
+    }
+
+    /// Finishes the task after someone else ended the pending claim. Running work gets `loss`, and a
+    /// waiting caller gets `message`.
+    fn fail_pending(&mut self, loss: Loss, message: &str) -> LifecycleState {
+        let plan = &self.params.plan;
+        self.actions.push(if plan.is_work_running {
+            Action::Lost(loss)
+        } else {
+            Action::Fail(AcquireError::Unavailable(format!(
+                "{}: {message}",
+                plan.summary
+            )))
+        });
+        self.finish(TaskOutcome::Finished)
+    }
+
+    /// Deletes a rejected claim once nobody needs to read it. A caller drops its guard when it
+    /// receives the error, and running work has no caller.
+    fn delete_rejected(&mut self) {
+        let is_error_delivered = self.intent != Intent::Keep || self.params.plan.is_work_running;
+        if is_error_delivered && self.in_flight.is_none() {
+            self.send(StoreCall::Delete(self.claim.uid.clone()));
+        }
+    }
+
+    /// Reports that a granted claim has expired, or was revoked, deleted or taken over.
+    fn on_lost(&mut self, lease: &ClaimLease) -> LifecycleState {
+        let loss = lease.loss().cloned().unwrap_or(Loss::Expired);
+        self.actions.push(Action::Lost(loss.clone()));
+        self.in_flight = None;
+        LifecycleState::Lost(loss)
+    }
+
+    /// Handles the drop of a lost claim's guard. Releases the claim if it is still ours, which may
+    /// free its slots before the lease expires.
+    fn release_lost(
+        &mut self,
+        loss: &Loss,
+        lease: Option<&ClaimLease>,
+        cx: &EventContext,
+    ) -> LifecycleState {
+        let predecessor_may_hold = lease.is_some_and(|lease| lease.predecessor_may_hold(cx.now));
+        let is_ours = matches!(loss, Loss::Expired | Loss::Revoked(_)) && !predecessor_may_hold;
+        if !is_ours || self.intent != Intent::Release {
+            return self.finish(TaskOutcome::Finished);
+        }
+
+        let claim = self.claim.at();
+        let sequence = self.sequence(lease);
+        // The controller never expires a pod-bound claim, so only this release frees its slots.
+        let releasing = if *loss == Loss::Expired && self.is_pod_bound() {
+            Releasing::until_confirmed(claim, sequence, true, Duration::ZERO, cx.now)
+        } else {
+            Releasing::once(claim, sequence, cx.now)
+        };
+        LifecycleState::Releasing(Box::new(releasing), ReleaseCause::Lost)
+    }
+
+    /// Returns whether a grant that expired before it was used can be replaced by a new claim. A
+    /// claim that another process may be using must not be released, and a new `only_latest` claim
+    /// would supersede requests that arrived later.
+    fn can_requeue_unused(&self) -> bool {
+        let plan = &self.params.plan;
+        self.is_wanted()
+            && plan.may_wait()
+            && plan.spec.only_latest.is_none()
+            && self.params.detached.is_none()
+            && (plan.is_work_running || !self.origin.predecessor_may_hold())
+    }
+
+    /// Releases an expired claim, which frees its name for the next one.
+    fn requeue(&mut self, lease: Option<&ClaimLease>, cx: &EventContext) -> LifecycleState {
+        self.actions.push(Action::Requeue);
+        self.release(ReleaseCause::Requeue, lease, cx)
     }
 
     /// Returns a new state machine for the same request, for use after this one has released its
@@ -149,567 +812,24 @@ impl ClaimLifecycle {
         };
         Self::new(params, Vec::new())
     }
+}
 
-    /// Returns whether the claim exists and is waiting for its grant.
-    pub(super) fn is_pending(&self) -> bool {
-        matches!(self.state, LifecycleState::Waiting { .. })
-    }
-
-    /// Returns whether the claim is being created or is pending.
-    fn is_waiting(&self) -> bool {
-        self.is_pending() || matches!(self.state, LifecycleState::Claiming(_))
-    }
-
-    /// Returns the latest version of the claim.
-    pub(super) fn claim(&self) -> &ClaimVersion {
-        &self.claim
-    }
-
-    /// Returns whether the current state consumes watch updates. Until it does, the channel retains
-    /// the latest one.
-    pub(super) fn wants_updates(&self) -> bool {
-        matches!(
-            self.state,
-            LifecycleState::Waiting { .. } | LifecycleState::Held { .. }
-        )
-    }
-
-    /// Handles an event and returns the resulting actions. `lease` is set once the claim is
-    /// granted.
-    pub(super) fn handle(
-        &mut self,
-        event: LifecycleEvent,
-        lease: &mut Option<ClaimLease>,
-        cx: &EventContext,
-    ) -> Vec<Action> {
-        match event {
-            LifecycleEvent::Timer => {}
-            LifecycleEvent::GaveUp => self.gave_up = true,
-            LifecycleEvent::GuardDropped(intent) => self.intent = intent,
-            LifecycleEvent::MaybeStale => self.stale = true,
-            LifecycleEvent::Watched(claim) => self.on_watch_event(claim, lease.as_mut(), cx),
-            LifecycleEvent::Response(response) => {
-                if let Err(error) = &response {
-                    self.retry_after = (cx.now, error.pause());
-                    // One failure is retried even after a short timeout.
-                    if self.is_unreachable && error.is_outage() && self.is_waiting() {
-                        self.actions.push(Action::ServerFailing);
-                    }
-                }
-                if let Some(request) = self.in_flight.take()
-                    && let Some(next) = self.on_response(&request, response, lease.as_mut(), cx)
-                {
-                    self.state = next;
-                }
-            }
-        }
-
-        while let Some(next) = self.next(lease, cx) {
-            self.state = next;
-        }
-        std::mem::take(&mut self.actions)
-    }
-
-    /// Returns the time until the next timer event is needed, if any.
-    pub(super) fn next_wakeup(
-        &self,
-        lease: Option<&ClaimLease>,
-        cx: &EventContext,
-    ) -> Option<Duration> {
-        let is_idle = self.in_flight.is_none();
-        let retry_after = self.retry_after_left(cx);
-        let left = match (&self.state, lease) {
-            (LifecycleState::Claiming(claiming), _) if is_idle => {
-                claiming.due_in(cx.now).max(retry_after)
-            }
-            (LifecycleState::Waiting { read, jitter }, _) if is_idle => {
-                let due = poll_interval(*jitter, cx).saturating_sub(cx.now.at_most_since(*read));
-                due.max(retry_after)
-            }
-            (LifecycleState::Held { .. }, Some(lease)) => {
-                let due = if is_idle {
-                    lease.due_in(cx.now).max(retry_after)
-                } else {
-                    TICK
-                };
-                if lease.is_overdue() {
-                    TICK.min(due)
-                } else {
-                    TICK.min(lease.changes_in(cx.now)).min(due)
-                }
-            }
-            (LifecycleState::Releasing { releasing, .. }, _) if is_idle => {
-                releasing.due_in(cx.now).max(retry_after)
-            }
-            _ => return None,
-        };
-
-        // Add a millisecond, because a timer may fire slightly early.
-        Some(left + Duration::from_millis(1))
-    }
-
-    /// Returns the remainder of the delay requested by an overloaded server.
-    fn retry_after_left(&self, cx: &EventContext) -> Duration {
-        let (since, retry_after) = self.retry_after;
-        retry_after.saturating_sub(cx.now.at_most_since(since))
-    }
-
-    /// Returns whether a request may be sent now.
-    fn may_send(&self, cx: &EventContext) -> bool {
-        self.in_flight.is_none() && self.retry_after_left(cx).is_zero()
-    }
-
-    /// Sends any request that is due, and returns the next state if a transition is possible
-    /// without another event.
-    fn next(
-        &mut self,
-        lease: &mut Option<ClaimLease>,
-        cx: &EventContext,
-    ) -> Option<LifecycleState> {
-        let is_wanted = self.is_wanted();
-        let is_idle = self.may_send(cx);
-        let is_reported = self.intent != Intent::Keep || self.params.plan.is_work_running;
-        let may_end = matches!(
-            self.in_flight,
-            None | Some(StoreCall::User | StoreCall::Read)
-        );
-
-        match &mut self.state {
-            LifecycleState::Claiming(claiming) if may_end && !is_wanted => {
-                let outcome = no_claim(claiming, None);
-                Some(self.finish(outcome))
-            }
-            LifecycleState::Claiming(claiming) if is_idle && claiming.due_in(cx.now).is_zero() => {
-                let request = claiming.start_request(cx.now);
-                self.send(request)
-            }
-            LifecycleState::Waiting { read, jitter } => {
-                let due = cx.now.at_most_since(*read) >= poll_interval(*jitter, cx);
-                self.advance_pending(due, lease, cx)
-            }
-            LifecycleState::Held {
-                handed_over,
-                allowed,
-            } => {
-                let lease = lease.as_mut()?;
-                if *handed_over && lease.allowed() < *allowed {
-                    *allowed = lease.allowed();
-                    self.actions.push(Action::Recalled);
-                }
-                let handed_over = *handed_over;
-                self.advance_held(handed_over, lease, cx)
-            }
-            LifecycleState::Lost(loss) if self.intent != Intent::Keep => {
-                let loss = loss.clone();
-                Some(self.release_lost(&loss, lease.as_ref(), cx))
-            }
-            LifecycleState::Rejected if is_reported && self.in_flight.is_none() => {
-                self.send(StoreCall::Delete(self.claim.uid.clone()))
-            }
-            LifecycleState::Releasing { releasing, .. }
-                if is_idle && releasing.due_in(cx.now).is_zero() =>
-            {
-                let request = releasing.request();
-                self.send(request)
-            }
-            _ => None,
-        }
-    }
-
-    /// Handles a response. Returns the next state if there is a transition.
-    fn on_response(
-        &mut self,
-        request: &StoreCall,
-        response: Result<StoreResponse, StoreError>,
-        lease: Option<&mut ClaimLease>,
-        cx: &EventContext,
-    ) -> Option<LifecycleState> {
-        let outlasts_outage = self.is_requeueing && self.is_wanted();
-        let is_unreachable = response.as_ref().is_err_and(StoreError::is_outage);
-        let was_unreachable = std::mem::replace(&mut self.is_unreachable, is_unreachable);
-        let may_requeue = self.may_requeue_unused();
-
-        match &mut self.state {
-            LifecycleState::Claiming(claiming) => match claiming.on_response(request, response, cx)
-            {
-                Ok(None) if claiming.is_occupied() => {
-                    self.on_occupied();
-                    None
-                }
-                Ok(claimed) => claimed.map(|claimed| self.claimed(claimed, cx)),
-                Err(error) => {
-                    let outcome = no_claim(claiming, Some(error));
-                    Some(self.finish(outcome))
-                }
-            },
-            LifecycleState::Waiting { .. } => match response {
-                Ok(StoreResponse::Found { claim, .. }) if claim.uid == self.claim.uid => {
-                    self.claim = claim;
-                    None
-                }
-                // It may have been granted, and have expired, while it was out of reach.
-                Ok(_) if was_unreachable && may_requeue => Some(self.requeue(None, cx)),
-                Ok(_) => Some(self.fail(Loss::Gone, "the claim was deleted while waiting")),
-                // The next poll retries the read.
-                Err(_) => None,
-            },
-            LifecycleState::Held { .. } => {
-                let claim = &self.claim;
-                let session = &self.params.session;
-                self.stale |= holding::on_response(request, response, claim, session, lease?, cx);
-                None
-            }
-            LifecycleState::Releasing { releasing, lost } => {
-                let released = releasing.on_response(response, outlasts_outage, cx)?;
-                if is_unreachable && let StoreCall::Release(at, last) = request {
-                    self.actions.push(Action::ReleaseLater(at.clone(), *last));
-                }
-                let outcome = if *lost {
-                    TaskOutcome::Finished
-                } else {
-                    TaskOutcome::Released(released)
-                };
-                Some(self.finish(outcome))
-            }
-            // If the deletion failed, the controller deletes the claim later.
-            LifecycleState::Rejected => Some(self.finish(TaskOutcome::Finished)),
-            LifecycleState::Lost(_) | LifecycleState::Finished => None,
-        }
-    }
-
-    /// Handles a watch event for a claim with our name.
-    fn on_watch_event(
-        &mut self,
-        claim: Arc<ClaimVersion>,
-        lease: Option<&mut ClaimLease>,
-        cx: &EventContext,
-    ) {
-        let is_ours = claim.uid == self.claim.uid;
-        match (&self.state, lease) {
-            (LifecycleState::Waiting { .. }, _)
-                if is_ours && claim.version >= self.claim.version =>
-            {
-                self.claim = claim;
-            }
-            // A resumed watch replays an expiry before any later release, so a read must confirm it.
-            (LifecycleState::Held { .. }, Some(lease))
-                if is_ours && !(lease.is_overdue() && claim.has_expired()) =>
-            {
-                lease.observe(&claim, &self.params.session, cx.now, cx.jitter);
-            }
-            (LifecycleState::Held { .. }, _) => self.stale = true,
-            _ => {}
-        }
-    }
-
-    fn claimed(&mut self, claimed: Claimed, cx: &EventContext) -> LifecycleState {
-        self.actions
-            .push(Action::Claimed(Arc::clone(&claimed.claim)));
-        self.claim = claimed.claim;
-        self.origin = claimed.origin;
-        LifecycleState::Waiting {
-            read: cx.now,
+impl PollTimer {
+    fn start(cx: &EventContext) -> Self {
+        Self {
+            started: cx.now,
             jitter: cx.jitter,
         }
     }
 
-    /// Advances the `Waiting` state using the latest version of the claim. `due` means that it is
-    /// time to poll.
-    fn advance_pending(
-        &mut self,
-        due: bool,
-        lease: &mut Option<ClaimLease>,
-        cx: &EventContext,
-    ) -> Option<LifecycleState> {
-        let claim = Arc::clone(&self.claim);
-        let status = &claim.status;
-        if claim.spec.session != self.params.session {
-            self.actions.push(Action::Fail(AcquireError::IdConflict {
-                id: self.params.name.clone(),
-                detail: "another process took it over".to_owned(),
-            }));
-            return Some(self.finish(TaskOutcome::Finished));
-        }
-
-        if status.phase == ClaimPhase::Pending && !status.reason.is_empty() && self.is_wanted() {
-            self.mark_blocked();
-            let attempt = Some(status.attempt);
-            if is_missing(&status.reason)
-                && std::mem::replace(&mut self.missing_in, attempt) != attempt
-            {
-                self.actions.push(Action::Recreate);
-            }
-        }
-
-        match status.phase {
-            ClaimPhase::Pending if claim.is_ending() => {
-                let message = "the claim was released by another process";
-                Some(self.fail(Loss::ReleasedByAnother, message))
-            }
-            ClaimPhase::Pending | ClaimPhase::Granted if !self.is_wanted() => {
-                Some(self.abandon(self.origin.predecessor_may_hold(), None, cx))
-            }
-            ClaimPhase::Pending if self.may_send(cx) && (due || self.stale) => {
-                self.stale = false;
-                self.send(StoreCall::Read);
-                self.state = LifecycleState::Waiting {
-                    read: cx.now,
-                    jitter: cx.jitter,
-                };
-                None
-            }
-            ClaimPhase::Pending => None,
-            ClaimPhase::Granted if is_take(&claim) => {
-                // Slots taken from a rate limit are not held but refill over time, so the claim is
-                // finished.
-                self.actions.push(Action::HandOver(claim));
-                Some(self.release(None, cx))
-            }
-            ClaimPhase::Granted => {
-                *lease = Some(self.start_lease(cx));
-                self.in_flight = None;
-                Some(LifecycleState::Held {
-                    handed_over: false,
-                    allowed: u32::MAX,
-                })
-            }
-            _ if claim.has_expired() && self.may_requeue_unused() => Some(self.requeue(None, cx)),
-            ClaimPhase::Revoked | ClaimPhase::Released if self.params.plan.is_work_running => {
-                let loss = Loss::Revoked(format!("{}: {}", status.reason, status.message));
-                Some(self.fail(loss, ""))
-            }
-            _ => Some(self.on_final_phase(&claim)),
-        }
-    }
-
-    /// Returns the lease of a claim whose grant was just observed.
-    fn start_lease(&self, cx: &EventContext) -> ClaimLease {
-        let duration = lease_or_default(self.claim.status.lease_duration_seconds);
-        let seq = self.claim.spec.renew.seq;
-        let mut lease = ClaimLease::granted(self.origin, duration, seq, cx.now, cx.jitter);
-        // The watch retains only the latest version, so a recall can arrive with the grant.
-        lease.record_recall(&self.claim);
-        lease
-    }
-
-    /// Advances the `Held` state, which lasts until the claim is lost or its guard is dropped.
-    fn advance_held(
-        &mut self,
-        handed_over: bool,
-        lease: &mut ClaimLease,
-        cx: &EventContext,
-    ) -> Option<LifecycleState> {
-        if lease.predecessor_may_hold(cx.now) {
-            self.on_occupied();
-        }
-        let gave_up = self.gave_up && !handed_over;
-        if gave_up || self.intent != Intent::Keep {
-            return Some(self.abandon(lease.predecessor_may_hold(cx.now), Some(lease), cx));
-        }
-
-        let continues = self.params.plan.on_loss == OnLoss::Continue;
-        let state = lease.state(cx.now);
-        let may_requeue = if handed_over {
-            continues
+    /// Returns the time until the next poll. The interval varies by up to 20%.
+    fn due_in(self, cx: &EventContext) -> Duration {
+        let interval = if cx.watch_healthy {
+            POLL_INTERVAL
         } else {
-            self.may_requeue_unused() && !lease.was_valid()
+            UNWATCHED_POLL_INTERVAL
         };
-        match state {
-            Some(LeaseState::Lost) if may_requeue && lease.is_lost_by_expiry() => {
-                return Some(self.requeue(Some(lease), cx));
-            }
-            Some(LeaseState::Lost) => {
-                let loss = lease.loss().cloned().unwrap_or(Loss::Expired);
-                self.actions.push(Action::Lost(loss.clone()));
-                self.in_flight = None;
-                return Some(LifecycleState::Lost(loss));
-            }
-            Some(LeaseState::Held | LeaseState::Suspect) if !handed_over => {
-                if continues {
-                    lease.outlive_expiry();
-                }
-                self.actions.push(Action::HandOver(Arc::clone(&self.claim)));
-                return Some(LifecycleState::Held {
-                    handed_over: true,
-                    allowed: u32::MAX,
-                });
-            }
-            _ => {}
-        }
-
-        if !self.may_send(cx) {
-            return None;
-        }
-        let stale = std::mem::take(&mut self.stale);
-        let request = holding::due(&self.claim, stale, lease, cx)?;
-        self.send(request)
-    }
-
-    fn send(&mut self, request: StoreCall) -> Option<LifecycleState> {
-        self.in_flight = Some(request.clone());
-        self.actions.push(Action::Send(request));
-        None
-    }
-
-    fn mark_blocked(&mut self) {
-        if !std::mem::replace(&mut self.is_blocked, true) {
-            self.actions.push(Action::Blocked);
-        }
-    }
-
-    /// Handles the discovery that another process may be using the claim with this name.
-    fn on_occupied(&mut self) {
-        self.mark_blocked();
-        if !self.params.plan.may_wait() && !std::mem::replace(&mut self.gave_up, true) {
-            self.actions.push(Action::TimedOut);
-        }
-    }
-
-    fn is_wanted(&self) -> bool {
-        !self.gave_up && self.intent == Intent::Keep
-    }
-
-    /// Returns whether a grant that expired before it was used can be replaced by a new claim. A
-    /// claim that another process may be using must not be released, and a new `only_latest` claim
-    /// would supersede requests that arrived later.
-    fn may_requeue_unused(&self) -> bool {
-        self.is_wanted()
-            && self.params.plan.may_wait()
-            && self.params.plan.spec.only_latest.is_none()
-            && self.params.detached.is_none()
-            && (self.params.plan.is_work_running || !self.origin.predecessor_may_hold())
-    }
-
-    /// Releases an expired claim, which frees its name for the next one.
-    fn requeue(&mut self, lease: Option<&ClaimLease>, cx: &EventContext) -> LifecycleState {
-        self.is_requeueing = true;
-        self.actions.push(Action::Requeue);
-        self.release(lease, cx)
-    }
-
-    fn is_pod_bound(&self) -> bool {
-        self.claim.spec.pod_ref.is_some()
-    }
-
-    /// Handles a pending claim that the controller moved to a final phase.
-    fn on_final_phase(&mut self, claim: &ClaimVersion) -> LifecycleState {
-        let status = &claim.status;
-        if is_missing(&status.reason) {
-            self.actions.push(Action::LimitsMissing);
-        }
-
-        let request = self.params.plan.summary.clone();
-        let reason = status.reason.clone();
-        let detail = advice::for_claims(&status.message).to_owned();
-        self.actions.push(match status.phase {
-            ClaimPhase::TimedOut => Action::TimedOut,
-            ClaimPhase::Denied if is_missing(&reason) => {
-                Action::Fail(advice::missing(&self.params.plan, detail))
-            }
-            ClaimPhase::Denied => Action::Fail(AcquireError::Denied {
-                request,
-                reason,
-                detail,
-            }),
-            phase => Action::Fail(AcquireError::Unavailable(format!(
-                "{request}: the claim became {phase:?} ({reason}) before the slots were \
-                 acquired: {detail}"
-            ))),
-        });
-
-        if matches!(status.phase, ClaimPhase::TimedOut | ClaimPhase::Denied) {
-            // The response to an in-flight read must not be mistaken for that of the deletion.
-            self.in_flight = None;
-            return LifecycleState::Rejected;
-        }
-        self.finish(TaskOutcome::Finished)
-    }
-
-    /// Gives up a claim that is no longer wanted. If `predecessor_may_hold`, it is left to expire
-    /// instead of being released.
-    fn abandon(
-        &mut self,
-        predecessor_may_hold: bool,
-        lease: Option<&ClaimLease>,
-        cx: &EventContext,
-    ) -> LifecycleState {
-        match self.intent {
-            Intent::Yield => self.finish(TaskOutcome::Yielded),
-            Intent::Detach => self.finish(TaskOutcome::Detached),
-            Intent::Keep | Intent::Release if predecessor_may_hold => {
-                self.finish(TaskOutcome::Detached)
-            }
-            Intent::Keep | Intent::Release => self.release(lease, cx),
-        }
-    }
-
-    /// Handles the drop of a lost claim's guard. Releases the claim if it is still ours, which may
-    /// free its slots before the lease expires.
-    fn release_lost(
-        &mut self,
-        loss: &Loss,
-        lease: Option<&ClaimLease>,
-        cx: &EventContext,
-    ) -> LifecycleState {
-        let predecessor_may_hold = lease.is_some_and(|lease| lease.predecessor_may_hold(cx.now));
-        let is_ours = matches!(loss, Loss::Expired | Loss::Revoked(_)) && !predecessor_may_hold;
-        if !is_ours || self.intent != Intent::Release {
-            return self.finish(TaskOutcome::Finished);
-        }
-
-        let claim = self.claim.at();
-        let sequence = self.sequence(lease);
-        let releasing = if *loss == Loss::Expired && self.is_pod_bound() {
-            Releasing::until_confirmed(claim, sequence, true, Duration::ZERO, cx.now)
-        } else {
-            Releasing::once(claim, sequence, cx.now)
-        };
-        LifecycleState::Releasing {
-            releasing: Box::new(releasing),
-            lost: true,
-        }
-    }
-
-    fn release(&mut self, lease: Option<&ClaimLease>, cx: &EventContext) -> LifecycleState {
-        // Do not wait for an in-flight read or renewal.
-        self.in_flight = None;
-
-        let pod = self.is_pod_bound();
-        let sequence = self.sequence(lease);
-        let lease = lease.map(ClaimLease::duration).unwrap_or_default();
-        let releasing = Releasing::until_confirmed(self.claim.at(), sequence, pod, lease, cx.now);
-        LifecycleState::Releasing {
-            releasing: Box::new(releasing),
-            lost: false,
-        }
-    }
-
-    /// Returns the claim's renewal sequence. Without a lease, this process has never renewed the
-    /// claim.
-    fn sequence(&self, lease: Option<&ClaimLease>) -> RenewalSequence {
-        let first = || RenewalSequence::new(self.claim.spec.renew.seq);
-        lease.map_or_else(first, |lease| lease.sequence().clone())
-    }
-
-    /// Finishes the task after someone else ended the pending claim. Running work gets `loss`, and a
-    /// waiting caller gets `message`.
-    fn fail(&mut self, loss: Loss, message: &str) -> LifecycleState {
-        let plan = &self.params.plan;
-        self.actions.push(if plan.is_work_running {
-            Action::Lost(loss)
-        } else {
-            Action::Fail(AcquireError::Unavailable(format!(
-                "{}: {message}",
-                plan.summary
-            )))
-        });
-        self.finish(TaskOutcome::Finished)
-    }
-
-    fn finish(&mut self, outcome: TaskOutcome) -> LifecycleState {
-        self.in_flight = None;
-        self.actions.push(Action::Finish(outcome));
-        LifecycleState::Finished
+        Countdown::new(self.started, interval.mul_f64(0.8 + 0.4 * self.jitter)).left(cx.now)
     }
 }
 
@@ -722,14 +842,23 @@ fn no_claim(claiming: &Claiming, error: Option<AcquireError>) -> TaskOutcome {
     }
 }
 
-/// Returns the poll interval for a pending claim, with up to 20% jitter.
-fn poll_interval(jitter: f64, cx: &EventContext) -> Duration {
-    let interval = if cx.watch_healthy {
-        POLL_INTERVAL
-    } else {
-        UNWATCHED_POLL_INTERVAL
-    };
-    interval.mul_f64(0.8 + 0.4 * jitter)
+/// Returns the error for a pending claim that was denied, revoked or released.
+fn final_error(claim: &ClaimVersion, plan: &Plan) -> AcquireError {
+    let request = plan.summary.clone();
+    let reason = claim.status.reason.clone();
+    let detail = advice::for_claims(&claim.status.message).to_owned();
+    match claim.status.phase {
+        ClaimPhase::Denied if is_missing(&reason) => advice::missing(plan, detail),
+        ClaimPhase::Denied => AcquireError::Denied {
+            request,
+            reason,
+            detail,
+        },
+        phase => AcquireError::Unavailable(format!(
+            "{request}: the claim became {phase:?} ({reason}) before the slots were acquired: \
+             {detail}"
+        )),
+    }
 }
 
 /// Returns whether the claim is a one-off take from a rate limit, which holds nothing.
