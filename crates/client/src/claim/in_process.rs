@@ -114,7 +114,9 @@ fn hold_inline(
             EventKind::Acquired { waited }
         });
     // Slots taken from a rate limit have no `Released` event.
-    holder_state.set_acquired_event(if is_take { 0 } else { event });
+    if !is_take {
+        holder_state.set_acquired_event(event);
+    }
 
     let inline = InlineGuard {
         backing: BackingClaim::Store(id.clone(), Arc::clone(engine.store())),

@@ -1,14 +1,23 @@
-//! The task's side of `on_loss(Continue)`: tracks whether running work is counted, and logs each
-//! transition once.
+//! The task's side of `on_loss(Continue)`: work that keeps running after its claim has expired.
+//!
+//! The guard stays valid, and the task queues a new claim so that the limits count the work again.
+//! Nobody is waiting for that claim, so failures are logged and retried.
 
+use std::time::Duration;
+
+use futures::future::OptionFuture;
 use tracing::warn;
 
-use crate::data::{AcquireError, Plan};
+use super::events::TaskOutcome;
+use super::next_step::Demand;
+use super::task::{NextClaim, Task};
+use crate::data::{AcquireError, Loss, Plan};
+use crate::engine::Permit;
 use crate::store::ClaimVersion;
 
 /// Whether running work is counted by its limits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Stage {
+pub(super) enum WorkState {
     /// Its lease is valid.
     Counted,
     /// Its lease has expired, but the claim may still be granted.
@@ -19,9 +28,108 @@ pub(super) enum Stage {
     Failing,
 }
 
-impl Stage {
+impl Task {
+    /// Records that the work starts under this claim, and will continue after a loss. Fails if the
+    /// grant does not allow that.
+    pub(super) fn start_work(&mut self, claim: &ClaimVersion) -> Result<(), AcquireError> {
+        let plan = self.caller.plan();
+        if let Some(error) = reject_names(claim, plan) {
+            return Err(error);
+        }
+
+        let max_hold = plan
+            .spec
+            .max_hold_seconds
+            .map(|seconds| Duration::from_secs(seconds.unsigned_abs().into()));
+        self.holder_state.continue_on_loss(max_hold);
+        self.running_work = Some(WorkState::Counted);
+        Ok(())
+    }
+
+    /// Logs when the lease of running work expires or is renewed again, and enforces its `max_hold`.
+    /// Returns the time until that is reached, or `None` if there is no such work or bound.
+    pub(super) fn supervise_work(&mut self) -> Option<Duration> {
+        let state = self.running_work?;
+        // `None` if there is no claim, or it is lost.
+        let is_overdue = self
+            .holder_state
+            .lease(|lease, _| lease.loss().is_none().then(|| lease.is_overdue()))
+            .flatten();
+        match (state, is_overdue) {
+            (WorkState::Counted, Some(true)) => self.set_work_state(WorkState::Overdue),
+            (WorkState::Overdue, Some(false)) => self.set_work_state(WorkState::Counted),
+            _ => {}
+        }
+
+        self.holder_state.check_max_hold()
+    }
+
+    /// Prepares a new claim for running work, after the previous one ended with `outcome`.
+    pub(super) async fn requeue_work(
+        &mut self,
+        outcome: &TaskOutcome,
+        delay: Option<Duration>,
+    ) -> NextClaim {
+        let mut create_in_doubt = false;
+        if let TaskOutcome::NoClaim {
+            error: Some(error),
+            in_doubt,
+            ..
+        } = outcome
+        {
+            self.on_requeue_failed(error);
+            create_in_doubt = *in_doubt;
+        }
+
+        self.caller.requeue_work();
+        self.permit = super::enqueue(&self.engine, self.caller.plan());
+        let permit = self.permit.as_ref();
+        let ready = async {
+            if let Some(delay) = delay {
+                tokio::time::sleep(delay).await;
+            }
+            OptionFuture::from(permit.map(Permit::admitted)).await
+        };
+        // The wait also ends if the guard is dropped, or the work reaches its `max_hold`.
+        let left = self.holder_state.check_max_hold().unwrap_or(Duration::MAX);
+        self.caller
+            .wait_for(tokio::time::timeout(left, ready))
+            .await;
+        if self.demand() != Demand::RunningWork {
+            return NextClaim::Unwanted;
+        }
+
+        self.restart_lifecycle(create_in_doubt);
+        NextClaim::Ready
+    }
+
+    /// Handles the grant of the new claim.
+    pub(super) fn on_work_counted_again(&mut self, claim: &ClaimVersion) {
+        self.engine.idle_claims.remove(&claim.uid);
+        self.set_work_state(WorkState::Counted);
+    }
+
+    /// Handles an error of the new claim. The request is retried, unless another process has taken
+    /// over its ID, and with it the work.
+    pub(super) fn on_requeue_failed(&mut self, error: &AcquireError) {
+        if matches!(error, AcquireError::IdConflict { .. }) && self.caller.plan().id.is_some() {
+            self.on_lost(Loss::Adopted);
+        } else if let Some(state) = &mut self.running_work {
+            state.fail(error);
+        }
+    }
+
+    /// Updates the state of the running work, if there is any.
+    pub(super) fn set_work_state(&mut self, next: WorkState) {
+        if let Some(state) = &mut self.running_work {
+            state.enter(next, self.caller.plan());
+        }
+    }
+}
+
+impl WorkState {
     /// Moves to `next`, and logs the transition if there is one.
-    pub(super) fn enter(&mut self, next: Self, plan: &Plan) {
+    fn enter(&mut self, next: Self, plan: &Plan) {
         let message = match (std::mem::replace(self, next), next) {
             (Self::Counted, Self::Overdue) => {
                 "the lease has expired; the work continues, and renewals are retried"
@@ -38,7 +146,7 @@ impl Stage {
     }
 
     /// Records that queueing the request again failed.
-    pub(super) fn fail(&mut self, error: &AcquireError) {
+    fn fail(&mut self, error: &AcquireError) {
         if std::mem::replace(self, Self::Failing) != Self::Failing {
             warn!(
                 target: "sluice::client", outage = ?Self::Failing,
@@ -49,9 +157,12 @@ impl Stage {
 }
 
 /// Returns the error for a grant whose work must not continue without it.
-pub(super) fn reject_names(claim: &ClaimVersion, plan: &Plan) -> Option<AcquireError> {
-    let mut grants = claim.status.grants.iter();
-    let named = grants.find(|it| !it.slot_names.is_empty())?;
+fn reject_names(claim: &ClaimVersion, plan: &Plan) -> Option<AcquireError> {
+    let named = claim
+        .status
+        .grants
+        .iter()
+        .find(|grant| !grant.slot_names.is_empty())?;
     Some(AcquireError::Invalid(format!(
         "{}: limit {} has slot names, so the work cannot continue after a loss: another holder would receive the same \
          name; remove the on-loss option, or use a longer lease",

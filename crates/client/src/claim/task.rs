@@ -1,10 +1,14 @@
 //! The driver for one claim's state machine: executes its actions and feeds it events.
+//!
+//! An ordinary task drives one claim. It hands the slots over to the caller when the claim is granted,
+//! and finishes when the claim is released. A task needs a further claim in two cases: the first was
+//! withdrawn before the caller had it, or the work continues after a loss (`requeue.rs`).
 
 use std::sync::{Arc, Once};
 use std::time::Duration;
 
 use futures::FutureExt as _;
-use futures::future::{BoxFuture, OptionFuture};
+use futures::future::BoxFuture;
 use tokio::sync::watch;
 use tracing::{debug, warn};
 
@@ -13,7 +17,7 @@ use super::context::event_context;
 use super::events::{Action, LifecycleEvent, StoreCall, StoreResponse, TaskOutcome};
 use super::lifecycle::{ClaimLifecycle, is_take};
 use super::next_step::{ClaimEnd, Demand, NextStep, must_retain_name, next_step};
-use super::requeue::{self, Stage};
+use super::requeue::WorkState;
 use super::{orphans, recreate, store_calls, transit};
 use crate::data::{AcquireError, Loss, OnLoss, ReleaseError, SeededBug, Token, sleep};
 use crate::engine::{
@@ -31,18 +35,35 @@ type InFlightCall = BoxFuture<'static, Result<StoreResponse, StoreError>>;
 /// count.
 pub(super) struct Task {
     lifecycle: ClaimLifecycle,
-    caller: Caller,
-    holder_state: Arc<HolderState>,
-    engine: Arc<Engine>,
+    pub(super) caller: Caller,
+    pub(super) holder_state: Arc<HolderState>,
+    pub(super) engine: Arc<Engine>,
     updates: watch::Receiver<Option<ClaimUpdate>>,
     /// Locks the claim name in the pod until the claim is released or this task finishes.
     name_lock: Option<NameLock>,
+    /// Routes the watch's events for the claim name to this task, and excludes other tasks from it.
     registration: Option<Registration>,
     /// Held for as long as the claim is pending, unless it is exempt from admission control.
-    permit: Option<Permit>,
+    pub(super) permit: Option<Permit>,
     /// Set once the work has started, if it continues after a loss.
-    stage: Option<Stage>,
+    pub(super) running_work: Option<WorkState>,
     _task_guard: TaskCountGuard,
+}
+
+/// The task's state that ends with the current claim.
+#[derive(Default)]
+struct ClaimRun {
+    in_flight: Option<InFlightCall>,
+    /// Whether the client gave up the claim because it was preempted or had expired.
+    was_withdrawn: bool,
+}
+
+/// The result of preparing a further claim.
+pub(super) enum NextClaim {
+    /// The state machine can create it.
+    Ready,
+    /// The caller gave up, or the work ended, in the meantime.
+    Unwanted,
 }
 
 impl Task {
@@ -63,7 +84,7 @@ impl Task {
             name_lock,
             registration: Some(registration),
             permit: None,
-            stage: None,
+            running_work: None,
             _task_guard: task_guard,
         }
     }
@@ -79,6 +100,10 @@ impl Task {
             let end = self.drive().await;
             match next_step(&end, self.demand()) {
                 NextStep::Finish => return self.finish(end.outcome),
+                NextStep::Requeue => match self.requeue_caller().await {
+                    NextClaim::Ready => {}
+                    NextClaim::Unwanted => return self.holder_state.finish(Ok(())),
+                },
                 NextStep::FailWithdrawal => {
                     let request = &self.caller.plan().summary;
                     let message =
@@ -86,116 +111,19 @@ impl Task {
                     self.caller.fail(AcquireError::Unavailable(message));
                     return self.finish(end.outcome);
                 }
-                NextStep::Requeue => {
-                    if !self.requeue().await {
-                        return self.holder_state.finish(Ok(()));
-                    }
-                }
                 NextStep::ContinueUncounted { delay } => {
-                    if !self.requeue_work(&end.outcome, delay).await {
-                        return self.finish(end.outcome);
+                    match self.requeue_work(&end.outcome, delay).await {
+                        NextClaim::Ready => {}
+                        NextClaim::Unwanted => return self.finish(end.outcome),
                     }
                 }
             }
         }
-    }
-
-    fn demand(&self) -> Demand {
-        if self.caller.is_waiting() {
-            return Demand::WaitingCaller;
-        }
-
-        let is_running =
-            self.holder_state.intent() == Intent::Keep && self.holder_state.loss().is_none();
-        if self.stage.is_some() && is_running {
-            Demand::RunningWork
-        } else {
-            Demand::None
-        }
-    }
-
-    /// Waits for a new permit after the claim was withdrawn. Returns false if the caller gives up first.
-    async fn requeue(&mut self) -> bool {
-        self.restart(false);
-        let Some(permit) = &self.permit else {
-            return true;
-        };
-
-        permit.requeue();
-        self.caller.wait_for(permit.admitted()).await.is_some()
-    }
-
-    /// Prepares a new claim for work that continues. Returns false if the work ends first.
-    async fn requeue_work(&mut self, outcome: &TaskOutcome, delay: Option<Duration>) -> bool {
-        let mut in_doubt = false;
-        if let TaskOutcome::NoClaim {
-            error: Some(error),
-            in_doubt: is_open,
-            ..
-        } = outcome
-        {
-            self.fail(error.clone());
-            in_doubt = *is_open;
-        }
-
-        self.caller.requeue_work();
-        self.permit = super::enqueue(&self.engine, self.caller.plan());
-        let permit = self.permit.as_ref();
-        let ready = async {
-            if let Some(delay) = delay {
-                tokio::time::sleep(delay).await;
-            }
-            OptionFuture::from(permit.map(Permit::admitted)).await
-        };
-        let left = self.holder_state.check_max_hold().unwrap_or(Duration::MAX);
-        self.caller
-            .wait_for(tokio::time::timeout(left, ready))
-            .await;
-        if self.demand() != Demand::RunningWork {
-            return false;
-        }
-
-        self.restart(in_doubt);
-        true
-    }
-
-    fn restart(&mut self, create_in_doubt: bool) {
-        self.engine.record_done(&self.holder_state.uid());
-        self.holder_state.set_uid("");
-        let plan = Arc::clone(self.caller.plan());
-        self.lifecycle = self.lifecycle.restart(plan, create_in_doubt);
-    }
-
-    /// Reports an error to the waiting caller, or handles it for running work.
-    fn fail(&mut self, error: AcquireError) {
-        let has_id = self.caller.plan().id.is_some();
-        match (&mut self.stage, error) {
-            (None, error) => self.caller.fail(error),
-            (Some(_), AcquireError::IdConflict { .. }) if has_id => self.lost(Loss::Adopted),
-            (Some(stage), error) => stage.fail(&error),
-        }
-    }
-
-    /// Logs a transition of running work whose claim is granted, and enforces its `max_hold`.
-    /// Returns the time until that is reached.
-    fn check_continuation(&mut self) -> Option<Duration> {
-        let stage = self.stage.as_mut()?;
-        let lease = self
-            .holder_state
-            .lease(|it, _| it.loss().is_none().then(|| it.is_overdue()));
-        match (*stage, lease.flatten()) {
-            (Stage::Counted, Some(true)) => stage.enter(Stage::Overdue, self.caller.plan()),
-            (Stage::Overdue, Some(false)) => stage.enter(Stage::Counted, self.caller.plan()),
-            _ => {}
-        }
-
-        self.holder_state.check_max_hold()
     }
 
     /// Drives the state machine until its claim has ended.
     async fn drive(&mut self) -> ClaimEnd {
-        let mut was_withdrawn = false;
-        let mut in_flight: Option<InFlightCall> = None;
+        let mut run = ClaimRun::default();
         let mut event = LifecycleEvent::Timer;
         loop {
             let cx = event_context(&self.engine);
@@ -206,115 +134,131 @@ impl Task {
             self.caller
                 .record_reason(&self.lifecycle.claim().status.reason);
             for action in actions {
-                match action {
-                    Action::Send(StoreCall::Release(at, last)) if self.must_retain_name() => {
-                        orphans::release_after_late_creates(&self.engine, at, last);
-                        return ClaimEnd {
-                            outcome: TaskOutcome::Released(Ok(())),
-                            was_withdrawn,
-                        };
-                    }
-                    Action::Send(request) => in_flight = Some(self.send(request)),
-                    Action::Finish(outcome) => {
-                        return ClaimEnd {
-                            outcome,
-                            was_withdrawn,
-                        };
-                    }
-                    Action::Requeue => {
-                        was_withdrawn = true;
-                        self.perform(Action::Requeue);
-                    }
-                    action => self.perform(action),
+                if let Some(outcome) = self.perform(action, &mut run) {
+                    return ClaimEnd {
+                        outcome,
+                        was_withdrawn: run.was_withdrawn,
+                    };
                 }
             }
 
-            let max_hold = self.check_continuation();
-            let next_wakeup = next_wakeup.into_iter().chain(max_hold).min();
-            let wants_updates = self.lifecycle.wants_updates();
-            let preemptible = if self.lifecycle.is_pending() {
-                self.permit.as_ref()
-            } else {
-                None
-            };
-            event = tokio::select! {
-                biased;
-                why = self.caller.wait_for_give_up() => match why {
-                    GiveUpReason::GuardDropped(intent) => LifecycleEvent::GuardDropped(intent),
-                    _ => LifecycleEvent::GaveUp,
-                },
-                response = next_response(&mut in_flight) => {
-                    self.caller.on_response(&response);
-                    LifecycleEvent::Response(response)
-                }
-                updates = next_update(&mut self.updates), if wants_updates => match updates {
-                    ClaimUpdate::Version(version) => LifecycleEvent::Watched(version),
-                    ClaimUpdate::NeedsRead => LifecycleEvent::MaybeStale,
-                },
-                () = preempted(preemptible) => {
-                    was_withdrawn = true;
-                    LifecycleEvent::GaveUp
-                }
-                () = sleep(next_wakeup) => LifecycleEvent::Timer,
-            };
+            let max_hold_left = self.supervise_work();
+            let next_wakeup = next_wakeup.into_iter().chain(max_hold_left).min();
+            event = self.next_event(&mut run, next_wakeup).await;
         }
     }
 
-    fn must_retain_name(&self) -> bool {
-        let claim = self.lifecycle.claim();
-        must_retain_name(claim, self.engine.is_in_doubt(&claim.name))
+    /// Waits for the next event. If several are ready, the first branch wins.
+    async fn next_event(
+        &mut self,
+        run: &mut ClaimRun,
+        next_wakeup: Option<Duration>,
+    ) -> LifecycleEvent {
+        let wants_updates = self.lifecycle.wants_updates();
+        let preemptible = if self.lifecycle.is_pending() {
+            self.permit.as_ref()
+        } else {
+            None
+        };
+        tokio::select! {
+            biased;
+            why = self.caller.wait_for_give_up() => match why {
+                GiveUpReason::GuardDropped(intent) => LifecycleEvent::GuardDropped(intent),
+                _ => LifecycleEvent::GaveUp,
+            },
+            response = next_response(&mut run.in_flight) => {
+                self.caller.on_response(&response);
+                LifecycleEvent::Response(response)
+            }
+            update = next_update(&mut self.updates), if wants_updates => match update {
+                ClaimUpdate::Version(version) => LifecycleEvent::Watched(version),
+                ClaimUpdate::NeedsRead => LifecycleEvent::MaybeStale,
+            },
+            // Another request of this client needs the permit. This one withdraws its claim, and
+            // queues again.
+            () = preempted(preemptible) => {
+                run.was_withdrawn = true;
+                LifecycleEvent::GaveUp
+            }
+            () = sleep(next_wakeup) => LifecycleEvent::Timer,
+        }
     }
 
-    fn perform(&mut self, action: Action) {
+    /// Executes an action. Returns the outcome if it ends the claim.
+    fn perform(&mut self, action: Action, run: &mut ClaimRun) -> Option<TaskOutcome> {
         match action {
-            Action::Claimed(claim) => {
-                self.holder_state.set_uid(&claim.uid);
-                // A claim that can be taken over keeps its queue position for the next process.
-                let plan = self.caller.plan();
-                if plan.id.is_none() && !plan.spec.takeover {
-                    self.engine.idle_claims.add(&claim.uid, &claim.name);
-                }
+            // The create of a take got no timely response, so a copy of it may still arrive. The
+            // release waits in the background until that copy would have found the name in use.
+            Action::Send(StoreCall::Release(at, last)) if self.must_retain_name() => {
+                orphans::release_after_late_creates(&self.engine, at, last);
+                return Some(TaskOutcome::Released(Ok(())));
+            }
+            Action::Send(request) => run.in_flight = Some(self.send(request)),
+            Action::Claimed(claim) => self.on_claimed(&claim),
+            Action::Blocked => {
+                self.set_blocked(true);
+                self.caller.mark_blocked();
             }
             Action::HandOver(claim) => self.hand_over(&claim),
-            Action::Fail(error) => {
-                self.permit = None;
-                self.fail(error);
-            }
-            Action::Requeue => {
-                self.holder_state.with_lease(|lease| *lease = None);
-                if let Some(stage) = &mut self.stage {
-                    stage.enter(Stage::Queued, self.caller.plan());
-                }
-            }
+            Action::Finish(outcome) => return Some(outcome),
+
             Action::TimedOut => {
                 if let Some(permit) = self.permit.take() {
                     permit.report_full();
                 }
                 self.caller.fail_with_confirmed_timeout();
             }
-            Action::Blocked => {
-                self.set_blocked(true);
-                self.caller.mark_blocked();
+            Action::Fail(error) => {
+                self.permit = None;
+                self.fail(error);
             }
-            Action::ServerFailing => self.caller.mark_server_failing(),
-            Action::Recreate => recreate::spawn(&self.engine, self.caller.plan()),
-            Action::LimitsMissing if self.stage.is_some() => self.perform(Action::Recreate),
-            Action::LimitsMissing => {
-                let wanted = self.caller.plan().wanted();
-                for wanted in wanted.iter().filter(|wanted| !wanted.lock) {
-                    self.engine.record_limit(&wanted.key, false);
-                }
+            Action::Lost(loss) => self.on_lost(loss),
+            Action::Requeue => {
+                run.was_withdrawn = true;
+                self.holder_state.with_lease(|lease| *lease = None);
+                self.set_work_state(WorkState::Queued);
             }
             Action::Recalled => self.caller.notify_recalled(),
+            Action::ServerFailing => self.caller.mark_server_failing(),
+            Action::Recreate => recreate::spawn(&self.engine, self.caller.plan()),
+            Action::LimitsMissing => self.on_limits_missing(),
             Action::ReleaseLater(at, last) => {
                 self.engine.spawn(orphans::release(&self.engine, at, last));
             }
-            Action::Lost(loss) => self.lost(loss),
-            // Handled by the loop in `drive`.
-            Action::Send(_) | Action::Finish(_) => {}
+        }
+        None
+    }
+
+    /// Returns the future that sends a request.
+    fn send(&mut self, request: StoreCall) -> InFlightCall {
+        if request == StoreCall::LockName {
+            return std::future::ready(self.lock_name()).boxed();
+        }
+
+        let deletes_own = request == StoreCall::Delete(self.holder_state.uid());
+        if deletes_own && self.engine.has_bug(SeededBug::EndedClaimRetained) {
+            return std::future::ready(Ok(StoreResponse::Done)).boxed();
+        }
+
+        let engine = Arc::clone(&self.engine);
+        let plan = Arc::clone(self.caller.plan());
+        let name = self.holder_state.name().to_owned();
+        async move { store_calls::send(&engine, &name, &plan, request).await }.boxed()
+    }
+
+    /// Records the claim that this task now owns.
+    fn on_claimed(&self, claim: &ClaimVersion) {
+        self.holder_state.set_uid(&claim.uid);
+
+        // If this process dies, another client on the host releases its idle claims. A claim that can
+        // be taken over is exempt, so that it retains its queue position for the next process.
+        let plan = self.caller.plan();
+        if plan.id.is_none() && !plan.spec.takeover {
+            self.engine.idle_claims.add(&claim.uid, &claim.name);
         }
     }
 
+    /// Publishes whether the claim is blocked, which explains the waits of this client's other requests.
     fn set_blocked(&self, is_blocked: bool) {
         if let Some(registration) = &self.registration {
             registration.set_blocked(is_blocked);
@@ -326,61 +270,290 @@ impl Task {
         self.permit = None;
         self.set_blocked(false);
         warn_if_lease_is_lowered(claim);
+        self.record_grant(claim);
 
-        let uses = claim.status.uses.and_then(|uses| u32::try_from(uses).ok());
-        let tokens = tokens(claim);
-        debug!(target: "sluice::client", claim = claim.name, ?tokens, "granted");
-        let namespace = self.engine.store().namespace();
-        let takes = is_take(claim);
-        let grant = Grant {
-            missing: self.caller.plan().missing(&tokens, namespace),
-            tokens,
-            slot_names: claim.status.grants.iter().collect(),
-            recorded_tokens: claim.status.grants.iter().map(|it| it.token).collect(),
-            uses: uses.unwrap_or(1),
-            copies: claim.spec.copies_in(&claim.status),
-            refill: claim.status.comes_back,
-            granted_at: None,
-            transit: self.transit_time(claim),
-        };
-        self.holder_state.grant(|it| *it = grant);
-
-        let plan = Arc::clone(self.caller.plan());
-        if let Some(stage) = &mut self.stage {
-            self.engine.idle_claims.remove(&claim.uid);
-            return stage.enter(Stage::Counted, &plan);
+        // This claim replaces one that expired under running work, whose caller already has a guard.
+        if self.running_work.is_some() {
+            return self.on_work_counted_again(claim);
+        }
+        let is_take = is_take(claim);
+        if self.caller.plan().on_loss == OnLoss::Continue
+            && !is_take
+            && let Err(error) = self.start_work(claim)
+        {
+            self.caller.fail(error);
+            return self.holder_state.set_intent(Intent::Release);
         }
 
-        if plan.on_loss == OnLoss::Continue && !takes {
-            if let Some(error) = requeue::reject_names(claim, &plan) {
-                self.caller.fail(error);
-                return self.holder_state.set_intent(Intent::Release);
-            }
-            let max_hold = plan.spec.max_hold_seconds.map(i32::unsigned_abs);
-            self.holder_state
-                .continue_on_loss(max_hold.map(|it| Duration::from_secs(it.into())));
-            self.stage = Some(Stage::Counted);
-        }
-
-        // A pooled claim emits an event for each use instead.
+        // The pool does this for each use of a pooled claim.
         if !self.holder_state.is_pooled() {
-            // The claim is in use from now on.
             self.engine.idle_claims.remove(&claim.uid);
             let waited = self.caller.waited();
             let event = self.emit(EventKind::Acquired { waited });
             // Slots taken from a rate limit have no `Released` event.
-            self.holder_state
-                .set_acquired_event(if takes { 0 } else { event });
+            if !is_take {
+                self.holder_state.set_acquired_event(event);
+            }
         }
 
-        if !self.caller.succeed() || takes {
+        let is_delivered = self.caller.succeed();
+        if !is_delivered || is_take {
             // The caller is gone, or has nothing to hold.
             self.holder_state.set_intent(Intent::Release);
         }
     }
 
-    /// Returns how long a network stall delayed the grant of a take.
-    fn transit_time(&self, claim: &ClaimVersion) -> Duration {
+    /// Makes the details of the grant available to the guard.
+    fn record_grant(&self, claim: &ClaimVersion) {
+        let uses = claim.status.uses.and_then(|uses| u32::try_from(uses).ok());
+        let tokens = tokens(claim);
+        debug!(target: "sluice::client", claim = claim.name, ?tokens, "granted");
+
+        let grant = Grant {
+            missing: self
+                .caller
+                .plan()
+                .missing(&tokens, self.engine.store().namespace()),
+            tokens,
+            slot_names: claim.status.grants.iter().collect(),
+            recorded_tokens: claim
+                .status
+                .grants
+                .iter()
+                .map(|grant| grant.token)
+                .collect(),
+            uses: uses.unwrap_or(1),
+            copies: claim.spec.copies_in(&claim.status),
+            refill: claim.status.comes_back,
+            granted_at: None,
+            transit: self.measure_transit(claim),
+        };
+        self.holder_state.grant(|current| *current = grant);
+    }
+
+    /// Returns who still needs the slots after a claim has ended.
+    pub(super) fn demand(&self) -> Demand {
+        if self.caller.is_waiting() {
+            return Demand::WaitingCaller;
+        }
+
+        let is_guard_valid =
+            self.holder_state.intent() == Intent::Keep && self.holder_state.loss().is_none();
+        if self.running_work.is_some() && is_guard_valid {
+            Demand::RunningWork
+        } else {
+            Demand::None
+        }
+    }
+
+    /// Finishes the task. No further requests are sent.
+    fn finish(mut self, outcome: TaskOutcome) {
+        let result = match outcome {
+            TaskOutcome::Released(released) => self.on_released(released),
+            TaskOutcome::Finished => {
+                self.engine.record_done(&self.holder_state.uid());
+                Ok(())
+            }
+            TaskOutcome::NoClaim {
+                error,
+                in_doubt,
+                takeover_uid,
+            } => {
+                // Free the name for a later acquisition.
+                self.registration = None;
+                self.name_lock = None;
+                // The takeover may have been applied while the previous holder is still working.
+                if let Some(uid) = takeover_uid {
+                    self.engine.mark_untouchable(&uid);
+                }
+                // The create may still be applied. Until a later acquisition starts, `orphans` searches
+                // for that claim.
+                if in_doubt {
+                    orphans::reap(&self.engine, self.holder_state.name());
+                }
+                if let Some(error) = error {
+                    self.caller.fail(error);
+                }
+                Ok(())
+            }
+            TaskOutcome::Detached => {
+                self.leave_to_expire();
+                Ok(())
+            }
+            TaskOutcome::Yielded => Err(self.on_yielded()),
+        };
+        self.holder_state.finish(result);
+
+        self.registration = None;
+        self.reap_late_create();
+    }
+
+    /// Reports the end of a release, and returns the result for the guard.
+    fn on_released(&mut self, released: Result<(), String>) -> Result<(), ReleaseError> {
+        if let Some(follows) = self.holder_state.acquired_event() {
+            let held = self.holder_state.held_for();
+            self.emit(EventKind::Released { held, follows });
+        }
+        self.engine.record_done(&self.holder_state.uid());
+        // The next identical request may need this name.
+        self.name_lock = None;
+
+        released.map_err(|detail| {
+            let claim = self.holder_state.name().to_owned();
+            warn!(target: "sluice::client", claim, detail, "release was not acknowledged");
+            ReleaseError::Unavailable { claim, detail }
+        })
+    }
+
+    /// Emits an event and returns its ID.
+    fn emit(&self, kind: EventKind) -> u64 {
+        let name = self.holder_state.name();
+        let uid = self.holder_state.uid();
+        let description = &self.caller.plan().summary;
+        self.engine
+            .events()
+            .publish(name, Some(&uid), description, kind)
+    }
+}
+
+/// The rare cases: failures, losses, withdrawn claims, takeovers and late creates.
+impl Task {
+    /// Reports an error to the waiting caller, or handles it for running work.
+    fn fail(&mut self, error: AcquireError) {
+        match self.running_work {
+            None => self.caller.fail(error),
+            Some(_) => self.on_requeue_failed(&error),
+        }
+    }
+
+    /// Handles a claim that was denied because a limit or lock is missing.
+    fn on_limits_missing(&self) {
+        let plan = self.caller.plan();
+        // No caller will repeat the request of running work, so the task creates the objects.
+        if self.running_work.is_some() {
+            return recreate::spawn(&self.engine, plan);
+        }
+
+        // The next request with a template then creates its limits again.
+        for wanted in plan.wanted().iter().filter(|wanted| !wanted.lock) {
+            self.engine.record_limit(&wanted.key, false);
+        }
+    }
+
+    /// Reports a loss to the guard, or to the caller if it is still waiting for the slots.
+    pub(super) fn on_lost(&mut self, loss: Loss) {
+        self.holder_state.lose(loss.clone());
+        if let Some(error) = self.holder_state.renewal_error() {
+            warn!(target: "sluice::client", claim = self.holder_state.name(), error, "failed to renew the lease; the slots are lost");
+        }
+
+        if let Some(follows) = self.holder_state.acquired_event() {
+            self.emit_lost(loss.clone(), follows);
+        } else {
+            let why = format!(
+                "{}: the claim was lost before the slots were acquired: {}",
+                self.caller.plan().summary,
+                self.holder_state.describe_loss(&loss)
+            );
+            self.caller.fail(AcquireError::Unavailable(why));
+        }
+
+        let claim = self.holder_state.name().to_owned();
+        self.holder_state
+            .finish(Err(ReleaseError::Lost { claim, loss }));
+    }
+
+    /// Emits the `Lost` event that follows the `Acquired` event with this ID.
+    fn emit_lost(&self, loss: Loss, follows: u64) {
+        self.emit(EventKind::Lost {
+            loss,
+            held: self.holder_state.held_for(),
+            follows,
+        });
+    }
+
+    /// Waits for a new permit after the claim of a waiting caller was withdrawn.
+    async fn requeue_caller(&mut self) -> NextClaim {
+        self.restart_lifecycle(false);
+        let Some(permit) = &self.permit else {
+            return NextClaim::Ready;
+        };
+
+        permit.requeue();
+        match self.caller.wait_for(permit.admitted()).await {
+            Some(_) => NextClaim::Ready,
+            None => NextClaim::Unwanted,
+        }
+    }
+
+    /// Replaces the state machine with one for a new claim. `create_in_doubt` is whether a create of
+    /// the old one may still be applied.
+    pub(super) fn restart_lifecycle(&mut self, create_in_doubt: bool) {
+        self.engine.record_done(&self.holder_state.uid());
+        self.holder_state.set_uid("");
+        let plan = Arc::clone(self.caller.plan());
+        self.lifecycle = self.lifecycle.restart(plan, create_in_doubt);
+    }
+
+    /// Locks the name of a pod-bound claim that is being resumed.
+    fn lock_name(&mut self) -> Result<StoreResponse, StoreError> {
+        self.name_lock = self.engine.claim_names.take(self.holder_state.name());
+        match self.name_lock {
+            Some(_) => Ok(StoreResponse::Done),
+            None => Err(StoreError::Unknown(
+                "the claim name is locked by another process in this pod".to_owned(),
+            )),
+        }
+    }
+
+    /// Gives up a claim without releasing it, and records any wait for its previous holder.
+    fn leave_to_expire(&self) {
+        let claim = self.holder_state.name();
+        let uid = self.holder_state.uid();
+        debug!(target: "sluice::client", claim, "leaving the claim to expire");
+        self.engine.idle_claims.remove(&uid);
+        self.engine.mark_untouchable(&uid);
+
+        let wait = self
+            .holder_state
+            .lease(|lease, now| lease.predecessor_wait(now));
+        if let Some((seq, since)) = wait.flatten() {
+            let takeover = UnfinishedTakeover { uid, seq, since };
+            self.engine.record_unfinished_takeover(claim, takeover);
+        }
+    }
+
+    /// Reports that a later acquisition by this client took over the claim, and returns the error for
+    /// the guard.
+    fn on_yielded(&self) -> ReleaseError {
+        self.engine.idle_claims.remove(&self.holder_state.uid());
+        if let Some(follows) = self.holder_state.acquired_event() {
+            self.emit_lost(Loss::Adopted, follows);
+        }
+        ReleaseError::Lost {
+            claim: self.holder_state.name().to_owned(),
+            loss: Loss::Adopted,
+        }
+    }
+
+    fn must_retain_name(&self) -> bool {
+        let claim = self.lifecycle.claim();
+        must_retain_name(claim, self.engine.is_in_doubt(&claim.name))
+    }
+
+    /// Releases the claim that a late copy of a create has made after ours was gone. The watch
+    /// delivered it to this task, so nobody else knows of it.
+    fn reap_late_create(&self) {
+        if let Some(ClaimUpdate::Version(version)) = &*self.updates.borrow()
+            && version.uid != self.holder_state.uid()
+        {
+            orphans::reap_if_stray(&self.engine, version);
+        }
+    }
+
+    /// Records a take whose grant a network stall delayed. Returns that delay if the grant arrived in
+    /// a burst, and otherwise zero.
+    fn measure_transit(&self, claim: &ClaimVersion) -> Duration {
         if !is_take(claim) || self.engine.has_bug(SeededBug::TransitTimeIgnored) {
             return Duration::ZERO;
         }
@@ -395,159 +568,11 @@ impl Task {
         }
 
         let since_previous = self.engine.record_delayed_take();
-        if since_previous.is_some_and(|it| it < transit::BURST_WITHIN) {
+        if since_previous.is_some_and(|interval| interval < transit::BURST_WITHIN) {
             delay
         } else {
             Duration::ZERO
         }
-    }
-
-    fn lost(&mut self, loss: Loss) {
-        self.holder_state.lose(loss.clone());
-        if let Some(error) = self.holder_state.renewal_error() {
-            warn!(target: "sluice::client", claim = self.holder_state.name(), error, "failed to renew the lease; the slots are lost");
-        }
-
-        let follows = self.holder_state.acquired_event();
-        if follows == 0 {
-            let why = format!(
-                "{}: the claim was lost before the slots were acquired: {}",
-                self.caller.plan().summary,
-                self.holder_state.describe_loss(&loss)
-            );
-            self.caller.fail(AcquireError::Unavailable(why));
-        } else {
-            self.emit_lost(loss.clone(), follows);
-        }
-
-        let claim = self.holder_state.name().to_owned();
-        self.holder_state
-            .finish(Err(ReleaseError::Lost { claim, loss }));
-    }
-
-    /// Finishes the task. No further requests are sent.
-    fn finish(mut self, outcome: TaskOutcome) {
-        let claim = self.holder_state.name().to_owned();
-        let uid = self.holder_state.uid();
-        let held = self.holder_state.held_for();
-        let follows = self.holder_state.acquired_event();
-
-        let result = match outcome {
-            TaskOutcome::NoClaim {
-                error,
-                in_doubt: open,
-                takeover_uid: swapped,
-            } => {
-                // Free the name for a later acquisition. Until one starts, `orphans` searches for
-                // the claim.
-                self.registration = None;
-                self.name_lock = None;
-                if let Some(uid) = swapped {
-                    self.engine.mark_untouchable(&uid);
-                }
-                if open {
-                    orphans::reap(&self.engine, &claim);
-                }
-                if let Some(error) = error {
-                    self.caller.fail(error);
-                }
-                Ok(())
-            }
-            TaskOutcome::Finished => {
-                self.engine.record_done(&uid);
-                Ok(())
-            }
-            TaskOutcome::Detached => {
-                self.leave_to_expire(&claim, uid);
-                Ok(())
-            }
-            TaskOutcome::Yielded => {
-                self.engine.idle_claims.remove(&uid);
-                let loss = Loss::Adopted;
-                if follows != 0 {
-                    self.emit_lost(loss.clone(), follows);
-                }
-                Err(ReleaseError::Lost { claim, loss })
-            }
-            TaskOutcome::Released(released) => {
-                if follows != 0 {
-                    self.emit(EventKind::Released { held, follows });
-                }
-                self.engine.record_done(&uid);
-                // The next identical request may need this name.
-                self.name_lock = None;
-                released.map_err(|detail| {
-                    warn!(target: "sluice::client", claim, detail, "release was not acknowledged");
-                    ReleaseError::Unavailable { claim, detail }
-                })
-            }
-        };
-        self.holder_state.finish(result);
-
-        // The watch delivered to this task any claim that a late create has made in the meantime.
-        self.registration = None;
-        if let Some(ClaimUpdate::Version(version)) = &*self.updates.borrow()
-            && version.uid != self.holder_state.uid()
-        {
-            orphans::reap_if_stray(&self.engine, version);
-        }
-    }
-
-    /// Gives up a claim without releasing it, and records any wait for its previous holder.
-    fn leave_to_expire(&self, claim: &str, uid: String) {
-        debug!(target: "sluice::client", claim, "leaving the claim to expire");
-        self.engine.idle_claims.remove(&uid);
-        self.engine.mark_untouchable(&uid);
-
-        let wait = self
-            .holder_state
-            .lease(|lease, now| lease.predecessor_wait(now));
-        if let Some((seq, since)) = wait.flatten() {
-            let takeover = UnfinishedTakeover { uid, seq, since };
-            self.engine.record_unfinished_takeover(claim, takeover);
-        }
-    }
-
-    fn emit_lost(&self, loss: Loss, follows: u64) {
-        self.emit(EventKind::Lost {
-            loss,
-            held: self.holder_state.held_for(),
-            follows,
-        });
-    }
-
-    /// Emits an event and returns its ID.
-    fn emit(&self, kind: EventKind) -> u64 {
-        let name = self.holder_state.name();
-        let uid = self.holder_state.uid();
-        let description = &self.caller.plan().summary;
-        self.engine
-            .events()
-            .publish(name, Some(&uid), description, kind)
-    }
-
-    /// Sends a request.
-    fn send(&mut self, request: StoreCall) -> InFlightCall {
-        if request == StoreCall::LockName {
-            self.name_lock = self.engine.claim_names.take(self.holder_state.name());
-            let taken = match self.name_lock {
-                Some(_) => Ok(StoreResponse::Done),
-                None => Err(StoreError::Unknown(
-                    "the claim name is locked by another process in this pod".to_owned(),
-                )),
-            };
-            return std::future::ready(taken).boxed();
-        }
-
-        let deletes_own = request == StoreCall::Delete(self.holder_state.uid());
-        if deletes_own && self.engine.has_bug(SeededBug::EndedClaimRetained) {
-            return std::future::ready(Ok(StoreResponse::Done)).boxed();
-        }
-
-        let engine = Arc::clone(&self.engine);
-        let plan = Arc::clone(self.caller.plan());
-        let name = self.holder_state.name().to_owned();
-        async move { store_calls::send(&engine, &name, &plan, request).await }.boxed()
     }
 }
 

@@ -177,8 +177,10 @@ impl HolderState {
         }
         (on_release.0)(intent);
 
-        let follows = self.acquired_event();
-        if intent == Intent::Release && follows != 0 && !is_lost {
+        if intent == Intent::Release
+            && !is_lost
+            && let Some(follows) = self.acquired_event()
+        {
             let kind = || {
                 let held = self.now().at_most_since(inline.since);
                 EventKind::Released { held, follows }
@@ -217,7 +219,7 @@ impl Holder for HolderState {
         let kind = EventKind::Lost {
             loss,
             held: self.now().at_most_since(inline.since),
-            follows: self.acquired_event(),
+            follows: self.acquired_event().unwrap_or_default(),
         };
         let uid = inline.uid();
         inline

@@ -112,7 +112,7 @@ struct MutableState {
     grant: Grant,
     /// Whether the guard is gone, after which it holds nothing.
     stopped: bool,
-    acquired_event: u64,
+    acquired_event: Option<u64>,
     /// Set if the acquisition has no background task.
     inline: Option<Arc<InlineGuard>>,
     /// The release callback of an inline guard, until it is called.
@@ -384,14 +384,14 @@ impl HolderState {
         }
     }
 
-    /// Returns the ID of the `Acquired` event, or 0 if none was emitted.
-    pub(crate) fn acquired_event(&self) -> u64 {
+    /// Returns the ID of the `Acquired` event, if a `Released` or `Lost` event will follow it.
+    pub(crate) fn acquired_event(&self) -> Option<u64> {
         self.state().acquired_event
     }
 
     /// Records the ID of the `Acquired` event.
     pub(crate) fn set_acquired_event(&self, id: u64) {
-        self.state().acquired_event = id;
+        self.state().acquired_event = Some(id);
     }
 
     /// Returns how long the slots have been held.
