@@ -270,6 +270,20 @@ pub(crate) async fn released_lock_goes_to_the_waiting_request(backend: &impl Bac
     assert!(locks.acquire("report", "a", None, None).await.unwrap());
     let waiting = locks.clone();
     let waiting = tokio::spawn(async move { waiting.acquire("report", "b", None, None).await });
+    let queued = async {
+        loop {
+            let status = locks.client().look_locks("report").await.remove(0);
+            if status.found.is_some_and(|found| found.waiting == 1) {
+                break;
+            }
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    };
+    tokio::time::timeout(TIMEOUT, queued)
+        .await
+        .expect("the second request did not queue");
+    assert!(!waiting.is_finished());
+
     locks.release("report", "a").await.unwrap();
     assert_eq!(waiting.await.unwrap(), Ok(true));
     // Other requests wait for the same lock.

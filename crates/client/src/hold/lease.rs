@@ -367,7 +367,7 @@ impl ClaimLease {
     /// For a pod-bound claim, a read that returns `Granted` counts as a renewal, because the claim
     /// was granted at or after the time the read was sent. If the controller later revokes the
     /// claim while its holder may be alive, it waits at least 1.05 leases before freeing the slots.
-    /// (An operator who releases slots manually can free them sooner.)
+    /// (An administrator who releases slots manually can free them sooner.)
     pub(crate) fn on_read(
         &mut self,
         number: i64,
