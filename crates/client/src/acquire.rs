@@ -1,8 +1,8 @@
 //! The caller's side of an acquisition, which only waits for the I/O thread to report the result.
 //!
-//! An ordinary [`Request::acquire`] passes straight through these wrappers to `submit`, which
-//! validates the request. `route` then starts it on an in-process store, an allotment, a pooled claim
-//! or a dedicated claim (`claim/begin.rs`). From the outermost to the innermost:
+//! `submit` validates a request, and `route` starts it on an in-process store, an allotment, a pooled
+//! claim or a dedicated claim (`claim/begin.rs`). On its way there, an ordinary [`Request::acquire`]
+//! passes straight through these wrappers, from the outermost to the innermost:
 //!
 //! | wrapper | acts only if |
 //! |---|---|

@@ -43,7 +43,7 @@ pub(super) struct Task {
     name_lock: Option<NameLock>,
     /// Routes the watch's events for the claim name to this task, and excludes other tasks from it.
     registration: Option<Registration>,
-    /// Held for as long as the claim is pending, unless it is exempt from admission control.
+    /// Bounds the client's pending claims. Held until the grant, unless the request is exempt.
     pub(super) permit: Option<Permit>,
     /// Set once the work has started, if it continues after a loss.
     pub(super) running_work: Option<WorkState>,
@@ -187,8 +187,8 @@ impl Task {
     /// Executes an action. Returns the outcome if it ends the claim.
     fn perform(&mut self, action: Action, run: &mut ClaimRun) -> Option<TaskOutcome> {
         match action {
-            // The create of a take got no timely response, so a copy of it may still arrive. The
-            // release waits in the background until that copy would have found the name in use.
+            // The create of a take from a rate limit got no timely response, so a copy of it may still
+            // arrive and be charged. The release is delayed, so that the copy finds the name in use.
             Action::Send(StoreCall::Release(at, last)) if self.must_retain_name() => {
                 orphans::release_after_late_creates(&self.engine, at, last);
                 return Some(TaskOutcome::Released(Ok(())));

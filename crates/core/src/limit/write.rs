@@ -6,9 +6,9 @@
 //! status they are added to: one that no longer fits is dropped and planned again.
 //!
 //! An ordinary write removes the leases of terminated holders, and adds those of the requests that
-//! take their slots. The second `impl` block has the rare contents: holders that were found running
-//! without a lease, and the flags of a recount. Tested by the golden scenarios and in
-//! `write_outcome.rs`.
+//! take their slots. Each new lease gets a fencing token, which is higher than all earlier ones. The
+//! second `impl` block has the rare contents: holders that were found running without a lease, and
+//! the flags of a recount. Tested by the golden scenarios and in `write_outcome.rs`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
@@ -262,7 +262,8 @@ impl Limit {
         let amount = new.lease.amount;
         budget.used = budget.used.saturating_add(amount.units());
         let (token, uses) = budget.tokens.allocate(self.needs_token_range(new));
-        // An allotment gets a part of the refill rate, with which its client refills it locally.
+        // An allotment is a client's share of a rate limit. It gets a part of the refill rate, with
+        // which the client refills it locally.
         let comes_back = match new.reuse {
             Some(ReusePurpose::Rate) => self.available_allotment_rate(amount.units(), next),
             Some(ReusePurpose::Hold | ReusePurpose::Takeover) | None => None,

@@ -10,6 +10,9 @@
 //! 4. Once the whole plan is durable, one patch *opens the gate*: it ungates the pod, resumes the
 //!    Job or grants the claim. That patch tests every input that the plan was based on.
 //!
+//! The leases and the patch carry the request's *attempt*, a generation number. A grant that cannot
+//! complete is rolled back by raising it, which voids both (`abort.rs`).
+//!
 //! A limit that is missing or `Disabled` gets no lease, so no conditional write protects the grant
 //! against a stale cache. A live read that started after the plan was made must confirm that state.
 
@@ -47,8 +50,8 @@ enum TerminationProof {
 }
 
 impl Request {
-    /// Starts a grant by queueing a lease on every limit of the shape. The caller has checked the
-    /// capacity.
+    /// Starts a grant by queueing a lease on every limit that the request needs, as listed in its
+    /// [`Shape`]. The caller has checked the capacity.
     pub(crate) fn start_grant(&mut self, id: ShapeId, context: &Context, actions: &mut Actions) {
         let Some(shape) = context.queues.shape(id) else {
             return;
