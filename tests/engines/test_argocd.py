@@ -169,7 +169,7 @@ def test_self_heal_does_not_start_a_timed_out_job(argo, namespace):
     assert not namespace.pods()
 
 
-def test_uninstall_leaves_nothing_waiting(argo, namespace):
+def test_uninstall_leaves_nothing_waiting(argo, namespace, tmp_path):
     files = {"gpu.yaml": FAMILY, "render.yaml": DEPLOYMENT, "job.json": whole_job("load")}
     argo.create(namespace.name, namespace.name, files)
     argo.wait_for_sync(namespace.name)
@@ -178,7 +178,7 @@ def test_uninstall_leaves_nothing_waiting(argo, namespace):
     script = snippet("Without the cleanup Job", "sh", {"application sluice": f"application {RELEASE}"})
     programs = [str(Path(program).parent) for program in (os.environ["SLUICE"], argo.cluster.binary)]
     environment = {"PATH": ":".join([*programs, os.defpath]), "KUBECONFIG": str(argo.cluster.kubeconfig)}
-    subprocess.run(["sh", "-ec", script], env=environment, check=True, timeout=DEADLINE_SECONDS)
+    subprocess.run(["sh", "-ec", script], cwd=tmp_path, env=environment, check=True, timeout=DEADLINE_SECONDS)
 
     namespace.kubectl("run", "later", "--image=later", "--annotations=sluice.dev/locks=schema")
     wait_for_pods(namespace, admitted=6, gated=0)
