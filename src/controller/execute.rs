@@ -365,11 +365,11 @@ impl EffectRunner {
             Ok(None) => ChildOutcome::Deleted,
             Ok(Some(_)) => ChildOutcome::Doubtful("the response was not a limit".to_owned()),
             Err(Failure::Unknown(message) | Failure::Busy(message)) => {
-                debug!(%limit, error = %message, "derived limit write got no response");
+                debug!(%limit, error = %message, "worker limit write got no response");
                 ChildOutcome::Unknown
             }
             Err(failure) => {
-                debug!(%limit, %failure, "failed to write derived limit");
+                debug!(%limit, %failure, "failed to write worker limit");
                 ChildOutcome::Doubtful(failure.to_string())
             }
         };

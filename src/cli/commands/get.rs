@@ -55,7 +55,7 @@ pub(in crate::cli) struct Details {
     /// A warning that the status has a newer schema version than this binary supports.
     #[serde(skip)]
     later: Option<String>,
-    /// UIDs of holders that an operator released. They are not counted again.
+    /// UIDs of holders that an administrator released. They are not counted again.
     released: Vec<String>,
     /// Status conditions.
     conditions: Vec<ConditionRow>,

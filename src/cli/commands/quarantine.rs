@@ -1,6 +1,6 @@
 //! `sluice quarantine`: quarantines limits and locks, or lifts the quarantine.
 //!
-//! Intended for the hours after an etcd restore that no controller observed, and for operators who
+//! Intended for the hours after an etcd restore that no controller observed, and for administrators who
 //! want a limit to stop granting.
 //!
 //! The command only writes an annotation; the controller does the rest, even if it starts later.

@@ -233,7 +233,7 @@ struct GuardianLoop {
 
 impl GuardianLoop {
     fn watch(&mut self, receiver: &Receiver<GuardianEvent>) {
-        while !self.is_finished() {
+        while !self.poll_finished() {
             let now = clock::now();
             let mut timeout = self.watch.next_timeout(now);
             timeout = self
@@ -272,12 +272,12 @@ impl GuardianLoop {
 
             self.forward_signals();
             self.descendants.refresh();
-            if self.signal_access.is_due(clock::now()) {
+            if self.signal_access.poll_check(clock::now()) {
                 let unsignallable = processes::unsignallable(&self.remaining());
                 self.unsignallable(unsignallable);
             }
             self.enforce_deadlines();
-            if !self.watch.is_terminating() && !self.has_survivors() {
+            if !self.watch.is_terminating() && !self.poll_survivors() {
                 self.report_exit();
             }
         }
@@ -296,7 +296,7 @@ impl GuardianLoop {
 
     /// Returns `true` if the command was killed by a signal and one of its processes is still
     /// running.
-    fn has_survivors(&mut self) -> bool {
+    fn poll_survivors(&mut self) -> bool {
         if self.exit_reported || !matches!(self.exit_status, Some(ChildEvent::Killed(_))) {
             return false;
         }
@@ -305,7 +305,7 @@ impl GuardianLoop {
         let Some(survivor) = self.survivors.find(&remaining) else {
             return false;
         };
-        if self.survivors.should_report() {
+        if self.survivors.take_report() {
             self.send(ChildEvent::Survivor(survivor.as_raw()));
         }
         true
@@ -330,7 +330,7 @@ impl GuardianLoop {
 
     /// Returns `true` if the guardian can exit: termination has begun, and the command and all
     /// descendants that can be killed have exited.
-    fn is_finished(&mut self) -> bool {
+    fn poll_finished(&mut self) -> bool {
         if self.exit_status.is_none() || !self.watch.is_terminating() {
             return false;
         }

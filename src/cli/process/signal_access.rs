@@ -37,7 +37,7 @@ impl SignalAccess {
 
     /// Returns `true` if a check is due, and schedules the next one. Checks stop once a process has
     /// been reported.
-    pub(super) fn is_due(&mut self, now: Moment) -> bool {
+    pub(super) fn poll_check(&mut self, now: Moment) -> bool {
         if self.reported.is_some() || now < self.next_check {
             return false;
         }
@@ -64,7 +64,7 @@ mod tests {
     fn checks_back_off_until_a_process_is_found() {
         let mut access = SignalAccess::new(Moment(0));
         let checks: Vec<u64> = (0..60_000)
-            .filter(|now| access.is_due(Moment(*now)))
+            .filter(|now| access.poll_check(Moment(*now)))
             .collect();
         assert_eq!(checks, [250, 750, 1_750, 3_750, 7_750, 15_750, 31_750]);
         let [process, other] = [7, 8].map(Pid::from_raw);
@@ -72,6 +72,6 @@ mod tests {
         assert_eq!(access.record(vec![process, other]), Some(process));
         assert_eq!(access.record(vec![process]), None);
         assert_eq!(access.record(vec![other]), Some(other));
-        assert!(!access.is_due(Moment(u64::MAX)));
+        assert!(!access.poll_check(Moment(u64::MAX)));
     }
 }

@@ -38,7 +38,7 @@ impl Survivors {
     }
 
     /// Returns `true` once, when the wait has lasted long enough to need an explanation.
-    pub(super) fn should_report(&mut self) -> bool {
+    pub(super) fn take_report(&mut self) -> bool {
         let is_long = self
             .since
             .is_some_and(|it| clock::now() >= it.after(SIGNAL_GRACE));

@@ -67,11 +67,11 @@ pub enum Cause {
     WorkerUnknown(LimitKey, Name, Arc<str>),
     /// The family has reached its maximum number of workers.
     TooManyWorkers(LimitKey),
-    /// The derived limit does not exist yet, or is outdated.
+    /// The worker limit does not exist yet, or is outdated.
     ChildPending(LimitKey),
-    /// Creating or updating the derived limit failed with this message and will be retried.
+    /// Creating or updating the worker limit failed with this message and will be retried.
     ChildRefused(LimitKey, Arc<str>),
-    /// Another object has the derived limit's name.
+    /// Another object has the worker limit's name.
     NameTaken(LimitKey),
     /// The memory quota for requests is exhausted, for the namespace or in total.
     TooManyRequests,
@@ -112,7 +112,7 @@ impl Cause {
         self.kind().0
     }
 
-    /// Returns whether a user or operator must act before the request can be granted.
+    /// Returns whether a user or administrator must act before the request can be granted.
     pub const fn needs_attention(&self) -> bool {
         self.kind().1
     }

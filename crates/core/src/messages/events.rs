@@ -35,7 +35,7 @@ pub(crate) enum EventMessage {
     FailRefused(String),
     /// This holder's slots were released without proof of its termination.
     Freed(HolderKind, String),
-    /// This holder's slots were released at an operator's request.
+    /// This holder's slots were released at an administrator's request.
     FreedByOperator(String),
     /// The slots of a pod that stayed terminating were released.
     FreedTerminating(String),

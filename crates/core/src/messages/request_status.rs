@@ -20,7 +20,7 @@ pub struct RequestStatus {
     pub brief: String,
     /// The full message, with current usage figures.
     pub message: String,
-    /// Whether a user or operator must act before the request can be granted.
+    /// Whether a user or administrator must act before the request can be granted.
     pub needs_attention: bool,
     /// The limit or lock that blocks the request, if any.
     pub limit: Option<LimitKey>,

@@ -1,4 +1,4 @@
-//! Suggests a command for a request that is blocked until a user or an operator acts.
+//! Suggests a command for a request that is blocked until a user or an administrator acts.
 //!
 //! Suggestions are displayed, never run. Commands that would defeat a limit are never suggested,
 //! such as creating a second limit under a misspelled name, or raising a limit for one oversized

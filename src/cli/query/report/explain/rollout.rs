@@ -93,7 +93,7 @@ impl<'a> Inspector<'a> {
         capacity.held = own.iter().map(|(lease, _)| lease.amount.units()).sum();
         if !capacity.is_exhausted()
             || own.iter().any(|(_, holder)| holder.view.deleting)
-            || self.is_any_progressing(&holders).await
+            || self.find_progress(&holders).await
         {
             return None;
         }
@@ -192,7 +192,7 @@ impl<'a> Inspector<'a> {
     }
 
     /// Returns whether one of these holders' Deployments is about to stop an old pod.
-    async fn is_any_progressing(&mut self, holders: &[Holder<'_>]) -> bool {
+    async fn find_progress(&mut self, holders: &[Holder<'_>]) -> bool {
         let mut by_deployment: BTreeMap<(&Name, &str), Vec<Holder<'_>>> = BTreeMap::new();
         for &(lease, holder) in holders {
             if let Some(owner) = &holder.workload
