@@ -1,8 +1,8 @@
 # A tag such as v0.1.0 builds, signs and publishes a release. Every step is a script that also runs locally:
 # release/README.md.
 #
-# The repository variable REGISTRY names the registry to publish to, with its path. Its user and password are the secrets
-# REGISTRY_USER and REGISTRY_PASSWORD; without them GitHub's own token is used.
+# It publishes to ghcr.io/OWNER with GitHub's own token. For another registry, set the repository variable REGISTRY, with its
+# path, and the secrets REGISTRY_USER and REGISTRY_PASSWORD.
 name: Release
 on:
   push: {tags: ["v*"]}
@@ -15,7 +15,7 @@ jobs:
     steps:
     - uses: actions/checkout@v7
     - run: rustup toolchain install
-    - run: release/check "$GITHUB_REF_NAME" "$REGISTRY"
+    - run: release/check "$GITHUB_REF_NAME"
 
   binary:
     needs: check
@@ -74,9 +74,9 @@ jobs:
     - uses: sigstore/cosign-installer@v4.1.2
     # release/sbom runs Cargo.
     - run: rustup toolchain install
-    - run: release/assemble "$REGISTRY" "$GITHUB_SERVER_URL/$GITHUB_REPOSITORY/releases/download/$GITHUB_REF_NAME"
-    - run: release/login "$REGISTRY"
-    - run: release/publish "$REGISTRY"
+    - run: release/assemble "$(release/registry)" "$GITHUB_SERVER_URL/$GITHUB_REPOSITORY/releases/download/$GITHUB_REF_NAME"
+    - run: release/login "$(release/registry)"
+    - run: release/publish "$(release/registry)"
 
   # Requires GitHub Pages with the source "GitHub Actions", and an environment that accepts tags.
   site:

@@ -309,6 +309,58 @@ fn release_check_rejects_mismatched_tag() {
     assert!(stderr.contains(&expected), "{stderr}");
 }
 
+/// Returns a Git repository with the files that `release/check` reads, and no advisories.
+fn checkout() -> TempDir {
+    let folder = tempfile::tempdir().unwrap();
+    let files = "CHANGELOG.md Cargo.toml charts/sluice/Chart.yaml release";
+    let mut copy = Command::new("cp");
+    copy.args(["-R", "--parents"]).args(files.split(' '));
+    run(copy.arg(folder.path()).current_dir(repository()));
+    run_in(&folder, "mkdir .ci && ln -s /bin/true .ci/advisories");
+    run_in(&folder, "git init && git add .");
+    folder
+}
+
+fn run_in(folder: &TempDir, script: &str) -> String {
+    let mut shell = Command::new("sh");
+    shell.args(["-c", script]).current_dir(folder.path());
+    String::from_utf8(run(shell.env_remove("REGISTRY"))).unwrap()
+}
+
+#[test]
+fn release_check_prints_the_fix_for_another_repository() {
+    let folder = checkout();
+    let fix_and_check = |name: &str, wrong_file: &str| {
+        let check = format!("GITHUB_REPOSITORY={name} release/check v{VERSION}");
+        let error = run_in(&folder, &format!("! {check} 2>&1"));
+        let expected = format!("the repository is {name}, but {wrong_file} names");
+        assert!(error.contains(&expected), "{error}");
+
+        run_in(&folder, error.lines().last().unwrap());
+        run_in(&folder, &format!("{check} && git add ."));
+        let signer = format!("'https://github.com/{name}/.github/workflows/release.yml@");
+        assert!(run_in(&folder, "cat release/README.md").contains(&signer));
+    };
+    fix_and_check("Big-Co/gate", "Cargo.toml");
+
+    // A manual rename missed some files, and its new name starts with the old one.
+    run_in(&folder, "sed -i 's|Big-Co/gate|&-2|' Cargo.toml");
+    fix_and_check("Big-Co/gate-2", "charts/sluice/Chart.yaml");
+}
+
+#[test]
+fn registry_defaults_to_the_lower_case_owner() {
+    let folder = checkout();
+    let registry = "GITHUB_REPOSITORY=Big-Co/Sluice release/registry";
+    for (variable, expected) in [("", "ghcr.io/big-co"), (REGISTRY, REGISTRY)] {
+        let printed = run_in(&folder, &format!("REGISTRY={variable} {registry}"));
+        assert_eq!(printed.trim_end(), expected);
+    }
+
+    let check = format!("! REGISTRY=ghcr.io/Big-Co release/check v{VERSION} 2>&1");
+    assert!(run_in(&folder, &check).contains("has capitals in its path"));
+}
+
 fn unpacked(archive: &Path) -> TempDir {
     let folder = tempfile::tempdir().unwrap();
     let mut tar = Command::new("tar");
