@@ -1,8 +1,8 @@
-# Three pods on a worker with two GPUs. train and render start, and evaluate waits for a GPU and for the lock.
+# Three pods on a worker with two GPUs. train and render start, and evaluate waits for a GPU and for the lock until you delete train.
 #
 #   kubectl apply -f examples/gpu.yaml
 #   sluice why evaluate
-#   kubectl delete pod train    # evaluate starts
+#   kubectl delete pod train
 apiVersion: sluice.dev/v1alpha1
 kind: ConcurrencyLimit
 metadata: {name: gpu}
@@ -16,8 +16,8 @@ apiVersion: v1
 kind: Pod
 metadata:
   name: train
-  labels: {sluice.dev/worker: worker-1}    # selects the limit gpu:worker-1
-  annotations: {sluice.dev/slots: gpu, sluice.dev/locks: dataset}
+  labels: {sluice.dev/worker: worker-1}
+  annotations: {sluice.dev/slots: "gpu", sluice.dev/locks: "dataset"}    # "gpu=2" requests two slots
 spec:
   restartPolicy: Never
   containers: [{name: train, image: busybox, command: [sleep, "600"]}]
@@ -27,7 +27,7 @@ kind: Pod
 metadata:
   name: render
   labels: {sluice.dev/worker: worker-1}
-  annotations: {sluice.dev/slots: gpu}
+  annotations: {sluice.dev/slots: "gpu"}
 spec:
   restartPolicy: Never
   containers: [{name: render, image: busybox, command: [sleep, "600"]}]
@@ -37,7 +37,7 @@ kind: Pod
 metadata:
   name: evaluate
   labels: {sluice.dev/worker: worker-1}
-  annotations: {sluice.dev/slots: gpu, sluice.dev/locks: dataset}
+  annotations: {sluice.dev/slots: "gpu", sluice.dev/locks: "dataset"}
 spec:
   restartPolicy: Never
   containers: [{name: evaluate, image: busybox, command: [sleep, "600"]}]

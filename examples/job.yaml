@@ -1,8 +1,9 @@
 # 24 pods share the three slots of the limit `matlab` (examples/limits.yaml). All 24 are created immediately. A waiting pod
-# has no node, pulls no image and runs no container. Each pod runs for 30 seconds, so the Job takes four minutes.
+# is SchedulingGated: it has no node, pulls no image and runs no container. Each pod runs for 30 seconds, so the Job takes
+# four minutes.
 #
 #   kubectl apply -f examples/job.yaml
-#   kubectl get pods -l job-name=simulate     # STATUS is SchedulingGated while they wait
+#   kubectl get pods -l job-name=simulate
 #   kubectl get climit matlab
 apiVersion: batch/v1
 kind: Job

@@ -1,9 +1,9 @@
 # Twelve test runs share three staging environments. Each pod learns which environment it got, and mounts only that
 # environment's URL. It mounts a file, because a mounted directory becomes empty when any of the Secrets is updated.
-# See docs/named-slots.md.
+# The column SLOT of `sluice holders` has the names. See docs/named-slots.md.
 #
 #   kubectl apply -f examples/named-slots.yaml
-#   sluice holders staging                    # the column SLOT shows the names
+#   sluice holders staging
 #   kubectl logs -l job-name=e2e --prefix
 apiVersion: sluice.dev/v1alpha1
 kind: ConcurrencyLimit
@@ -39,7 +39,7 @@ spec:
   parallelism: 12
   template:
     metadata:
-      annotations: {sluice.dev/slots: staging}
+      annotations: {sluice.dev/slots: "staging"}
     spec:
       restartPolicy: Never
       containers:

@@ -11,7 +11,7 @@ spec:
   parallelism: 6
   template:
     metadata:
-      annotations: {sluice.dev/slots: build}
+      annotations: {sluice.dev/slots: "build"}
       labels: {sluice.dev/worker: worker-1}
     spec:
       nodeSelector: {kubernetes.io/hostname: worker-1}
@@ -30,7 +30,7 @@ spec:
   parallelism: 6
   template:
     metadata:
-      annotations: {sluice.dev/slots: build}
+      annotations: {sluice.dev/slots: "build"}
       labels: {sluice.dev/worker: worker-2}
     spec:
       nodeSelector: {kubernetes.io/hostname: worker-2}
@@ -50,7 +50,7 @@ spec:
   parallelism: 12
   template:
     metadata:
-      annotations: {sluice.dev/slots: build}
+      annotations: {sluice.dev/slots: "build"}
       labels: {sluice.dev/worker: worker-3}
     spec:
       nodeSelector: {kubernetes.io/hostname: worker-3}
@@ -69,7 +69,7 @@ spec:
   parallelism: 5
   template:
     metadata:
-      annotations: {sluice.dev/locks: production}
+      annotations: {sluice.dev/locks: "production"}
     spec:
       restartPolicy: Never
       containers:

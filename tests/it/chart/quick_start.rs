@@ -5,7 +5,7 @@
 //! `sluice top`, which needs a terminal.
 
 use super::scenarios::TestNamespace;
-use crate::support::{PodFacts as _, Shell, commands};
+use crate::support::{PodFacts as _, Shell, commands, read_page};
 
 /// Runs every command, then cleans up.
 pub(super) async fn run_documented_commands(ns: &TestNamespace) {
@@ -24,6 +24,13 @@ async fn follow_readme(ns: &TestNamespace, shell: &Shell) {
     shell.run(&get_pods).await;
     assert_prints(shell, &why, "is full").await;
     assert_prints(shell, &lock, "deploying").await;
+
+    // The Python example must not wait behind those pods, so the CLI requests the same key.
+    let readme = read_page("README.md");
+    let example = readme.blocks("python").next().unwrap();
+    let key = example.split('"').nth(1).unwrap();
+    let run = format!("sluice run --slots {key} --timeout 1m -- true");
+    shell.run(&run).await;
 }
 
 async fn follow_quick_start(ns: &TestNamespace, shell: &Shell) {

@@ -227,10 +227,7 @@ async fn examples_work_as_documented() {
     let page = Markdown::parse(&page);
     let block = |start| page.blocks("sh").find(|it| it.starts_with(start)).unwrap();
     let query = block("jq ").to_owned();
-    let exports = block("# Loki")
-        .strip_prefix("# Loki")
-        .unwrap()
-        .split("\n\n");
+    let exports = block("logcli ").split("\n\n");
     let exports = exports.map(str::to_owned);
     for line in commands(PAGE).into_iter().chain([query]).chain(exports) {
         let line = line
