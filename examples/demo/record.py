@@ -3,8 +3,9 @@
 
   examples/demo/record.py [FILE]
 
-The text and timing come from the real run, except that idle periods are capped at one second. The terminal emulator
-supports only the escape sequences that the demo uses (see picture.rs). Viewers without animation show the last frame.
+The text and timing come from the real run, except that idle periods are capped at one second, and that the animation
+starts when the limits are full. The terminal emulator supports only the escape sequences that the demo uses (see
+progress.rs). Viewers without animation show the last frame.
 """
 
 import codecs
@@ -29,7 +30,12 @@ PAUSE_MAX = 1.0
 END = 6.0
 CHARACTER, LINE, MARGIN = 8.4, 20, 16
 COLOURS = {"": "#c9d1d9", "2": "#6e7681", "31": "#f85149", "32": "#3fb950", "33": "#d29922"}
+# The characters of a running and a waiting pod.
+RUNNING, WAITING = "█", "░"
 ESCAPE = re.compile(r"\x1b\[(\d*)([A-Za-z])|(\r)|(\n)|([^\x1b\r\n]+)")
+
+# A version of a line: its row, the times from and until which it is displayed, and its (colour, text) runs.
+Line = tuple[int, float, float, list[tuple[str, str]]]
 
 
 class Screen:
@@ -95,6 +101,18 @@ def record():
     return screen.shown + left, end
 
 
+def from_full_queue(shown: list[Line], end: float) -> tuple[list[Line], float]:
+    """Cuts the beginning of a recording, up to the frame with the most running pods, and then the most waiting ones."""
+
+    def pods_at(moment: float) -> tuple[int, int]:
+        frame = "".join(run for _, start, until, runs in shown if start <= moment < until for _, run in runs)
+        return frame.count(RUNNING), frame.count(WAITING)
+
+    cut = max(sorted({start for _, start, _, _ in shown}), key=pods_at)
+    remaining = [(row, max(start - cut, 0), until - cut, runs) for row, start, until, runs in shown if until > cut]
+    return remaining, end - cut
+
+
 def text(row, runs):
     """Returns the SVG text elements of a line, split at repeated spaces because XML would collapse them."""
     column, elements = 0, []
@@ -147,7 +165,7 @@ def draw(shown, end):
 def main():
     target = pathlib.Path(sys.argv[1] if len(sys.argv) > 1 else ROOT / "docs/images/demo.svg")
     subprocess.run(["cargo", "build", "--example", "demo"], cwd=ROOT, check=True)
-    shown, end = record()
+    shown, end = from_full_queue(*record())
     target.write_text(draw(shown, end))
     print(f"{target}: {end:.0f} s, {target.stat().st_size // 1000} kB")
 
