@@ -49,7 +49,7 @@ use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use commands::{
     acquire, check, completion, controller, create, generate, get, history, hold, holders, limits,
     pause, quarantine, queue, rate_limit, release, report, run, set, switch_off, top, ui,
-    ungate_all, unsupported, why,
+    ungate_all, unsupported, version, why,
 };
 pub use error::CliError;
 
@@ -124,6 +124,8 @@ enum Subcommands {
     Crds(generate::CrdsArgs),
     /// Generate a shell completion script.
     Completion(completion::Arguments),
+    /// Print the versions of this command and of the controller.
+    Version(version::Arguments),
     /// Explain how to delete a limit or lock.
     #[command(hide = true, aliases = ["remove", "rm"])]
     Delete(unsupported::UnsupportedArgs),
@@ -178,6 +180,9 @@ pub fn main() -> u8 {
             let text = error.to_string();
             if !text.is_empty() {
                 output::print_stderr(escape_lines(&text));
+            }
+            if let Some(tip) = help::limit_prefix::after_failure(&error) {
+                output::print_stderr(escape_lines(&tip));
             }
             if let CliError::Killed { signal, .. } = &error {
                 process::signals::reraise(*signal);
@@ -264,6 +269,7 @@ async fn dispatch_async(command: Subcommands) -> Result<u8, CliError> {
         Subcommands::Quarantine(arguments) => quarantine::run(arguments).await,
         Subcommands::SwitchOff(arguments) => switch_off::run(arguments).await,
         Subcommands::UngateAll(arguments) => ungate_all::run(arguments).await,
+        Subcommands::Version(arguments) => version::run(arguments).await,
         Subcommands::Delete(named) => unsupported::delete(&named),
         Subcommands::Unlock(named) => unsupported::unlock(&named),
         Subcommands::Crds(arguments) => generate::crds(&arguments),

@@ -33,6 +33,12 @@ pub(in crate::cli) fn parse(input: &str) -> Option<LimitKind> {
         .find_map(|(kind, short_name)| matches(kind, short_name).then_some(kind))
 }
 
+/// Returns whether `input` is `limit` or `limits`. Users mean the kind, but these are ordinary names
+/// of limits and namespaces.
+pub(in crate::cli) fn is_informal(input: &str) -> bool {
+    ["limit", "limits"].contains(&input)
+}
+
 /// Returns whether `input` refers to the kind with this name, API group and short name.
 ///
 /// Like kubectl, ignores case and accepts the plural and a group suffix, as in `deployment.apps`

@@ -1,7 +1,7 @@
 //! Builds the commands that the CLI and the web UI suggest.
 //!
 //! A pasted command must reach the same cluster, so each ends with the user's `--kubeconfig` and
-//! `--context`. No other argument of the invocation is repeated. The commands that change the
+//! `--context`. Only a correction of the invocation repeats other arguments. The commands that change the
 //! cluster are all in [`changes`], which `suggestion_tests.rs` enforces.
 
 pub(in crate::cli) mod changes;
@@ -98,6 +98,28 @@ impl CommandLine {
     /// Starts a `kubectl` command with fixed words.
     pub(in crate::cli) fn kubectl(words: &'static str) -> Self {
         Self::new("kubectl", words)
+    }
+
+    /// Repeats the user's own `sluice` command after a correction. The flags that select the cluster
+    /// move to the end, as in every suggestion.
+    pub(in crate::cli) fn corrected(words: &[String]) -> Self {
+        let is_cluster_flag = |word: &str| ["--kubeconfig", "--context"].contains(&word);
+        let mut arguments = Vec::new();
+        let mut words = words.iter();
+        while let Some(word) = words.next() {
+            if is_cluster_flag(word) {
+                words.next();
+            } else if !word
+                .split_once('=')
+                .is_some_and(|(flag, _)| is_cluster_flag(flag))
+            {
+                arguments.push(quote(word));
+            }
+        }
+        Self {
+            program: "sluice",
+            arguments: arguments.join(" "),
+        }
     }
 
     fn new(program: &'static str, words: &'static str) -> Self {

@@ -6,7 +6,8 @@ use serde::Serialize;
 use crate::api::worker;
 use crate::cli::args::{Scope, Server, TargetArgs};
 use crate::cli::error::CliError;
-use crate::cli::output::{self, Output};
+use crate::cli::output;
+use crate::cli::output::list::ListOutput;
 use crate::cli::query::model::leases;
 use crate::cli::query::model::request::{self, HolderInfo};
 use crate::cli::query::read::loaded::LoadedLimit;
@@ -23,8 +24,11 @@ Examples:
   sluice holders matlab
   sluice holders build:worker-1 -n team
   sluice holders lock/production -o json | jq -r '.items[].name'
+  sluice holders matlab -o name | xargs kubectl describe
 
-For a per-worker limit, the holders of all workers are listed.
+For a per-worker limit, the holders of all workers are listed. On a narrow terminal, NAMESPACE,
+ATTEMPT and ADOPTED are omitted while they are the current namespace, 0 and no. -o name omits
+deleted holders, because a new object may have their name.
 
 For a named limit, the SLOT column has each holder's slot names, and paused names follow with their
 reasons. In JSON they are in pausedNames, as for `sluice limits`.
@@ -35,7 +39,7 @@ pub(in crate::cli) struct Arguments {
     #[command(flatten)]
     named: TargetArgs,
     #[command(flatten)]
-    output: Output,
+    output: ListOutput,
     #[command(flatten)]
     scope: Scope,
 }
@@ -53,7 +57,6 @@ struct HolderList {
 pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
     let (server, target) = arguments.named.open(&arguments.scope).await?;
     let loaded = LoadedLimit::read(&server, &target).await?;
-    let label = loaded.label();
     let LoadedLimit { limit, workers, .. } = &loaded;
     let all = loaded.all();
 
@@ -102,20 +105,45 @@ pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
         notes,
         paused_names: named_slots::paused(limit),
     };
-    arguments.output.one(&list, || {
+    print(&arguments.output, &list, &loaded, &server.namespace, now)
+}
+
+fn print(
+    flags: &ListOutput,
+    list: &HolderList,
+    loaded: &LoadedLimit,
+    namespace: &str,
+    now: Micros,
+) -> Result<(), CliError> {
+    let holders = rows::with_leases(&loaded.limit, &loaded.workers, &list.items);
+    if flags.is_text() {
         output::print_notes(&list.notes);
-        let holders = match list.items.as_slice() {
-            [] => format!("{label} has no holders\n"),
-            items => rows::holder_table(limit, workers, items, now),
-        };
-        holders + &named_slots::paused_table(&list.paused_names)
-    })
+    }
+    if flags.is_names() && list.items.iter().any(rows::HolderRow::is_gone) {
+        output::print_notes(&["holders that were deleted are omitted".to_owned()]);
+    }
+
+    if flags.is_text() && holders.is_empty() {
+        flags.print_empty(format!("{} has no holders", loaded.label()))?;
+    } else {
+        let names = holders
+            .iter()
+            .filter(|(row, _)| !row.is_gone())
+            .map(|(_, lease)| rows::request_name(lease.kind, &lease.namespace, &lease.name));
+        flags.print(list, names, namespace, || {
+            rows::holder_table(&loaded.limit, &holders, namespace, flags.width(), now)
+        })?;
+    }
+
+    if flags.is_text() && !flags.is_rows_only() {
+        output::print(&named_slots::paused_table(&list.paused_names))?;
+    }
+    Ok(())
 }
 
 /// Explains why deleted Jobs and claims are still listed.
 fn deletion_notes(items: &[rows::HolderRow]) -> Vec<String> {
-    let is_gone = |it: &rows::HolderRow| it.phase.as_deref() == Some("Gone");
-    let has_deleted = |kind: &str| items.iter().any(|it| it.kind == kind && is_gone(it));
+    let has_deleted = |kind: &str| items.iter().any(|row| row.kind == kind && row.is_gone());
 
     let mut notes = Vec::new();
     if has_deleted("Job") {

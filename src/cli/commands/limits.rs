@@ -1,10 +1,10 @@
 //! `sluice limits`: lists limits and locks with the usage recorded in their status.
 
-use crate::cli::args::Scope;
+use crate::cli::args::{Scope, kind};
 use crate::cli::command_line::changes;
 use crate::cli::error::CliError;
-use crate::cli::output;
-use crate::cli::output::Output;
+use crate::cli::output::list::ListOutput;
+use crate::cli::output::{self, List};
 use crate::cli::query::model::lock_names::LockNames;
 use crate::cli::query::read::controller_health::Controllers;
 use crate::cli::query::read::limits;
@@ -16,13 +16,17 @@ use crate::cli::query::report::{named_slots, rows};
 Examples:
   sluice limits                                  in the current namespace
   sluice limits -A                               in all namespaces
-  sluice limits -A -o json | jq '.items[] | select(.waiting > 0) | .key'")]
+  sluice limits -A -o json | jq '.items[] | select(.waiting > 0) | .key'
+  sluice limits -l team=ml -o name | xargs kubectl describe")]
 pub(in crate::cli) struct Arguments {
     /// List limits and locks in all namespaces.
     #[arg(short = 'A', long)]
     all_namespaces: bool,
+    /// Label selector, as for kubectl, such as team=ml or sluice.dev/worker=worker-1.
+    #[arg(short = 'l', long, value_name = "SELECTOR")]
+    selector: Option<String>,
     #[command(flatten)]
-    output: Output,
+    output: ListOutput,
     #[command(flatten)]
     scope: Scope,
 }
@@ -32,8 +36,19 @@ pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
     let namespace = (!arguments.all_namespaces).then_some(server.namespace.as_str());
 
     let mut names = LockNames::default();
-    let mut found =
-        limits::list_both_named(&server.client, &server.clock, namespace, &mut names).await?;
+    let selector = arguments.selector.as_deref();
+    let mut found = Vec::new();
+    for kind in kind::ALL {
+        let listed = limits::list_selected(
+            &server.client,
+            &server.clock,
+            kind,
+            namespace,
+            selector,
+            &mut names,
+        );
+        found.extend(listed.await?);
+    }
     found.sort_by_key(|it| (it.key.namespace.clone(), it.key.clone()));
     let items: Vec<rows::LimitRow> = found
         .iter()
@@ -46,26 +61,39 @@ pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
     let standalone = found.iter().filter(|it| it.owner.is_none());
     notes.extend(standalone.flat_map(named_slots::notes));
 
-    if items.is_empty() && arguments.output.format == output::Format::Table {
+    if items.is_empty() && arguments.output.is_text() {
         if let Some(name) = namespace
             && limits::namespace_is_missing(&server, name).await
         {
             return Err(limits::no_namespace(name));
         }
         let scope = namespace.map_or_else(String::new, |it| format!(" in namespace {it}"));
-        output::print_notes(&[format!(
-            "no limits or locks found{scope}; create a limit with `{}`",
-            changes::create_example(namespace)
-        )]);
+        output::print_notes(&[match selector {
+            Some(selector) => format!("no limits or locks{scope} match the selector {selector}"),
+            None => format!(
+                "no limits or locks found{scope}; create a limit with `{}`",
+                changes::create_example(namespace)
+            ),
+        }]);
         return Ok(());
     }
 
-    arguments.output.list(&items, &notes, || {
-        let displayed = items.iter().cloned();
-        let displayed = displayed.map(|row| {
-            let health = controllers.health_of(&row.namespace);
-            row.with_health(&health)
-        });
-        rows::limit_table(&displayed.collect::<Vec<_>>(), namespace.is_none())
-    })
+    if arguments.output.is_text() {
+        output::print_notes(&notes);
+    }
+    let list = List {
+        items: &items,
+        notes: &notes,
+    };
+    let objects = found.iter().map(|limit| rows::limit_name(&limit.key));
+    arguments
+        .output
+        .print(&list, objects, &server.namespace, || {
+            let displayed = items.iter().cloned();
+            let displayed = displayed.map(|row| {
+                let health = controllers.health_of(&row.namespace);
+                row.with_health(&health)
+            });
+            rows::limit_table(&displayed.collect::<Vec<_>>(), namespace.is_none())
+        })
 }

@@ -24,4 +24,5 @@ pub(super) mod top;
 pub(super) mod ui;
 pub(super) mod ungate_all;
 pub(super) mod unsupported;
+pub(super) mod version;
 pub(super) mod why;

@@ -10,8 +10,9 @@ use crate::api::worker;
 use crate::cli::args::{Scope, TargetArgs};
 use crate::cli::error::CliError;
 use crate::cli::output::format;
+use crate::cli::output::list::ListOutput;
 use crate::cli::output::table::{Cell, Columns, Tone};
-use crate::cli::output::{self, Format, Output};
+use crate::cli::output::{self, List};
 use crate::cli::query::model::request;
 use crate::cli::query::read::limits;
 use crate::cli::query::read::snapshot::Snapshot;
@@ -49,7 +50,7 @@ pub(in crate::cli) struct Arguments {
     #[arg(long, value_name = "N", allow_negative_numbers = true)]
     max_priority: Option<i32>,
     #[command(flatten)]
-    output: Output,
+    output: ListOutput,
     #[command(flatten)]
     scope: Scope,
 }
@@ -142,10 +143,12 @@ pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
         notes.extend(named_slots::notes(limit));
     }
 
-    if arguments.output.format == Format::Table {
+    if arguments.output.is_text() {
         if items.is_empty() {
             output::print_notes(&notes);
-            return output::print_line(&empty_message(&snapshot, &key, &label));
+            return arguments
+                .output
+                .print_empty(empty_message(&snapshot, &key, &label));
         }
 
         output::print_notes(halted_note(&snapshot, &key, &label).as_slice());
@@ -157,9 +160,17 @@ pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
             &holds::of_limit(&snapshot, &key),
             snapshot.now,
         ));
+        output::print_notes(&notes);
     }
 
-    arguments.output.list(&items, &notes, || {
+    let list = List {
+        items: &items,
+        notes: &notes,
+    };
+    let names = waiters
+        .iter()
+        .map(|waiter| rows::request_name(waiter.kind, &waiter.namespace, &waiter.name));
+    arguments.output.print(&list, names, &server.namespace, || {
         table(snapshot.now, &key, &items, &waiters)
     })
 }

@@ -3,6 +3,7 @@
 //! It is applied only after parsing has failed or help was requested, so that it adds nothing to
 //! the startup time of other commands. Also tested in `tests/it/cli/help.rs`.
 
+pub(super) mod limit_prefix;
 mod reflow;
 mod short;
 pub(super) mod suggestions;
@@ -35,7 +36,7 @@ const GROUPS: [(&str, &[&str]); 6] = [
         "Administer the cluster",
         &["quarantine", "switch-off", "ungate-all", "controller"],
     ),
-    ("Other commands", &["crds", "completion"]),
+    ("Other commands", &["crds", "completion", "version"]),
 ];
 
 /// Returns the line width: that of the terminal, or else the value of `COLUMNS`.

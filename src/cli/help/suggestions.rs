@@ -9,8 +9,10 @@ use clap::builder::StyledStr;
 use clap::error::{ContextKind, ContextValue};
 use clap::{Command, Error};
 
+use super::limit_prefix;
+
 /// Commands and flags of kubectl that Sluice does not have, each with an alternative.
-const KUBECTL_ALTERNATIVES: [(&[&str], &str); 4] = [
+const KUBECTL_ALTERNATIVES: [(&[&str], &str); 6] = [
     (
         &["scale"],
         "use `sluice set slots KEY N` to change the size of a limit",
@@ -18,6 +20,15 @@ const KUBECTL_ALTERNATIVES: [(&[&str], &str); 4] = [
     (
         &["describe"],
         "use `sluice get KEY` for a limit or lock, or `sluice why NAME` for a pod or claim",
+    ),
+    (
+        &["unpause"],
+        "use `sluice resume KEY` to resume granting after a pause",
+    ),
+    (
+        &["-A", "--all-namespaces"],
+        "use `sluice limits -A` to list the limits and queue lengths of all namespaces. A KEY in \
+         another namespace is NAMESPACE/NAME",
     ),
     (
         &["-w", "--watch"],
@@ -41,7 +52,7 @@ pub(in crate::cli) fn revise(mut error: Error, root: &Command, words: &[OsString
 
     remove_hidden_commands(&mut error, command);
     remove_hidden_flag(&mut error, command);
-    add_kubectl_alternative(&mut error);
+    add_kubectl_alternative(&mut error, root, words);
     error
 }
 
@@ -84,19 +95,23 @@ fn remove_hidden_flag(error: &mut Error, command: &Command) {
 }
 
 /// Replaces similar names with the alternative to a command or flag of kubectl.
-fn add_kubectl_alternative(error: &mut Error) {
+fn add_kubectl_alternative(error: &mut Error, root: &Command, words: &[OsString]) {
     let unknown = error.get(ContextKind::InvalidSubcommand);
     let Some(ContextValue::String(unknown)) = unknown.or(error.get(ContextKind::InvalidArg)) else {
         return;
     };
-    let mut alternatives = KUBECTL_ALTERNATIVES.iter();
-    let Some((_, alternative)) = alternatives.find(|it| it.0.contains(&unknown.as_str())) else {
+    let alternative = KUBECTL_ALTERNATIVES
+        .iter()
+        .find(|(names, _)| names.contains(&unknown.as_str()))
+        .map(|(_, alternative)| (*alternative).to_owned())
+        .or_else(|| limit_prefix::after_unexpected(unknown, root, words));
+    let Some(alternative) = alternative else {
         return;
     };
 
     error.remove(ContextKind::SuggestedArg);
     error.remove(ContextKind::SuggestedSubcommand);
-    let alternative = vec![StyledStr::from(*alternative)];
+    let alternative = vec![StyledStr::from(alternative)];
     error.insert(
         ContextKind::Suggested,
         ContextValue::StyledStrs(alternative),
@@ -123,6 +138,13 @@ mod tests {
         for (line, hint) in [
             ("sluice scale gpu", "`sluice set slots KEY N`"),
             ("sluice describe gpu", "`sluice get KEY`"),
+            ("sluice unpause gpu", "`sluice resume KEY`"),
+            ("sluice queue -A", "`sluice limits -A`"),
+            ("sluice get limits -A", "`sluice limits -A`"),
+            (
+                "sluice create limit gpu --slots 2",
+                "`sluice create gpu --slots 2`",
+            ),
             ("sluice limits -w", "`sluice top`"),
             ("sluice get gpu --as bob", "`as: NAME`"),
         ] {

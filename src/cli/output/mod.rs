@@ -5,6 +5,7 @@
 //! stderr are not errors. Colours are used only on terminals, and `NO_COLOR` disables them.
 
 pub(super) mod format;
+pub(super) mod list;
 pub(super) mod local_time;
 pub(super) mod table;
 mod yaml;
@@ -45,9 +46,9 @@ pub(super) struct Output {
 
 /// The JSON and YAML representation of a list.
 #[derive(Serialize)]
-struct List<'a, T> {
-    items: &'a [T],
-    notes: &'a [String],
+pub(super) struct List<'a, T> {
+    pub(super) items: &'a [T],
+    pub(super) notes: &'a [String],
 }
 
 impl Output {

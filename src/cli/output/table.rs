@@ -174,8 +174,7 @@ impl<'a, R> Columns<'a, R> {
         })
     }
 
-    /// Renders the table with one line per row and no trailing whitespace.
-    pub(in crate::cli) fn render(&self) -> String {
+    fn column_widths(&self) -> Vec<usize> {
         let mut widths = Vec::new();
         for line in &self.lines {
             widths.resize(line.len().max(widths.len()), 0);
@@ -183,7 +182,18 @@ impl<'a, R> Columns<'a, R> {
                 *width = cell.text.width().max(*width);
             }
         }
+        widths
+    }
 
+    /// Returns the number of terminal columns that the table needs.
+    pub(in crate::cli) fn width(&self) -> usize {
+        let with_gaps = self.column_widths().into_iter().map(|width| width + GAP);
+        with_gaps.sum::<usize>().saturating_sub(GAP)
+    }
+
+    /// Renders the table with one line per row and no trailing whitespace.
+    pub(in crate::cli) fn render(&self) -> String {
+        let widths = self.column_widths();
         let mut out = String::new();
         for line in &self.lines {
             let last = line.iter().rposition(|cell| !cell.text.is_empty());

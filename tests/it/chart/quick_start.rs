@@ -10,6 +10,8 @@ use crate::support::{PodFacts as _, Shell, commands, read_page};
 /// Runs every command, then cleans up.
 pub(super) async fn run_documented_commands(ns: &TestNamespace) {
     let shell = Shell::open(ns.plane(), ns.namespace()).await;
+    let version = format!("\nController: {} (Deployment ", env!("CARGO_PKG_VERSION"));
+    assert_prints(&shell, "sluice version", &version).await;
     follow_readme(ns, &shell).await;
     follow_quick_start(ns, &shell).await;
     shell.run("kubectl delete job simulate compile").await;

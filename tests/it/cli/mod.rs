@@ -8,6 +8,7 @@ mod change;
 pub(crate) mod check;
 mod claims;
 mod getting_started;
+mod habits;
 mod help;
 mod history;
 pub(crate) mod hold;

@@ -338,7 +338,7 @@ mod tests {
             ("get gpu --context ", "<context>"),
             ("set slots ", "<key>"),
             ("pause gpu --name ", "<slot_names>"),
-            ("limits -o ", "table json yaml"),
+            ("limits -o ", "table wide name json yaml"),
             ("limits ", ""),
         ] {
             assert_eq!(candidates_for(line).join(" "), expected, "{line}");

@@ -15,14 +15,16 @@ use crate::cli::args::Server;
 use crate::cli::args::{connection, kind, lock_name};
 use crate::cli::command_line::{CommandLine, changes};
 use crate::cli::error::{CliError, failed};
-use crate::cli::objects::{list_all, list_pages};
+use crate::cli::objects::list_pages;
 use crate::cli::query::model::lock_names::LockNames;
 use crate::cli::query::model::request;
 use crate::cli::query::model::workload::Workload;
 use crate::client::ServerClock;
 use crate::client::store::Retry;
 use crate::controller::translate;
-use crate::ledger::{Admits, LimitKey, LimitKind, LimitObject, Micros, Parsed, Span, is_misspelt};
+use crate::ledger::{
+    Admits, HolderKind, LimitKey, LimitKind, LimitObject, Micros, Parsed, Span, is_misspelt,
+};
 
 /// Returns the API handle for the kind and namespace of `target`.
 pub(in crate::cli) fn api(client: &Client, target: &LimitKey) -> Api<DynamicObject> {
@@ -75,9 +77,29 @@ pub(in crate::cli) async fn list_named(
     namespace: Option<&str>,
     names: &mut LockNames,
 ) -> Result<Vec<LimitObject>, CliError> {
+    list_selected(client, clock, kind, namespace, None, names).await
+}
+
+/// Like [`list_named`], but lists only the objects that match a label selector.
+pub(in crate::cli) async fn list_selected(
+    client: &Client,
+    clock: &ServerClock,
+    kind: LimitKind,
+    namespace: Option<&str>,
+    selector: Option<&str>,
+    names: &mut LockNames,
+) -> Result<Vec<LimitObject>, CliError> {
     let resource = kind::resource(kind);
     let api = connection::api(client, &resource, namespace);
-    let objects = list_all(&api, &resource.plural, |_| true).await?;
+    let params = ListParams {
+        label_selector: selector.map(str::to_owned),
+        ..ListParams::default()
+    };
+    let mut objects = Vec::new();
+    list_pages(&api, &resource.plural, params, |object| {
+        objects.push(object)
+    })
+    .await?;
 
     let now = Micros(clock.micros());
     let limits = objects.into_iter().map(|object: DynamicObject| {
@@ -159,6 +181,8 @@ pub(in crate::cli) async fn missing(server: &Server, target: &LimitKey) -> CliEr
                     .arg(&typed)
                     .namespace(&server.namespace)
             )
+        } else if kind::is_informal(namespace.as_str()) {
+            format!("there is no namespace {namespace}")
         } else {
             format!(
                 "there is no namespace {namespace}. In a key, the part before / is a namespace; \
@@ -183,6 +207,8 @@ pub(in crate::cli) async fn missing(server: &Server, target: &LimitKey) -> CliEr
         hint
     } else if let Some(candidate) = find_similar(server, target).await {
         format!("did you mean {candidate}? Run `{list}` to list limits and locks")
+    } else if let Some(hint) = meant_as_kind(target) {
+        hint
     } else {
         let create = changes::create(target, false, false);
         format!("run `{list}` to list limits and locks, or `{create}` to create it")
@@ -190,6 +216,25 @@ pub(in crate::cli) async fn missing(server: &Server, target: &LimitKey) -> CliEr
 
     let written = worker::with_names(&target.to_string());
     CliError::Missing(format!("{written} does not exist; {remedy}"))
+}
+
+/// Returns a hint if the key is the name of a kind, as in `sluice get limits`.
+fn meant_as_kind(target: &LimitKey) -> Option<String> {
+    let word = target.text();
+    let list = if kind::is_informal(&word) || kind::parse(&word).is_some() {
+        CommandLine::sluice("limits")
+    } else {
+        let (kind, _) = request::parse_name(&format!("{word}/name"))?;
+        match kind? {
+            HolderKind::Pod => CommandLine::kubectl("get pods"),
+            HolderKind::Claim => CommandLine::kubectl("get slotclaims"),
+            HolderKind::Job => CommandLine::kubectl("get jobs"),
+        }
+    };
+    Some(format!(
+        "this command takes the name of one limit or lock. For a list, run `{}`",
+        list.namespace(&target.namespace)
+    ))
 }
 
 /// Returns a hint if the last segment of the key is a slot name of an existing limit.

@@ -8,12 +8,15 @@ use super::holds;
 use super::named_slots::{self, PausedName};
 use crate::cli::command_line::with_cluster_flags;
 use crate::cli::output::format::{self, Time};
+use crate::cli::output::list::ObjectName;
 use crate::cli::output::table::{Cell, Columns, Tone};
 use crate::cli::query::model::leases;
 use crate::cli::query::model::lock_names::LockNames;
 use crate::cli::query::model::request::{self, HolderInfo, RequestInfo};
 use crate::cli::query::read::controller_health::ControllerHealth;
-use crate::ledger::{Lease, LimitKind, LimitObject, Micros, Parsed, Reason};
+use crate::ledger::{
+    HolderKind, Lease, LimitKey, LimitKind, LimitObject, Micros, Name, Parsed, Reason,
+};
 
 /// Summary of a limit or lock.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, JsonSchema)]
@@ -132,6 +135,13 @@ pub(in crate::cli) struct HolderRow {
     /// Owner of the pod, such as `Job render`. Absent if you do not have permission to read it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(in crate::cli) owner: Option<String>,
+}
+
+impl HolderRow {
+    /// Returns whether the holder's object no longer exists.
+    pub(in crate::cli) fn is_gone(&self) -> bool {
+        self.phase.as_deref() == Some("Gone")
+    }
 }
 
 /// Builds the row of a limit or lock.
@@ -371,27 +381,104 @@ fn renewal(holder: &RequestInfo, lease: &Lease) -> Option<(Micros, Micros)> {
     Some((renewed, renewed.after(claim.terms?.expiry())))
 }
 
-/// Renders a table of the holders of `limit`, followed by those of its `workers`.
+/// Returns the name by which kubectl knows a limit or lock.
+pub(in crate::cli) fn limit_name(key: &LimitKey) -> ObjectName<'_> {
+    ObjectName {
+        kind: match key.kind {
+            LimitKind::Limit => "concurrencylimit.sluice.dev",
+            LimitKind::Lock => "lock.sluice.dev",
+        },
+        namespace: key.namespace.as_str(),
+        name: key.name.as_str(),
+    }
+}
+
+/// Returns the name by which kubectl knows a pod, claim or Job.
+pub(in crate::cli) fn request_name<'a>(
+    kind: HolderKind,
+    namespace: &'a Name,
+    name: &'a Name,
+) -> ObjectName<'a> {
+    ObjectName {
+        kind: match kind {
+            HolderKind::Pod => "pod",
+            HolderKind::Claim => "slotclaim.sluice.dev",
+            HolderKind::Job => "job.batch",
+        },
+        namespace: namespace.as_str(),
+        name: name.as_str(),
+    }
+}
+
+/// Pairs the rows of the holders of `limit` and its `workers` with their leases.
+pub(in crate::cli) fn with_leases<'a>(
+    limit: &'a LimitObject,
+    workers: &'a [LimitObject],
+    rows: &'a [HolderRow],
+) -> Vec<(&'a HolderRow, &'a Lease)> {
+    let leases = std::iter::once(limit)
+        .chain(workers)
+        .flat_map(leases::oldest_first)
+        .map(|(lease, _)| lease);
+    rows.iter().zip(leases).collect()
+}
+
+/// Renders a table of holders. If it is wider than `width`, omits the columns in which every holder
+/// has the ordinary value, such as the current `namespace`.
 pub(in crate::cli) fn holder_table(
     limit: &LimitObject,
-    workers: &[LimitObject],
-    rows: &[HolderRow],
+    holders: &[(&HolderRow, &Lease)],
+    namespace: &str,
+    width: Option<usize>,
     now: Micros,
 ) -> String {
+    let complete = holder_columns(limit, holders, UsualColumns::ALL, now);
+    if width.is_none_or(|width| complete.width() <= width) {
+        return complete.render();
+    }
+
+    let informative = UsualColumns {
+        namespace: holders.iter().any(|(row, _)| row.namespace != namespace),
+        attempt: holders.iter().any(|(row, _)| row.attempt != "0"),
+        adopted: holders.iter().any(|(row, _)| row.adopted),
+    };
+    holder_columns(limit, holders, informative, now).render()
+}
+
+/// Selects among the columns of holders that usually have the same value in every row.
+#[derive(Clone, Copy)]
+struct UsualColumns {
+    namespace: bool,
+    attempt: bool,
+    adopted: bool,
+}
+
+impl UsualColumns {
+    const ALL: Self = Self {
+        namespace: true,
+        attempt: true,
+        adopted: true,
+    };
+}
+
+fn holder_columns<'a, 'b>(
+    limit: &LimitObject,
+    holders: &'a [(&'b HolderRow, &'b Lease)],
+    displayed: UsualColumns,
+    now: Micros,
+) -> Columns<'a, (&'b HolderRow, &'b Lease)> {
     let amount = match limit.key.kind {
         LimitKind::Limit => "SLOTS",
         LimitKind::Lock => "MODE",
     };
-    let has_names =
-        rows.iter().any(|it| !it.slot_names.is_empty()) || named_slots::of(limit).is_some();
-    let has_holds = rows.iter().any(|it| it.until.is_some());
+    let has_names = holders.iter().any(|(row, _)| !row.slot_names.is_empty())
+        || named_slots::of(limit).is_some();
+    let has_holds = holders.iter().any(|(row, _)| row.until.is_some());
 
-    let limits = std::iter::once(limit).chain(workers);
-    let leases = limits.flat_map(leases::oldest_first).map(|it| it.0);
-    let holders: Vec<(&HolderRow, &Lease)> = rows.iter().zip(leases).collect();
-
-    Columns::new(&holders)
-        .column("NAMESPACE", |(row, _)| row.namespace.as_str())
+    Columns::new(holders)
+        .column_if(displayed.namespace, "NAMESPACE", |(row, _)| {
+            row.namespace.as_str()
+        })
         .column("NAME", |(row, lease)| request::short(lease.kind, &row.name))
         .optional_column("WORKER", |(row, _)| row.worker.as_deref())
         .column(amount, |(_, lease)| format::amount(lease.amount))
@@ -400,8 +487,12 @@ pub(in crate::cli) fn holder_table(
         })
         .column("SINCE", |(_, lease)| format::age(now, lease.granted_at))
         .column("TOKEN", |(row, _)| row.token.to_string())
-        .column("ATTEMPT", |(row, _)| row.attempt.as_str())
-        .column("ADOPTED", |(row, _)| adopted_cell(row.adopted))
+        .column_if(displayed.attempt, "ATTEMPT", |(row, _)| {
+            row.attempt.as_str()
+        })
+        .column_if(displayed.adopted, "ADOPTED", |(row, _)| {
+            adopted_cell(row.adopted)
+        })
         .column("PHASE", |(row, _)| phase_cell(row.phase.as_deref()))
         .optional_column("RENEWED", |(row, _)| {
             row.renewed.map(|it| format::age(now, it.0))
@@ -415,7 +506,6 @@ pub(in crate::cli) fn holder_table(
             holds::end_cell(row.until, now)
         })
         .optional_column("HOLDER", |(row, _)| row.holder.as_deref())
-        .render()
 }
 
 fn adopted_cell(adopted: bool) -> Cell {

@@ -37,7 +37,7 @@ const WITH_KEY: [(&str, Comparison); 18] = [
     ("resume", resume),
 ];
 
-const WITHOUT_KEY: [&str; 9] = [
+const WITHOUT_KEY: [&str; 10] = [
     "limits",
     "check",
     "top",
@@ -47,6 +47,7 @@ const WITHOUT_KEY: [&str; 9] = [
     "controller",
     "crds",
     "completion",
+    "version",
 ];
 
 #[test]
