@@ -46,6 +46,9 @@ pub(in crate::cli) struct Connection {
     /// only once.
     #[arg(skip)]
     config: OnceLock<Config>,
+    /// The context of the loaded configuration. `None` in a pod.
+    #[arg(skip)]
+    loaded_context: OnceLock<Option<String>>,
 }
 
 /// Options that select the API server and the namespace.
@@ -114,7 +117,8 @@ impl Connection {
 
         let file = self.kubeconfig.as_deref();
         let context = self.context.as_deref();
-        let mut config = client::configuration_of(file, context).await?;
+        let (mut config, context) = client::configuration_with_context(file, context).await?;
+        self.loaded_context.get_or_init(|| context);
         config
             .headers
             .push((USER_AGENT, HeaderValue::from_static(AGENT)));
@@ -160,6 +164,11 @@ impl Scope {
             client,
             clock,
         }
+    }
+
+    /// Returns the name of the kubeconfig context, once the configuration is loaded.
+    pub(in crate::cli) fn context(&self) -> Option<String> {
+        self.connection.loaded_context.get()?.clone()
     }
 
     /// Returns the namespace given on the command line, if any.

@@ -30,6 +30,9 @@ pub(in crate::cli) struct LiveLimitRow {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(in crate::cli) slots: Option<u64>,
     pub(in crate::cli) in_use: u64,
+    /// The refill rate, such as `100/60s`. Only for a rate limit.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(in crate::cli) rate: Option<String>,
     /// The number of requests blocked by this limit or lock.
     pub(in crate::cli) blocked: usize,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -122,6 +125,7 @@ pub(super) fn limit_row(
             .map(|it| printable(&it)),
         slots,
         in_use,
+        rate: row.rate,
         blocked: waits.iter().map(|it| it.requests).sum(),
         since: waits.iter().map(|it| it.since).min().map(Time),
         disabled: row.mode == Some("Disabled"),

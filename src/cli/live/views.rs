@@ -1,6 +1,8 @@
 //! Builds the live views from a snapshot: the overview, one limit, one request, or search results.
 //! Order, reasons and messages come from the core.
 
+use std::cmp::Reverse;
+
 use serde::Serialize;
 
 use super::history::Sample;
@@ -98,8 +100,12 @@ pub(in crate::cli) struct Limit {
     /// Notes about unused names and ineffective pauses.
     pub(in crate::cli) name_notes: Vec<String>,
     pub(in crate::cli) past: Vec<Sample>,
-    /// The per-worker limits of a family.
+    /// Whether the limit is a family.
+    pub(in crate::cli) per_worker: bool,
+    /// The per-worker limits of a family, longest queue first.
     pub(in crate::cli) workers: Vec<LiveLimitRow>,
+    /// The number of workers omitted because of [`ROWS_MAX`].
+    pub(in crate::cli) more_workers: usize,
     pub(in crate::cli) holders: Vec<RequestRow>,
     pub(in crate::cli) queue: Vec<RequestRow>,
     /// Commands that modify the limit, as (description, command).
@@ -210,8 +216,12 @@ fn limit(snapshot: &LiveSnapshot, object: &LimitObject) -> Limit {
     }
     holders.truncate(ROWS_MAX);
 
-    let lines = own.iter().take(ROWS_MAX);
-    let lines = lines.map(|it| self::limit_row(snapshot, it, &workers));
+    let mut lines: Vec<LiveLimitRow> = own
+        .iter()
+        .map(|worker| limit_row(snapshot, worker, &workers))
+        .collect();
+    lines.sort_by_key(|line| (Reverse(line.blocked), line.since));
+    lines.truncate(ROWS_MAX);
 
     let mut past = snapshot.history.get(&object.key);
     past.push(Sample {
@@ -233,7 +243,9 @@ fn limit(snapshot: &LiveSnapshot, object: &LimitObject) -> Limit {
         paused_names: row.paused_names,
         name_notes: named_slots::spec_notes(object),
         past,
-        workers: lines.collect(),
+        per_worker: row.per_worker,
+        workers: lines,
+        more_workers: own.len().saturating_sub(ROWS_MAX),
         holders,
         queue: request_row::queue(snapshot, &object.key),
         changes: change_commands(snapshot, object, row.mode),

@@ -56,8 +56,8 @@ pub(in crate::cli) struct Live {
     restart: watch::Sender<()>,
     /// The client for requests other than the watches.
     pub(in crate::cli) client: Client,
-    /// The address of the API server, for display.
-    pub(in crate::cli) server: String,
+    /// The kubeconfig context, or else the address of the API server, for display.
+    pub(in crate::cli) cluster: String,
     /// The current namespace.
     pub(in crate::cli) namespace: String,
     tasks: JoinSet<()>,
@@ -105,7 +105,7 @@ impl Live {
             changed: watch::Sender::default(),
             restart: watch::Sender::default(),
             client,
-            server: server.unwrap_or_default(),
+            cluster: scope.context().or(server).unwrap_or_default(),
             namespace,
             tasks: JoinSet::new(),
         };

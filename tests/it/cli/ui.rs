@@ -286,6 +286,78 @@ async fn page_is_accessible_on_small_and_large_screens() {
     fixture.finish().await;
 }
 
+#[tokio::test]
+async fn family_page_starts_with_its_queues() {
+    let fixture = Fixture::new("ui-family").await;
+    let worker = |number: usize| format!("ip-10-0-{number}-17.eu-west-1.compute.internal");
+    let spec = json!({"slots": 1, "perWorker": {}});
+    fixture.create_limit("gpu", spec).await;
+    // Eight workers have a queue. The longest belongs to the last one by name.
+    let workers = (0..40).chain([9, 9, 9, 3, 14, 15, 22, 27, 31, 38]);
+    for (index, number) in workers.enumerate() {
+        let pod = fixture.pod(&format!("train-{index}")).slots("gpu");
+        pod.worker(&worker(number)).create().await;
+    }
+    fixture.wait_for_held_and_waiting("gpu", 40, 10).await;
+    let rate = json!({"slots": 10, "decay": {"slots": 100, "perSeconds": 60}});
+    fixture
+        .create_ready_limit_with("salesforce-api", rate)
+        .await;
+
+    let page = serve(&fixture);
+    let browser = Browser::open();
+    browser.navigate(&page.link);
+    let context = fixture.run_kubectl("config current-context");
+    wait_for_text(
+        &fixture,
+        &browser,
+        "#place",
+        &format!("{}, ", context.trim()),
+    )
+    .await;
+    let open = |key: &str| {
+        browser.run(&format!(
+            "location.hash = '#/limit/{}/{key}'",
+            fixture.namespace()
+        ))
+    };
+    open("salesforce-api");
+    wait_for_text(&fixture, &browser, ".rate", "refills 100/60s").await;
+
+    open("gpu");
+    wait_for_text(
+        &fixture,
+        &browser,
+        "summary",
+        "35 more workers, 3 with a queue",
+    )
+    .await;
+    let first = browser.run("return document.querySelector('.workers tbody th').textContent");
+    assert_eq!(first, worker(9));
+    let is_on_screen = |selector: &str| {
+        browser.run(&format!(
+            "const node = document.querySelector({selector:?}), box = node.getBoundingClientRect();
+             return node.contains(document.elementFromPoint(box.left + 2, box.bottom - 2))"
+        ))
+    };
+    for (width, height) in [(390, 844), (1280, 720)] {
+        browser.set_viewport(width, height, false);
+        assert_eq!(is_on_screen(".queue tbody tr"), true, "{width} wide");
+        assert_eq!(browser.accessibility_violations(), [""; 0]);
+        let overflow = browser.run("return document.documentElement.scrollWidth - innerWidth");
+        assert!(overflow.as_i64().unwrap() <= 0, "{width} wide");
+        if let Some(folder) = std::env::var_os("SLUICE_PICTURES") {
+            browser.screenshot(
+                &repository()
+                    .join(folder)
+                    .join(format!("family-{width}.png")),
+            );
+        }
+    }
+    assert_eq!(is_on_screen(".workers thead th"), true);
+    fixture.finish().await;
+}
+
 /// Saves a screenshot that is as high as the page's content.
 fn save_page(browser: &Browser, file: &Path) {
     // A page is at least as high as its viewport.

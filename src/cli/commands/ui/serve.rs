@@ -135,8 +135,8 @@ impl UiServer {
 
     fn scope(&self) -> String {
         match &self.namespace {
-            Some(namespace) => format!("{}, namespace {namespace}", self.live.server),
-            None => format!("{}, all namespaces", self.live.server),
+            Some(namespace) => format!("{}, namespace {namespace}", self.live.cluster),
+            None => format!("{}, all namespaces", self.live.cluster),
         }
     }
 }

@@ -32,11 +32,18 @@ use crate::data::KubeconfigError;
 /// this.
 const SIZE_MAX: u64 = 16 * 1024 * 1024;
 
+/// The configuration of the selected context.
+pub(super) struct Selected {
+    pub(super) config: Config,
+    /// The name of that context.
+    pub(super) context: Option<String>,
+}
+
 /// Loads the configuration from the kubeconfig files. Returns `None` if there is no kubeconfig.
 pub(super) fn configuration(
     file: Option<&Path>,
     context: Option<&str>,
-) -> Result<Option<Config>, KubeconfigError> {
+) -> Result<Option<Selected>, KubeconfigError> {
     let variable = std::env::var_os("KUBECONFIG").filter(|list| !list.is_empty());
     let merged = match (file.filter(|file| !file.as_os_str().is_empty()), variable) {
         (Some(file), _) => Kubeconfig::read(file)?,
@@ -49,11 +56,15 @@ pub(super) fn configuration(
             None => return absent(context),
         },
     };
-    merged.configuration(context).map(Some)
+    let name = context.filter(|name| !name.is_empty());
+    Ok(Some(Selected {
+        context: name.or(merged.current.as_deref()).map(str::to_owned),
+        config: merged.configuration(context)?,
+    }))
 }
 
 /// Handles the absence of a kubeconfig, which is an error only if the caller specified a context.
-fn absent(context: Option<&str>) -> Result<Option<Config>, KubeconfigError> {
+fn absent(context: Option<&str>) -> Result<Option<Selected>, KubeconfigError> {
     match context {
         None => Ok(None),
         Some(name) => Err(KubeconfigError::UnknownContext {

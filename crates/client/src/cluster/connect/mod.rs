@@ -71,13 +71,26 @@ pub async fn configuration_of(
     file: Option<&Path>,
     context: Option<&str>,
 ) -> Result<Config, ConnectError> {
+    let (config, _) = configuration_with_context(file, context).await?;
+    Ok(config)
+}
+
+/// Like [`configuration_of`], but also returns the name of the context, unless there is no kubeconfig.
+#[doc(hidden)]
+pub async fn configuration_with_context(
+    file: Option<&Path>,
+    context: Option<&str>,
+) -> Result<(Config, Option<String>), ConnectError> {
     match kubeconfig::configuration(file, context)? {
-        Some(mut config) => {
+        Some(kubeconfig::Selected {
+            mut config,
+            context,
+        }) => {
             config.apply_debug_overrides();
-            Ok(config)
+            Ok((config, context))
         }
         // No kubeconfig: fall back to the in-cluster configuration.
-        None => Ok(Config::infer().await?),
+        None => Ok((Config::infer().await?, None)),
     }
 }
 

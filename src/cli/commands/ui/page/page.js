@@ -66,8 +66,10 @@ setInterval(() => document.querySelectorAll("time").forEach(node => {
 
 const path = it => `${it.namespace}/${it.key ?? it.name}`;
 const link = it => `#/${it.kind}/${path(it)}`;
+/** Lets a long name wrap after a separator instead of within a word. Browsers do that only for hyphens. */
+const wrappable = name => name.split(/(?<=[/.:_])/).map((part, index) => [index > 0 && h("wbr", {}), part]);
 /** A lock's name is a user's text, so its writing direction must not affect its neighbours. */
-const named = it => [h("span.faint", {}, `${it.namespace}/`), it.lockName ? h("bdi", {}, it.lockName) : it.workerKey ?? it.key ?? it.name];
+const named = it => [h("span.faint", {}, `${it.namespace}/`), h("wbr", {}), it.lockName ? h("bdi", {}, wrappable(it.lockName)) : wrappable(it.workerKey ?? it.key ?? it.name)];
 const command = text => h("span.command", {}, h("code", {}, text), h("button", { type: "button", "data-copy": text, "aria-label": `Copy: ${text}` }, "Copy"));
 
 /** Text in which commands between backticks can be copied, and times are those of this place. A user's text, quoted as ("..."), stays as it is. */
@@ -128,9 +130,9 @@ function dot(it) {
   return h(`span.dot.${kind}`, { "aria-hidden": "true" });
 }
 
-function limitTable(title, kind, items) {
+function limitTable(title, kind, items, heading = "Limit", label = named) {
   return items.length > 0 && table(title, `limits.${kind}`, items, it => it.kind + path(it), [
-    ["Limit", it => h("th", { scope: "row" }, dot(it), h("a", { href: link(it) }, named(it)), it.kind === "lock" && h("span.tag", {}, "lock"))],
+    [heading, it => h("th", { scope: "row" }, dot(it), h("a", { href: link(it) }, label(it)), it.kind === "lock" && h("span.tag", {}, "lock"), it.rate && h("span.tag", {}, it.rate))],
     ["In use", use],
     [">Waiting", it => h("td.number", {}, it.blocked > 0 && it.blocked, it.blocked > 0 && h("span.unit", {}, " waiting"))],
     [">Longest wait", ageCell],
@@ -220,14 +222,35 @@ function slotNames(it) {
     it.pausedNames.length > 0 && table("Paused names", "paused", it.pausedNames, label, columns));
 }
 
+const waiters = queue => table("Waiting", "people.queue", queue, link, [["Place", row => h("td.place", {}, row.place ?? "–")], ["Who", who], [">Slots", amountCell], [">For", ageCell]]);
+
+/** Content that is one line until it is opened. */
+const folded = (key, summary, content) => h("details", { "data-key": key }, h("summary", {}, summary), content);
+
+/** The body of a family's page. It starts with the longest queues and the waiting requests, and folds long lists so that those fit a screen. */
+function family(limit) {
+  const [queuesMax, unfoldedMax] = [5, 10];
+  const workerName = worker => wrappable((worker.workerKey ?? worker.key).slice(limit.key.length + 1));
+  const workerTable = (title, kind, rows) => limitTable(title, `${kind}.workers`, rows, "Worker", workerName);
+  const workers = steady(limit.workers);
+  const first = workers.filter(worker => worker.blocked).slice(0, queuesMax);
+  const rest = workers.filter(worker => !first.includes(worker));
+  const restTable = [workerTable(first.length ? "Other workers" : "Workers", "quiet", rest), more(limit.moreWorkers, "workers")];
+  const queued = rest.filter(worker => worker.blocked).length;
+  const summary = `${rest.length + limit.moreWorkers} ${first.length ? "more " : ""}workers${queued ? `, ${limit.moreWorkers ? "at least " : ""}${queued} with a queue` : " without a queue"}`;
+  const holding = holders("Holding", limit.holders);
+  return [h("p", {}, `${used(limit)} in use, ${limit.blocked} waiting`), workerTable("Workers with a queue", "busy", first),
+    workers.length > unfoldedMax ? folded("workers", summary, restTable) : restTable,
+    h("div.columns", { "data-key": "columns" }, waiters(limit.queue), limit.holders.length > unfoldedMax ? folded("holders", "Holders", holding) : holding),
+    limit.past[0][0] !== limit.past.at(-1)[0] && past(limit), slotNames(limit)];
+}
+
 function limit(it) {
-  const columns = [["Place", it => h("td.place", {}, it.place ?? "–")], ["Who", who], [">Slots", amountCell], [">For", ageCell]];
+  const body = it.perWorker ? family(it) : [past(it), slotNames(it), h("div.columns", { "data-key": "columns" }, holders("Holding", it.holders), waiters(it.queue))];
   return [it.lockName ?? path(it),
-    h("h1", {}, named(it)), it.state && h("p", { class: it.tone }, it.state, it.message && [": ", prose(it.message)]), past(it), slotNames(it), limitTable("Workers", "quiet.workers", it.workers),
-    h("div.columns", { "data-key": "columns" },
-      holders("Holding", it.holders),
-      table("Waiting", "people.queue", it.queue, link, columns)),
-    h("details", {}, h("summary", {}, `Change this ${it.kind}`), h("dl", {}, it.changes.map(([what, how]) => [h("dt", {}, what), h("dd", {}, command(how))])))];
+    h("h1", {}, named(it)), it.state && h("p", { class: it.tone }, it.state, it.message && [": ", prose(it.message)]),
+    it.rate && h("p.rate", {}, `Rate limit: refills ${it.rate}${it.perWorker ? " for each worker" : ""}`), body,
+    h("details", { "data-key": "changes" }, h("summary", {}, `Change this ${it.kind}`), h("dl", {}, it.changes.map(([what, how]) => [h("dt", {}, what), h("dd", {}, command(how))])))];
 }
 
 function why(it) {
