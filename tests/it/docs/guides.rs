@@ -2,20 +2,26 @@
 //! `python/tests/test_example.py` runs their Python blocks.
 
 use crate::chart::running_release::RunningRelease;
-use crate::support::{Fixture, Shell, read_page};
+use crate::support::{Fixture, Markdown, Shell, read_page};
 
 /// `sleep 60` lasts until the test ends, and `sleep 1` until `sleep 60` has started.
 const SLEEP: &str = r#"if [ "$1" = 60 ]; then : > ~/started; wait_for=~/finished; else wait_for=~/started; fi
 while [ -d ~ ] && [ ! -e "$wait_for" ]; do /bin/sleep 0.1; done"#;
 
+/// The user's own programs in the guides and recipes.
+const PROGRAMS: &str =
+    "backfill export-reports helm nightly-load notify-send run-model simulate sync-orders";
+/// The commands that set a variable for the rest of a page.
+const ASSIGNMENTS: [&str; 3] = ["PIPELINE=", "NODE=", "export SLUICE_WORKER="];
+
 /// Returns the commands of a page, each with the output that the page displays.
-fn steps(page: &str) -> Vec<(String, String)> {
+fn steps(page: &Markdown) -> Vec<(String, String)> {
     let mut steps: Vec<(String, String)> = Vec::new();
-    for (language, code) in read_page(page).all_blocks() {
+    for (language, code) in page.all_blocks() {
         match (language, code.strip_prefix("# ")) {
             ("sh", _) if !code.starts_with("pip ") => steps.push((code.to_owned(), String::new())),
             ("yaml", Some(file)) => steps.push((format!("cat <<'END' >{file}END"), String::new())),
-            ("console", _) => {
+            ("console" | "text", _) if code.starts_with("$ ") => {
                 for line in code.lines() {
                     match line.strip_prefix("$ ") {
                         Some(command) => steps.push((command.to_owned(), String::new())),
@@ -42,13 +48,20 @@ fn stable(output: &str) -> Vec<Vec<&str>> {
 }
 
 /// Follows one guide in the fixture's namespace with this index. The chart must be installed.
-async fn paste(fixture: &Fixture, index: usize, guide: &str) {
+async fn paste(fixture: &Fixture, index: usize, guide: &Markdown) {
     let team = fixture.nth_namespace(index);
     let shell = Shell::open(team.plane(), team.namespace()).await;
     shell.install("sleep", SLEEP);
+    for program in PROGRAMS.split(' ') {
+        shell.install(program, "true");
+    }
+    // The user has a checkout, and a kubeconfig for the recipe with two clusters.
+    shell
+        .run("ln -s \"$PWD/examples\" ~ && cp ~/config ~/licences.yaml")
+        .await;
     let mut session = format!("set -e; cd; NAMESPACE={}\n", team.namespace());
 
-    for (command, expected) in steps(&format!("docs/{guide}.md")) {
+    for (command, expected) in steps(guide) {
         let script = format!(
             "{session}{}",
             command
@@ -58,7 +71,9 @@ async fn paste(fixture: &Fixture, index: usize, guide: &str) {
         let is_query = [" get ", " holders ", " can-i "]
             .iter()
             .any(|it| command.contains(it));
-        if is_query {
+        if ASSIGNMENTS.iter().any(|start| command.starts_with(start)) {
+            session = script + "\n";
+        } else if is_query {
             let matches = async || {
                 let output = shell.run(&format!("{script} || true")).await;
                 println!("{output}");
@@ -66,8 +81,6 @@ async fn paste(fixture: &Fixture, index: usize, guide: &str) {
             };
             team.wait_for(&format!("{command} to print\n{expected}"), matches)
                 .await;
-        } else if command.starts_with("PIPELINE=") {
-            session = script;
         } else {
             let output = shell.run(&script).await;
             assert!(
@@ -80,8 +93,30 @@ async fn paste(fixture: &Fixture, index: usize, guide: &str) {
 
 #[tokio::test]
 async fn guides_work_when_pasted() {
-    let guides = ["locks", "claims", "jobs", "rate-limits", "python"];
+    let pages = [
+        "locks",
+        "claims",
+        "jobs",
+        "rate-limits",
+        "python",
+        "workers",
+    ];
+    let mut guides = Vec::from(pages.map(|page| read_page(&format!("docs/{page}.md"))));
+    // Each recipe starts in a new namespace. The first heading is the page's title.
+    let recipes = read_page("docs/recipes.md");
+    let sections = recipes
+        .headings()
+        .skip(1)
+        .map(|heading| recipes.section(heading));
+    guides.extend(sections.filter(|recipe| !steps(recipe).is_empty()));
+    assert!(guides.len() > 20, "only {} guides", guides.len());
+
     let release = RunningRelease::for_namespaces(guides.len(), async |_| {}).await;
+    for team in ["team-a", "team-b"] {
+        release
+            .fixture
+            .run_kubectl(&format!("create namespace {team}"));
+    }
     let pasted = guides
         .iter()
         .enumerate()

@@ -36,13 +36,10 @@ async fn examples_work_as_documented() {
     // Each job of the pipeline is a separate shell.
     shell.run("sluice create lock/production").await;
     let page = read_page("docs/locks.md");
-    let mut blocks = page.blocks("sh");
-    let pipeline = blocks.find(|it| it.contains("$PIPELINE")).unwrap();
-    let [first, second, last] = pipeline
-        .split("\n\n")
-        .collect::<Vec<_>>()
-        .try_into()
-        .unwrap();
+    let jobs = page
+        .blocks("sh")
+        .filter(|block| block.contains("$PIPELINE"));
+    let [first, second, last] = Vec::from_iter(jobs.map(str::trim_end)).try_into().unwrap();
     let job = async |script: &str| shell.run(&format!("PIPELINE=4711\n{script}")).await;
     job(first).await;
     fixture

@@ -37,7 +37,7 @@ const PRINTED: [(&str, &str); 4] = [
     ("sluice lock shop", "shop="),
     ("sluice holders", REPORT),
     ("sluice run --slots", "exports:acme="),
-    ("sluice run --kubeconfig", "matlab="),
+    ("sluice run --kubeconfig", "ansys="),
 ];
 
 #[tokio::test]

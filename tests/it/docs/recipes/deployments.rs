@@ -66,7 +66,8 @@ async fn freeze_delays_new_deployments_until_it_is_lifted() {
     let fixture = Fixture::new("cli-recipe-freeze").await;
     let reader = Reader::open(&fixture).await;
     let [_, job] = set_up_jobs(&reader).await;
-    let [pause, resume, hold, release] = Recipe::named(FREEZE).commands();
+    // The jobs' recipe has already created the lock.
+    let [_create, pause, resume, hold, release] = Recipe::named(FREEZE).commands();
     let waits_for = async |name: &str, lift: &str| {
         tokio::join!(reader.run_as(name, &job), async {
             reader.wait_for_queued(1).await;

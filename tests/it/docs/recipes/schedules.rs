@@ -12,11 +12,12 @@ pub(super) const ONE_WAITING: &str = "Let one run of a CronJob wait";
 
 #[tokio::test]
 async fn command_that_exceeds_its_run_time_releases_its_slot() {
-    let fixture = Fixture::with_limit("cli-recipe-maximum", "matlab", 1).await;
+    let fixture = Fixture::new("cli-recipe-maximum").await;
     let reader = Reader::open(&fixture).await;
     reader.install_blocking("simulate");
     let recipe = Recipe::named(MAXIMUM);
-    let [line] = recipe.commands();
+    let [create, line] = recipe.commands();
+    reader.run(&create).await;
     assert_eq!(reader.exit_code(&line.replace("2h", "1s")).await, 124);
     fixture.wait_for_holders("matlab", []).await;
 
@@ -46,11 +47,12 @@ async fn work_starts_at_night_and_continues_in_the_morning() {
 
 #[tokio::test]
 async fn notification_follows_the_grant() {
-    let fixture = Fixture::with_limit("cli-recipe-notify", "staging", 1).await;
+    let fixture = Fixture::new("cli-recipe-notify").await;
     let reader = Reader::open(&fixture).await;
     reader.install("notify-send", r#"echo "$1" >> ~/log"#);
+    let [create, line] = Recipe::named(NOTIFY).commands();
+    reader.run(&create).await;
     fixture.create_granted_pod("first", "staging").await;
-    let [line] = Recipe::named(NOTIFY).commands();
     tokio::join!(reader.run(&line), async {
         reader.wait_for_queued(1).await;
         assert_eq!(reader.log().await, [""; 0]);
