@@ -210,8 +210,10 @@ fn documents() -> Vec<PathBuf> {
         "tests/README.md",
         "CHANGELOG.md",
         "SECURITY.md",
+        "charts/sluice/README.md",
         "crates/bridge/README.md",
         "crates/client/README.md",
+        "python/PACKAGE.md",
         "release/README.md",
         "tests/failures.md",
         "tests/models/README.md",
@@ -263,6 +265,50 @@ fn documented_renders_omit_hooks() {
     for found in command.find_iter(&text) {
         assert!(found.as_str().contains("--no-hooks"), "{found:?}");
     }
+}
+
+/// Interactive zsh, the default shell of macOS, passes a comment to the command as arguments.
+#[test]
+fn shell_blocks_have_no_comments() {
+    let quoted = regex::Regex::new(r#"'[^']*'|"[^"]*""#).unwrap();
+    let comment = regex::Regex::new(r"(?m)(^|\s)#.*").unwrap();
+    let (mut checked, mut found) = (0, Vec::new());
+    for document in documents() {
+        for (language, code) in parse(&document).all_blocks() {
+            let typed = match language {
+                "sh" | "bash" | "shell" | "zsh" => code.to_owned(),
+                "console" => code
+                    .split_inclusive('\n')
+                    .filter(|line| line.starts_with("$ "))
+                    .collect(),
+                _ => continue,
+            };
+            checked += 1;
+            if let Some(comment) = comment.find(&quoted.replace_all(&typed, "''")) {
+                found.push(format!("{}: {}", document.display(), comment.as_str()));
+            }
+        }
+    }
+    assert!(found.is_empty(), "{found:#?}");
+    assert!(checked > 100, "only {checked} blocks");
+}
+
+/// If a user adds `, db` to an unquoted value between braces, YAML reads a separate key.
+#[test]
+fn annotations_in_flow_style_are_quoted() {
+    let unquoted = r#"[aA]nnotations: \{[^}\n]*sluice\.dev/[a-z.-]+: [^"'][^}\n]*"#;
+    let unquoted = regex::Regex::new(unquoted).unwrap();
+    let mut paths = documents();
+    files(&repository().join("examples"), "yaml", &mut paths);
+    paths.push(repository().join("charts/sluice/templates/NOTES.txt"));
+
+    let mut found = Vec::new();
+    for path in paths {
+        let text = std::fs::read_to_string(&path).unwrap();
+        let lines = unquoted.find_iter(&text);
+        found.extend(lines.map(|line| format!("{}: {}", path.display(), line.as_str())));
+    }
+    assert!(found.is_empty(), "{found:#?}");
 }
 
 fn parse(document: &Path) -> Markdown {
