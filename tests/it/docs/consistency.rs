@@ -267,9 +267,11 @@ fn documented_renders_omit_hooks() {
     }
 }
 
-/// Interactive zsh, the default shell of macOS, passes a comment to the command as arguments.
+/// Interactive zsh, the default shell of macOS, passes a comment to the command as arguments, and
+/// reads a letter after `$NAME:` as a modifier.
 #[test]
-fn shell_blocks_have_no_comments() {
+fn shell_blocks_have_no_comments_or_zsh_modifiers() {
+    let modifier = regex::Regex::new(r"\$\w+:[A-Za-z]").unwrap();
     let quoted = regex::Regex::new(r#"'[^']*'|"[^"]*""#).unwrap();
     let comment = regex::Regex::new(r"(?m)(^|\s)#.*").unwrap();
     let (mut checked, mut found) = (0, Vec::new());
@@ -284,6 +286,9 @@ fn shell_blocks_have_no_comments() {
                 _ => continue,
             };
             checked += 1;
+            if let Some(variable) = modifier.find(&typed) {
+                found.push(format!("{}: {}", document.display(), variable.as_str()));
+            }
             if let Some(comment) = comment.find(&quoted.replace_all(&typed, "''")) {
                 found.push(format!("{}: {}", document.display(), comment.as_str()));
             }
