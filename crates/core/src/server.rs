@@ -46,7 +46,8 @@ pub fn write_status(
         Guard::Version(version) => object.version == version,
         Guard::Tested { generation, batch } => {
             let status = object.status.read();
-            object.generation == generation && status.and_then(|it| it.batch.clone()) == batch
+            object.generation == generation
+                && status.and_then(|status| status.batch.clone()) == batch
         }
     };
     if object.uid != write.uid || !is_current {
@@ -102,7 +103,7 @@ pub fn write_child(
             Some(object),
         ) if object.uid == uid
             && object.generation == generation
-            && object.owner.as_ref().map(|it| it.generation) == Some(parent_generation) =>
+            && object.owner.as_ref().map(|owner| owner.generation) == Some(parent_generation) =>
         {
             object.owner = Some(owner(family));
             if object.spec.read() != Some(&spec) {
@@ -121,7 +122,7 @@ pub fn write_child(
             object,
         ) if object
             .as_ref()
-            .is_some_and(|it| it.uid == uid && it.version == expected) =>
+            .is_some_and(|object| object.uid == uid && object.version == expected) =>
         {
             *object = None;
             ChildOutcome::Deleted

@@ -32,14 +32,16 @@ impl Labels {
 
     /// Iterates over the keys and values.
     pub fn iter(&self) -> impl Iterator<Item = (&str, &str)> {
-        let entries = self.0.split_terminator(AFTER_VALUE);
-        entries.filter_map(|entry| entry.split_once(AFTER_KEY))
+        self.0
+            .split_terminator(AFTER_VALUE)
+            .filter_map(|entry| entry.split_once(AFTER_KEY))
     }
 
     /// Returns the value of a label.
     pub fn get(&self, key: &str) -> Option<&str> {
-        let mut entries = self.0.split_terminator(AFTER_VALUE);
-        entries.find_map(|entry| entry.strip_prefix(key)?.strip_prefix(AFTER_KEY))
+        self.0
+            .split_terminator(AFTER_VALUE)
+            .find_map(|entry| entry.strip_prefix(key)?.strip_prefix(AFTER_KEY))
     }
 
     /// Adds or replaces a label.

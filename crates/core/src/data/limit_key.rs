@@ -97,8 +97,11 @@ impl LimitKey {
     /// Returns the last segment of a key in the [`worker_range`](Self::worker_range) of `family`,
     /// unless the key has further segments.
     pub(crate) fn worker_in(&self, family: &Self) -> Option<&str> {
-        let rest = self.name.as_str().strip_prefix(family.name.as_str())?;
-        let worker = rest.strip_prefix(SEGMENT_SEPARATOR)?;
+        let worker = self
+            .name
+            .as_str()
+            .strip_prefix(family.name.as_str())?
+            .strip_prefix(SEGMENT_SEPARATOR)?;
         (!worker.contains(SEGMENT_SEPARATOR)).then_some(worker)
     }
 
@@ -108,8 +111,10 @@ impl LimitKey {
         // Most names contain no separator, and a byte scan detects that faster than a substring
         // search.
         let separator = SEGMENT_SEPARATOR.as_bytes();
-        let mut pairs = name.as_bytes().windows(separator.len());
-        let at = pairs.rposition(|pair| pair == separator)?;
+        let at = name
+            .as_bytes()
+            .windows(separator.len())
+            .rposition(|pair| pair == separator)?;
 
         let parent = name.get(..at)?;
         let worker = name.get(at.saturating_add(separator.len())..)?;
@@ -119,7 +124,7 @@ impl LimitKey {
 
     /// Returns a hint if a key such as `gpu:2` or `2` was probably meant as a slot count.
     pub fn meant_as_slots(&self) -> Option<String> {
-        let is_number = |text: &Name| text.as_str().bytes().all(|it| it.is_ascii_digit());
+        let is_number = |text: &Name| text.as_str().bytes().all(|byte| byte.is_ascii_digit());
         if self.kind == LimitKind::Lock {
             return None;
         }

@@ -89,8 +89,9 @@ impl LimitObject {
     /// Returns the mode in the `Inactive` condition, which may lag behind the spec, and its time.
     pub(crate) fn recorded_mode(&self) -> Option<(Mode, Micros)> {
         let condition = self.status.read()?.conditions.get(INACTIVE)?;
-        let mut modes = [Mode::Active, Mode::Paused, Mode::Disabled].into_iter();
-        let mode = modes.find(|mode| *mode.as_str() == *condition.reason)?;
+        let mode = [Mode::Active, Mode::Paused, Mode::Disabled]
+            .into_iter()
+            .find(|mode| *mode.as_str() == *condition.reason)?;
         Some((mode, condition.since))
     }
 }
@@ -270,8 +271,11 @@ impl LimitSpec {
     /// names, and without the family section.
     #[must_use]
     pub fn for_worker(&self, worker: &Name) -> Self {
-        let overrides = self.family.as_ref().map(|family| &family.overrides);
-        let slots = overrides.and_then(|overrides| overrides.get(worker));
+        let slots = self
+            .family
+            .as_ref()
+            .map(|family| &family.overrides)
+            .and_then(|overrides| overrides.get(worker));
         let names = self.names.as_ref().map(|names| names.for_worker(worker));
         Self {
             capacity: slots.map_or(self.capacity, |slots| Units::from(*slots)),
@@ -284,9 +288,12 @@ impl LimitSpec {
     /// Returns the number of names that are listed but not in service. For a family, these are the
     /// names that no override puts in service either.
     pub fn unused_names(&self) -> Units {
-        let overrides = self.family.iter().flat_map(|it| it.overrides.values());
-        let overrides = overrides.map(|slots| Units::from(*slots));
-        let used = overrides.fold(self.capacity, Units::max);
+        let used = self
+            .family
+            .iter()
+            .flat_map(|family| family.overrides.values())
+            .map(|slots| Units::from(*slots))
+            .fold(self.capacity, Units::max);
         let listed = self.names.as_ref().map_or(0, |names| names.count());
         listed.saturating_sub(used)
     }
@@ -294,8 +301,10 @@ impl LimitSpec {
     /// Iterates over the paused names that are in service, with their reasons.
     pub fn paused_names(&self) -> impl Iterator<Item = (&Name, &Arc<str>)> {
         self.names.iter().flat_map(|names| {
-            let paused = names.paused().iter();
-            paused.filter(|(name, _)| names.is_in_service(name, self.capacity))
+            names
+                .paused()
+                .iter()
+                .filter(|(name, _)| names.is_in_service(name, self.capacity))
         })
     }
 
@@ -312,14 +321,15 @@ impl LimitSpec {
         let names = self.names.as_deref();
         let slot = |name: &Name, holders: Vec<Uid>| NamedSlot {
             name: name.clone(),
-            in_service: names.is_some_and(|it| it.is_in_service(name, self.capacity)),
-            paused: names.and_then(|it| it.paused().get(name).cloned()),
+            in_service: names.is_some_and(|names| names.is_in_service(name, self.capacity)),
+            paused: names.and_then(|names| names.paused().get(name).cloned()),
             holders,
         };
 
         let listed = names.into_iter().flat_map(NamedSlots::list);
-        let listed = listed.map(|name| slot(name, holders.remove(name).unwrap_or_default()));
-        let mut slots: Vec<NamedSlot> = listed.collect();
+        let mut slots: Vec<NamedSlot> = listed
+            .map(|name| slot(name, holders.remove(name).unwrap_or_default()))
+            .collect();
         slots.extend(holders.into_iter().map(|(name, uids)| slot(name, uids)));
         slots
     }
@@ -478,9 +488,11 @@ impl LimitState {
     /// claim's client may reuse it.
     pub(crate) fn pooled(&self, is_reused: impl Fn(&Uid) -> bool) -> Units {
         let is_pooled = |lease: &&Lease| lease.uses > 1 || lease.comes_back.is_some();
-        let pooled = self.entries().filter(is_pooled);
-        let pooled = pooled.filter(|lease| is_reused(&lease.uid));
-        sum(pooled.map(|lease| lease.amount.units()))
+        sum(self
+            .entries()
+            .filter(is_pooled)
+            .filter(|lease| is_reused(&lease.uid))
+            .map(|lease| lease.amount.units()))
     }
 
     /// Returns the units that are held, excluding those consumed for a rate.

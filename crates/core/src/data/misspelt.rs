@@ -21,21 +21,31 @@ pub fn is_misspelt(written: &str, meant: &str) -> bool {
 
 fn adds_prefix(written: &str, meant: &str) -> bool {
     // After `--`, the name would be a worker's.
-    let prefix = meant.strip_suffix(written);
-    prefix.is_some_and(|prefix| prefix.ends_with('-') && !prefix.contains("--"))
+    meant
+        .strip_suffix(written)
+        .is_some_and(|prefix| prefix.ends_with('-') && !prefix.contains("--"))
 }
 
 fn differs_slightly(written: &str, meant: &str) -> bool {
     let same = |pair: &(u8, u8)| pair.0 == pair.1;
     let left = written.as_bytes();
     let right = meant.as_bytes();
-    let pairs = left.iter().copied().zip(right.iter().copied());
-    let prefix_len = pairs.take_while(same).count();
+    let prefix_len = left
+        .iter()
+        .copied()
+        .zip(right.iter().copied())
+        .take_while(same)
+        .count();
 
     let left = left.get(prefix_len..).unwrap_or_default();
     let right = right.get(prefix_len..).unwrap_or_default();
-    let pairs = left.iter().rev().copied().zip(right.iter().rev().copied());
-    let suffix_len = pairs.take_while(same).count();
+    let suffix_len = left
+        .iter()
+        .rev()
+        .copied()
+        .zip(right.iter().rev().copied())
+        .take_while(same)
+        .count();
 
     let middles = [left, right].map(|rest| {
         rest.get(..rest.len().saturating_sub(suffix_len))

@@ -307,9 +307,10 @@ impl RequestView {
 
     /// Returns the key segment of the worker that a label selects.
     pub(crate) fn worker(&self, label: &str) -> Option<&str> {
-        let mapped = self.worker_labels.as_ref();
-        let mapped = mapped.and_then(|it| it.segments.get(label));
-        mapped.or_else(|| self.labels.get(label))
+        self.worker_labels
+            .as_ref()
+            .and_then(|labels| labels.segments.get(label))
+            .or_else(|| self.labels.get(label))
     }
 
     /// Discards the request's contents to save memory, and marks it invalid with `message`.
@@ -387,16 +388,26 @@ impl Stall {
     /// a lost node.
     pub fn of_pods<'a>(pods: impl Iterator<Item = &'a RequestView>) -> Option<(Self, Micros)> {
         let live = pods.filter(|pod| pod.end() == End::Live);
-        let stalls = live.map(|pod| Some((pod.progress.stall?, pod.progress.stall_from)));
-        let stalls: Vec<Option<(Self, Micros)>> = stalls.collect();
-        if let Some(lost) = stalls.iter().flatten().find(|it| it.0 == Self::NodeLost) {
+        let stalls: Vec<Option<(Self, Micros)>> = live
+            .map(|pod| Some((pod.progress.stall?, pod.progress.stall_from)))
+            .collect();
+        if let Some(lost) = stalls
+            .iter()
+            .flatten()
+            .find(|(stall, _)| *stall == Self::NodeLost)
+        {
             return Some(*lost);
         }
 
         let stalls: Vec<(Self, Micros)> = stalls.into_iter().collect::<Option<_>>()?;
-        let from = stalls.iter().map(|it| it.1).max()?;
-        let stalls = stalls.iter().map(|it| it.0);
-        Some((stalls.min_by_key(|it| (!it.is_unreachable(), *it))?, from))
+        let from = stalls.iter().map(|(_, from)| *from).max()?;
+        Some((
+            stalls
+                .iter()
+                .map(|(stall, _)| *stall)
+                .min_by_key(|stall| (!stall.is_unreachable(), *stall))?,
+            from,
+        ))
     }
 }
 

@@ -24,7 +24,7 @@ impl LimitState {
     /// A status never leaves [`NAMES_SCHEMA`]: after older CRDs have pruned the names, the version
     /// is the only evidence that the limit had any.
     pub fn format(&self) -> i64 {
-        if self.schema == NAMES_SCHEMA || self.entries().any(|it| it.slot_names.is_some()) {
+        if self.schema == NAMES_SCHEMA || self.entries().any(|lease| lease.slot_names.is_some()) {
             NAMES_SCHEMA
         } else if self.entries().any(|lease| lease.kind == HolderKind::Job) {
             JOBS

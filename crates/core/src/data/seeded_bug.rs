@@ -67,7 +67,8 @@ impl LedgerBug {
 
     /// Returns the bug that this process ID, or a prefix of it, enables.
     pub(crate) fn of(process: &Name) -> Option<Self> {
-        let mut bugs = Self::ALL.into_iter();
-        bugs.find(|bug| cfg!(feature = "testing") && process.as_str().starts_with(&bug.process()))
+        Self::ALL
+            .into_iter()
+            .find(|bug| cfg!(feature = "testing") && process.as_str().starts_with(&bug.process()))
     }
 }

@@ -24,8 +24,12 @@ pub struct Finding {
 
 /// Returns all invariant violations in `ledger`.
 pub fn audit(ledger: &Ledger) -> Vec<Finding> {
-    let limits = ledger.context.limits.iter();
-    let mut violations: Vec<Violation> = limits.flat_map(|(_, limit)| limit.audit()).collect();
+    let mut violations: Vec<Violation> = ledger
+        .context
+        .limits
+        .iter()
+        .flat_map(|(_, limit)| limit.audit())
+        .collect();
     for (uid, request) in &ledger.requests {
         // An enqueued request has not been reconciled yet, so its state may be stale.
         if !ledger.work_queue.has_request(uid) {
@@ -79,8 +83,9 @@ fn audit_history(ledger: &Ledger, violations: &mut Vec<Violation>) {
     }
 
     let is_granted = |uid: &Uid| {
-        let request = ledger.requests.get(uid);
-        request.is_some_and(|it| it.is_lease_only() || it.phase_kind() == PhaseKind::Held)
+        ledger.requests.get(uid).is_some_and(|request| {
+            request.is_lease_only() || request.phase_kind() == PhaseKind::Held
+        })
     };
     for (key, limit) in ledger.context.limits.iter() {
         let granted = limit.retained().filter(|(uid, _)| is_granted(uid));

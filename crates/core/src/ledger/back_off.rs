@@ -10,7 +10,11 @@ use crate::queue::BackOffScope;
 impl Ledger {
     /// Updates the index of back-offs after a request was reconciled.
     pub(super) fn update_back_off(&mut self, uid: &Uid) {
-        let Some(back_off) = self.requests.get(uid).and_then(|it| it.granted_back_off()) else {
+        let Some(back_off) = self
+            .requests
+            .get(uid)
+            .and_then(|request| request.granted_back_off())
+        else {
             return self.end_back_off(uid);
         };
         if self.context.back_offs.contains(uid) {
@@ -18,8 +22,12 @@ impl Ledger {
         }
         for key in &back_off.limits {
             // The holders include the allotments, which are recalled.
-            let holders = self.context.limits.get(key).into_iter();
-            let holders = holders.flat_map(|limit| limit.holders().cloned());
+            let holders = self
+                .context
+                .limits
+                .get(key)
+                .into_iter()
+                .flat_map(|limit| limit.holders().cloned());
             self.work_queue.enqueue_requests(holders);
         }
         self.context.back_offs.insert(uid, back_off);

@@ -149,7 +149,7 @@ impl Ledger {
         }
 
         let bucket = &self.event_recorder.bucket;
-        if reported.is_some_and(|it| is_redundant(it, &cause)) {
+        if reported.is_some_and(|previous| is_redundant(previous, &cause)) {
             let namespace = &request.view().namespace;
             let notices = || self.context.holders(&cause, namespace).notices();
             let has_become_unreachable =
@@ -234,9 +234,13 @@ impl Ledger {
 
     /// Emits an event for each limit that is already quarantined at the start of a leadership term.
     pub(super) fn emit_quarantines(&mut self) {
-        let all = self.context.limits.iter();
-        let quarantined = all.filter(|(_, limit)| limit.quarantine().is_some());
-        let keys: Vec<LimitKey> = quarantined.map(|(key, _)| key.clone()).collect();
+        let keys: Vec<LimitKey> = self
+            .context
+            .limits
+            .iter()
+            .filter(|(_, limit)| limit.quarantine().is_some())
+            .map(|(key, _)| key.clone())
+            .collect();
         for key in keys {
             self.emit_quarantine(&key);
         }
@@ -244,8 +248,12 @@ impl Ledger {
 
     /// Emits an event for the start or end of a quarantine, since the status may not be writable.
     pub(super) fn emit_quarantine(&mut self, key: &LimitKey) {
-        let quarantine = self.context.limits.get(key).and_then(Limit::quarantine);
-        let message = quarantine.map_or(EventMessage::QuarantineEnded, EventMessage::Quarantined);
+        let message = self
+            .context
+            .limits
+            .get(key)
+            .and_then(Limit::quarantine)
+            .map_or(EventMessage::QuarantineEnded, EventMessage::Quarantined);
         self.emit_for_limit(key, message);
     }
 }

@@ -111,7 +111,7 @@ impl Ledger {
             let worker_key = key.child(&worker);
             let is_needed = self.is_needed(&worker_key);
             let limits = &mut self.context.limits;
-            let Some(desired) = limits.get(key).and_then(|it| it.prescribe(&worker)) else {
+            let Some(desired) = limits.get(key).and_then(|family| family.prescribe(&worker)) else {
                 return;
             };
             let limit = limits.get_or_insert(&worker_key);
@@ -128,8 +128,11 @@ impl Ledger {
     /// Checks that the version that a write of a worker limit produced has the requested spec.
     pub(super) fn verify_worker_write(&mut self, key: &LimitKey, written: Version) {
         let limits = &mut self.context.limits;
-        let family = key.parent().and_then(|(family, _)| limits.get(&family));
-        let generation = family.and_then(Limit::object).map(|it| it.generation);
+        let generation = key
+            .parent()
+            .and_then(|(family, _)| limits.get(&family))
+            .and_then(Limit::object)
+            .map(|object| object.generation);
         if let Some(generation) = generation
             && let Some(limit) = limits.get_mut(key)
         {

@@ -55,8 +55,9 @@ impl Ledger {
             let HistoryEntry::Lease(transition) = entry else {
                 continue;
             };
-            let in_use = usage.entry(transition.limit.clone());
-            let in_use = in_use.or_insert_with_key(|key| history.index.in_use(key));
+            let in_use = usage
+                .entry(transition.limit.clone())
+                .or_insert_with_key(|key| history.index.in_use(key));
             transition.in_use = *in_use;
             *in_use = match transition.kind {
                 TransitionKind::Released(_) => in_use.saturating_add(transition.slots()),
@@ -74,7 +75,7 @@ impl Ledger {
         let has_leases = || {
             self.requests
                 .get(uid)
-                .is_some_and(|it| !it.held().is_empty())
+                .is_some_and(|request| !request.held().is_empty())
         };
         if let Some(history) = &mut self.history
             && (has_leases() || history.index.contains(uid))
@@ -106,8 +107,10 @@ impl Ledger {
 
     /// Returns a request's leases, without grants in progress, pending releases and takes.
     fn granted_leases(&self, uid: &Uid) -> Vec<GrantedLease> {
-        let request = self.requests.get(uid);
-        let granted = request.filter(|it| it.is_lease_only() || it.phase_kind() == PhaseKind::Held);
+        let granted = self
+            .requests
+            .get(uid)
+            .filter(|request| request.is_lease_only() || request.phase_kind() == PhaseKind::Held);
         let keys = granted.into_iter().flat_map(|request| request.held());
         let leases = keys.filter_map(|key| {
             let limit = self.context.limits.get(key)?;
@@ -124,7 +127,10 @@ impl Ledger {
     fn record_due_holders(&mut self) {
         let now = self.context.now.tick;
         while self.leads()
-            && let Some((uid, limits)) = self.history.as_mut().and_then(|it| it.index.pop_due(now))
+            && let Some((uid, limits)) = self
+                .history
+                .as_mut()
+                .and_then(|history| history.index.pop_due(now))
         {
             for key in limits {
                 self.record_transition(TransitionKind::Held, &key, &uid);
@@ -139,9 +145,13 @@ impl Ledger {
             return;
         };
         for recorded in granted.leases.iter() {
-            let limit = self.context.limits.get(&recorded.limit);
-            let lease = limit.and_then(|limit| limit.lease(uid));
-            if lease.is_some_and(|lease| lease.token == recorded.token) {
+            if self
+                .context
+                .limits
+                .get(&recorded.limit)
+                .and_then(|limit| limit.lease(uid))
+                .is_some_and(|lease| lease.token == recorded.token)
+            {
                 self.record_transition(TransitionKind::Granted, &recorded.limit, uid);
             }
         }
@@ -232,7 +242,8 @@ fn capacity(key: &LimitKey, limit: &Limit) -> Capacity {
 fn waited(view: &RequestView, limit: &Limit, lease: &Lease) -> Option<Span> {
     let incarnation = &limit.object()?.uid;
     let mut recorded = view.granted.as_ref()?.leases.iter();
-    let is_recorded = recorded.any(|it| it.limit_uid == *incarnation && it.token == lease.token);
+    let is_recorded = recorded
+        .any(|recorded| recorded.limit_uid == *incarnation && recorded.token == lease.token);
     // A single token is issued above the server's clock, and an adoption retains the older token.
     let is_original = lease.uses > 1 || lease.token >= Token(lease.granted_at.0);
     (is_recorded && is_original).then(|| lease.granted_at.since(view.arrival))

@@ -95,8 +95,10 @@ impl HistoryIndex {
             None | Some(_) => now,
         };
         if !leases.is_empty() {
-            let leases = leases.iter().map(|it| (it.limit.clone(), it.slots));
-            let leases = leases.collect();
+            let leases = leases
+                .iter()
+                .map(|lease| (lease.limit.clone(), lease.slots))
+                .collect();
             self.holders.insert(uid.clone(), Holder { leases, due });
             self.schedule.insert((due, uid.clone()));
         }
@@ -104,7 +106,10 @@ impl HistoryIndex {
 
     /// Returns `true` if the index has exactly these leases for the holder, with their capacities.
     fn is_current(&self, uid: &Uid, leases: &[GrantedLease]) -> bool {
-        let indexed = self.holders.get(uid).map_or(&[][..], |it| &it.leases);
+        let indexed = self
+            .holders
+            .get(uid)
+            .map_or(&[][..], |holder| &holder.leases);
         let is_same = |((key, slots), lease): (&(LimitKey, Units), &GrantedLease)| {
             let capacity = self.limits.get(key).map(|usage| usage.capacity);
             *key == lease.limit && *slots == lease.slots && capacity == Some(lease.capacity)

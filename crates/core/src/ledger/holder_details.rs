@@ -15,7 +15,7 @@ impl Ledger {
     pub(super) fn update_holder_details(&mut self, uid: &Uid) {
         let now = self.context.now.server;
         let details = self.requests.get(uid).and_then(|request| {
-            HolderDetails::of(request.view(), request.stuck().map(|it| it.0), now)
+            HolderDetails::of(request.view(), request.stuck().map(|(stall, _)| stall), now)
         });
         let index = &mut self.context.holder_details;
         match details {
@@ -35,14 +35,19 @@ impl Ledger {
     /// Returns the stuck holders of each limit and lock, by cause.
     pub fn stuck_holders(&self) -> BTreeMap<(LimitKey, Stall), StuckHolders> {
         let mut groups: BTreeMap<(LimitKey, Stall), StuckHolders> = BTreeMap::new();
-        let uids = self.context.holder_details.keys();
-        for request in uids.filter_map(|uid| self.requests.get(uid)) {
+        for request in self
+            .context
+            .holder_details
+            .keys()
+            .filter_map(|uid| self.requests.get(uid))
+        {
             let Some((stall, since)) = request.stuck() else {
                 continue;
             };
             for key in request.held() {
-                let group = groups.entry((key.clone(), stall));
-                let group = group.or_insert(StuckHolders { holders: 0, since });
+                let group = groups
+                    .entry((key.clone(), stall))
+                    .or_insert(StuckHolders { holders: 0, since });
                 group.holders = group.holders.saturating_add(1);
                 group.since = group.since.min(since);
             }

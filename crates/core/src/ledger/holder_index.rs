@@ -29,9 +29,9 @@ impl Ledger {
         }
 
         let limits = &self.context.limits;
-        let lease = |it: &Holding| limits.get(&it.limit)?.lease(uid);
+        let lease = |holding: &Holding| limits.get(&holding.limit)?.lease(uid);
         let lease = holdings.iter().find_map(lease);
-        let granted_at = lease.map_or(self.context.now.server, |it| it.granted_at);
+        let granted_at = lease.map_or(self.context.now.server, |lease| lease.granted_at);
         let holder = Holder {
             namespace: request.view().namespace.clone(),
             rank: request.rank(),
@@ -44,7 +44,9 @@ impl Ledger {
     pub(super) fn is_indexed(&self, request: &Request) -> bool {
         let mut holdings = self.holdings(request);
         match self.context.holder_index.get(&request.view().uid) {
-            Some(it) => it.rank == request.rank() && holdings.eq(it.holdings.iter().cloned()),
+            Some(indexed) => {
+                indexed.rank == request.rank() && holdings.eq(indexed.holdings.iter().cloned())
+            }
             None => holdings.next().is_none(),
         }
     }
@@ -59,8 +61,10 @@ impl Ledger {
             | QueueState::Ineligible(..)
             | QueueState::Unresolvable(_) => (None, Some(request.held().iter())),
         };
-        let planned = shape.into_iter().flat_map(|it| &it.demand);
-        let planned = planned.map(|(key, amount)| (key, Some(*amount)));
+        let planned = shape
+            .into_iter()
+            .flat_map(|shape| &shape.demand)
+            .map(|(key, amount)| (key, Some(*amount)));
         let held = held.into_iter().flatten();
         let holding = |(key, planned): (&LimitKey, Option<Amount>)| {
             let limit: &Limit = self.context.limits.existing(key)?;

@@ -96,7 +96,7 @@ impl Ledger {
             if self
                 .requests
                 .get(uid)
-                .is_some_and(|it| !it.view().is_gate_open())
+                .is_some_and(|request| !request.view().is_gate_open())
             {
                 self.schedule_wait_event(uid);
             }
@@ -111,8 +111,11 @@ impl Ledger {
 
     /// Records the epoch in a limit's status, unless it is implausible.
     pub(super) fn observe_epoch(&mut self, key: &LimitKey) {
-        let limit = self.context.limits.get(key);
-        let plausible = limit.filter(|limit| !limit.is_epoch_implausible());
+        let plausible = self
+            .context
+            .limits
+            .get(key)
+            .filter(|limit| !limit.is_epoch_implausible());
         if let Some(status) = plausible.and_then(|limit| limit.status()) {
             self.leadership.observe(status, &self.options.process);
         }
@@ -120,9 +123,13 @@ impl Ledger {
 
     /// Rechecks implausible epochs, since raising our own epoch also raises the horizon.
     fn recheck_epochs(&mut self) {
-        let all = self.context.limits.iter();
-        let implausible = all.filter(|(_, limit)| limit.is_epoch_implausible());
-        let implausible: Vec<LimitKey> = implausible.map(|(key, _)| key.clone()).collect();
+        let implausible: Vec<LimitKey> = self
+            .context
+            .limits
+            .iter()
+            .filter(|(_, limit)| limit.is_epoch_implausible())
+            .map(|(key, _)| key.clone())
+            .collect();
         for key in implausible {
             let horizon = self.leadership.horizon();
             if let Some(limit) = self.context.limits.get_mut(&key) {
@@ -151,7 +158,7 @@ impl Ledger {
 
     /// Restarts the idle times of a request's limits. Their statuses need not count the request.
     fn record_demand_as_follower(&mut self, uid: &Uid) {
-        let Some(view) = self.requests.get(uid).map(|it| it.view()) else {
+        let Some(view) = self.requests.get(uid).map(|request| request.view()) else {
             return;
         };
         let Ask::Wants(wants) = &view.ask else {

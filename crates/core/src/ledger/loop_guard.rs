@@ -84,8 +84,11 @@ impl Ledger {
                 self.work_queue
                     .set_timer(until, Timer::Request(uid.clone()));
                 self.leave_queue(uid);
-                let view = self.requests.get(uid).map(|request| request.view());
-                let name = view.map(|view| format!("{}/{}", view.namespace, view.name));
+                let name = self
+                    .requests
+                    .get(uid)
+                    .map(|request| request.view())
+                    .map(|view| format!("{}/{}", view.namespace, view.name));
                 format!("{} ({uid})", name.unwrap_or_default()).into()
             }
             ReconcileKey::Limit(key) => {

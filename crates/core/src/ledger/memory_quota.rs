@@ -115,7 +115,10 @@ fn subtract<K: Ord>(sums: &mut BTreeMap<K, usize>, key: &K, amount: usize) {
 /// Returns `true` if the request mentions one of these limits.
 fn mentions_any(view: &RequestView, keys: &BTreeSet<LimitKey>) -> bool {
     match &view.ask {
-        Ask::Wants(wants) => wants.mentions.iter().any(|it| keys.contains(&it.limit)),
+        Ask::Wants(wants) => wants
+            .mentions
+            .iter()
+            .any(|mention| keys.contains(&mention.limit)),
         Ask::Bad(_) => false,
     }
 }
@@ -171,7 +174,10 @@ impl Ledger {
         refunded.sort();
 
         for (is_optional, _, uid) in refunded {
-            let view = self.requests.get(&uid).map(|it| it.view().clone());
+            let view = self
+                .requests
+                .get(&uid)
+                .map(|request| request.view().clone());
             if is_optional && view.is_some_and(|view| !self.admit_request(&view)) {
                 self.forget(&uid);
             } else {

@@ -16,10 +16,11 @@ impl Ledger {
             return;
         };
         let can_supersede = match request.queue_state() {
-            QueueState::Queued(id, _) | QueueState::Granting(id) => {
-                let shape = self.context.queues.shape(*id);
-                shape.is_some_and(|shape| !self.context.never_fits(shape))
-            }
+            QueueState::Queued(id, _) | QueueState::Granting(id) => self
+                .context
+                .queues
+                .shape(*id)
+                .is_some_and(|shape| !self.context.never_fits(shape)),
             QueueState::NotWaiting => request.was_granted(),
             QueueState::Ineligible(..) | QueueState::Unresolvable(_) => false,
         };

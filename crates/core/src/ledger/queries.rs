@@ -28,11 +28,15 @@ impl Ledger {
     /// Returns a summary of every existing limit and lock, in key order.
     pub fn limits(&self) -> impl Iterator<Item = LimitSummary> + '_ {
         let is_reused = move |uid: &Uid| {
-            let request = self.requests.get(uid);
-            request.is_none_or(|request| request.view().reuse().is_some())
+            self.requests
+                .get(uid)
+                .is_none_or(|request| request.view().reuse().is_some())
         };
-        let all = self.context.limits.iter();
-        let existing = all.filter(|(_, limit)| limit.exists());
+        let existing = self
+            .context
+            .limits
+            .iter()
+            .filter(|(_, limit)| limit.exists());
         existing.map(move |(key, limit)| {
             let status = limit.status();
             LimitSummary {
@@ -42,7 +46,8 @@ impl Ledger {
                 in_use: limit.in_use(self.context.now.tick),
                 outside: limit.outside(),
                 kept: status.map_or(0, |status| status.pooled(is_reused)),
-                oldest_grant: status.and_then(|it| it.entries().map(|it| it.granted_at).min()),
+                oldest_grant: status
+                    .and_then(|status| status.entries().map(|lease| lease.granted_at).min()),
                 waiting: self.waiting_in_summary(key),
                 fenced: status.is_some_and(|status| status.fenced),
                 quarantined: limit.quarantine().is_some(),
@@ -57,18 +62,24 @@ impl Ledger {
         if self.context.limits.family(key).is_none() {
             return queues.waiting(key);
         }
-        let workers = self.context.limits.workers(key);
-        let missing = workers.filter(|(_, worker)| !worker.exists());
-        let counts = missing.map(|(worker, _)| queues.waiting(worker));
-        counts.fold(queues.waiting(key), usize::saturating_add)
+        let missing = self
+            .context
+            .limits
+            .workers(key)
+            .filter(|(_, worker)| !worker.exists());
+        missing
+            .map(|(worker, _)| queues.waiting(worker))
+            .fold(queues.waiting(key), usize::saturating_add)
     }
 
     /// Returns the state of each slot name of a limit, as [`crate::LimitSpec::named_slots`] does.
     /// The result is empty if the limit is unnamed, unknown or invalid.
     pub fn named_slots(&self, key: &LimitKey) -> Vec<NamedSlot> {
-        let limit = self.context.limits.get(key);
-        let parts = limit.and_then(|limit| limit.spec().zip(limit.status()));
-        parts.map_or_else(Vec::new, |(spec, status)| spec.named_slots(status))
+        self.context
+            .limits
+            .get(key)
+            .and_then(|limit| limit.spec().zip(limit.status()))
+            .map_or_else(Vec::new, |(spec, status)| spec.named_slots(status))
     }
 
     /// Returns every waiting request with its cause, including requests blocked only by those ahead
@@ -81,11 +92,10 @@ impl Ledger {
             let cause = match request.queue_state() {
                 QueueState::NotWaiting | QueueState::Granting(_) => return None,
                 QueueState::Unresolvable(cause) | QueueState::Ineligible(_, cause) => cause.clone(),
-                QueueState::Queued(id, _) => {
-                    let cause = by_shape.entry(*id);
-                    let cause = cause.or_insert_with(|| self.context.queue_cause(*id));
-                    cause.clone()?
-                }
+                QueueState::Queued(id, _) => by_shape
+                    .entry(*id)
+                    .or_insert_with(|| self.context.queue_cause(*id))
+                    .clone()?,
             };
             Some((&**request, cause))
         })
@@ -130,9 +140,10 @@ impl Ledger {
                     cause.reason()
                 };
             let limit = cause.limit().cloned();
-            let group = troubles.entry((&view.namespace, reason, limit.clone()));
-            let group = group.or_insert_with(|| BlockedRequests::of(view, reason, limit));
-            group.add(view);
+            troubles
+                .entry((&view.namespace, reason, limit.clone()))
+                .or_insert_with(|| BlockedRequests::of(view, reason, limit))
+                .add(view);
         }
         troubles.into_values().collect()
     }
@@ -214,11 +225,11 @@ impl Ledger {
     /// Returns the usage per namespace of each limit or lock that admits several namespaces: slots
     /// for a limit, holders for a lock.
     pub fn held_by_namespace(&self) -> BTreeMap<LimitKey, BTreeMap<Name, Units>> {
-        let all = self.context.limits.iter();
-        let shared = all.filter(|(_, limit)| {
-            let spec = limit.spec();
-            spec.is_some_and(|spec| spec.admits != Admits::Same)
-        });
+        let shared = self
+            .context
+            .limits
+            .iter()
+            .filter(|(_, limit)| limit.spec().is_some_and(|spec| spec.admits != Admits::Same));
         let held = shared.map(|(key, limit)| {
             let mut by_namespace: BTreeMap<Name, Units> = BTreeMap::new();
             for lease in limit.status().into_iter().flat_map(LimitState::entries) {
@@ -237,13 +248,17 @@ impl Ledger {
     /// Returns `true` if one of the release's admission policies is known to be missing, so pods
     /// may start without slots.
     pub fn is_unguarded(&self) -> bool {
-        let missing = self.guards_missing.as_deref();
-        missing.is_some_and(|missing| !missing.is_empty())
+        self.guards_missing
+            .as_deref()
+            .is_some_and(|missing| !missing.is_empty())
     }
 
     /// Returns the state of a request, or `None` if it is not tracked.
     pub fn request_state(&self, uid: &Uid) -> Option<RequestState> {
-        let request = self.requests.get(uid).filter(|it| !it.is_lease_only())?;
+        let request = self
+            .requests
+            .get(uid)
+            .filter(|request| !request.is_lease_only())?;
         Some(self.state_of(request))
     }
 
@@ -271,21 +286,25 @@ impl Ledger {
             return Vec::new();
         };
         let workers = self.context.limits.workers(key).map(|(key, _)| key);
-        let sort_keys = std::iter::once(key).chain(workers);
-        let sort_keys = sort_keys.flat_map(|key| self.context.in_grant_order(key));
-        let sort_keys: BTreeMap<Uid, SortKey> =
-            sort_keys.map(|it| (it.0.uid().clone(), it.0)).collect();
+        let sort_keys: BTreeMap<Uid, SortKey> = std::iter::once(key)
+            .chain(workers)
+            .flat_map(|key| self.context.in_grant_order(key))
+            .map(|(sort_key, _)| (sort_key.uid().clone(), sort_key))
+            .collect();
 
         // A request that is being granted has left its queue, so it is sorted by rank alone.
         let sort_key = |request: &Request| {
-            let sort_key = sort_keys.get(&request.view().uid).cloned();
-            sort_key.unwrap_or_else(|| SortKey::unqueued(request.rank()))
+            sort_keys
+                .get(&request.view().uid)
+                .cloned()
+                .unwrap_or_else(|| SortKey::unqueued(request.rank()))
         };
-        let named_by = limit.named_by().iter();
-        let mut waiting: Vec<(bool, SortKey, &Request)> = named_by
+        let mut waiting: Vec<(bool, SortKey, &Request)> = limit
+            .named_by()
+            .iter()
             .filter_map(|uid| self.requests.get(uid))
-            .filter(|it| !it.view().is_gate_open() && it.termination() == End::Live)
-            .map(|it| (!self.in_queue(it), sort_key(it), &**it))
+            .filter(|request| !request.view().is_gate_open() && request.termination() == End::Live)
+            .map(|request| (!self.in_queue(request), sort_key(request), &**request))
             .collect();
         waiting.sort_by(|left, right| (left.0, &left.1).cmp(&(right.0, &right.1)));
         let mut counted: BTreeMap<LimitKey, usize> = BTreeMap::new();
@@ -315,20 +334,25 @@ impl Ledger {
 
     /// Returns the amount that a request takes from each limit and lock, as far as it is resolved.
     pub fn demand(&self, uid: &Uid) -> Vec<(LimitKey, Amount)> {
-        let request = self.requests.get(uid);
-        request.map_or_else(Vec::new, |request| self.demand_of(request))
+        self.requests
+            .get(uid)
+            .map_or_else(Vec::new, |request| self.demand_of(request))
     }
 
     fn demand_of(&self, request: &Request) -> Vec<(LimitKey, Amount)> {
-        let shape = request.queue_state().shape();
-        let shape = shape.and_then(|id| self.context.queues.shape(id));
-        let demand = shape.into_iter().flat_map(|shape| &shape.demand);
-        demand.map(|(key, amount)| (key.clone(), *amount)).collect()
+        request
+            .queue_state()
+            .shape()
+            .and_then(|id| self.context.queues.shape(id))
+            .into_iter()
+            .flat_map(|shape| &shape.demand)
+            .map(|(key, amount)| (key.clone(), *amount))
+            .collect()
     }
 
     /// Returns the arrival time of a request.
     pub fn arrival(&self, uid: &Uid) -> Option<Micros> {
-        self.requests.get(uid).map(|it| it.view().arrival)
+        self.requests.get(uid).map(|request| request.view().arrival)
     }
 
     /// Returns the limits and locks that a request names, before resolution.
@@ -337,7 +361,11 @@ impl Ledger {
         let Some(Ask::Wants(wants)) = ask else {
             return Vec::new();
         };
-        wants.mentions.iter().map(|it| it.limit.clone()).collect()
+        wants
+            .mentions
+            .iter()
+            .map(|mention| mention.limit.clone())
+            .collect()
     }
 
     /// Returns the user-facing status of a request, or `None` if it is not tracked. Events and
@@ -422,18 +450,18 @@ impl Ledger {
     /// Returns where a running holder that no limit lists will be counted. Such a holder bypassed
     /// admission or had its gate removed manually.
     pub fn uncounted(&self, uid: &Uid) -> Option<Uncounted> {
-        let request = self.requests.get(uid)?;
-        Some(request.uncounted(&self.context))
+        Some(self.requests.get(uid)?.uncounted(&self.context))
     }
 
     /// Returns `true` if the request has a queue position, and can be granted as soon as capacity
     /// is available.
     fn in_queue(&self, request: &Request) -> bool {
         match request.queue_state() {
-            QueueState::Queued(id, _) => {
-                let shape = self.context.queues.shape(*id);
-                shape.is_some_and(|shape| self.context.has_position(shape))
-            }
+            QueueState::Queued(id, _) => self
+                .context
+                .queues
+                .shape(*id)
+                .is_some_and(|shape| self.context.has_position(shape)),
             QueueState::Granting(_) => true,
             QueueState::NotWaiting | QueueState::Unresolvable(_) | QueueState::Ineligible(..) => {
                 false
@@ -452,9 +480,11 @@ impl Ledger {
         let Ask::Wants(wants) = &request.view().ask else {
             return (named.clone(), None);
         };
-        let amounts = wants.mentions.iter().filter(|it| it.limit == *named);
-        let amount = amounts
-            .map(|it| it.amount)
+        let amount = wants
+            .mentions
+            .iter()
+            .filter(|mention| mention.limit == *named)
+            .map(|mention| mention.amount)
             .reduce(|sum, more| sum.merge(more).unwrap_or(sum));
         (named.clone(), amount)
     }

@@ -75,11 +75,18 @@ impl Ledger {
             return;
         }
 
-        let granted = view.granted.iter().flat_map(|it| it.leases.iter());
+        let granted = view
+            .granted
+            .iter()
+            .flat_map(|granted| granted.leases.iter());
         let mut allowed = reuse.allowed;
         for key in request.held() {
-            let limit = self.context.limits.get(key);
-            let Some(lease) = limit.and_then(|limit| limit.lease(uid)) else {
+            let Some(lease) = self
+                .context
+                .limits
+                .get(key)
+                .and_then(|limit| limit.lease(uid))
+            else {
                 continue;
             };
 
@@ -167,8 +174,12 @@ impl Ledger {
                 continue;
             };
             for shortfall in &head.shortfalls {
-                let limit = self.context.limits.get(&shortfall.limit);
-                let due = match limit.and_then(Limit::decay) {
+                let due = match self
+                    .context
+                    .limits
+                    .get(&shortfall.limit)
+                    .and_then(Limit::decay)
+                {
                     Some(_) => request.first_seen(),
                     None => request.first_seen().after(REUSE_QUANTUM),
                 };
@@ -204,7 +215,11 @@ impl Ledger {
                 continue;
             }
 
-            let held = self.requests.get(&uid).into_iter().flat_map(|it| it.held());
+            let held = self
+                .requests
+                .get(&uid)
+                .into_iter()
+                .flat_map(|request| request.held());
             for key in held {
                 self.context.pooled.allow(key, &uid, allowed, now);
             }
@@ -374,8 +389,11 @@ impl Ledger {
             }
             RecallChoice::Claim(uid) => uid,
         };
-        let claim = self.requests.get(&uid);
-        let mut held = claim.map(|claim| claim.held().clone()).unwrap_or_default();
+        let mut held = self
+            .requests
+            .get(&uid)
+            .map(|claim| claim.held().clone())
+            .unwrap_or_default();
 
         // The claim has a lease on this limit, so `held` should already contain the key. Inserting
         // it guarantees that the caller's loop terminates.

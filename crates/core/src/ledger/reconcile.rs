@@ -39,8 +39,11 @@ impl Ledger {
     }
 
     fn update_rolling_back(&mut self, uid: &Uid) {
-        let request = self.requests.get(uid);
-        if request.is_some_and(|it| it.is_rolling_back(&self.context)) {
+        if self
+            .requests
+            .get(uid)
+            .is_some_and(|request| request.is_rolling_back(&self.context))
+        {
             self.context.rolling_back.insert(uid.clone());
         } else {
             self.context.rolling_back.remove(uid);

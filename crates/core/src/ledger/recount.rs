@@ -172,8 +172,12 @@ impl Ledger {
 
     /// Handles the applied write that recorded the token floor of a new limit.
     pub(super) fn on_floor_written(&mut self, key: &LimitKey) {
-        let limit = self.context.limits.get_mut(key);
-        if let Some(limit) = limit.filter(|limit| *limit.recount() == RecountPhase::Needed) {
+        if let Some(limit) = self
+            .context
+            .limits
+            .get_mut(key)
+            .filter(|limit| *limit.recount() == RecountPhase::Needed)
+        {
             limit.set_recount(RecountPhase::ListWanted);
             self.recounts.list_wanted.insert(key.clone());
         }
@@ -208,9 +212,12 @@ impl Ledger {
     /// Returns the requests that name a limit or, for a worker limit, its family.
     fn named_by(&self, key: &LimitKey) -> impl Iterator<Item = (&Uid, &Request)> {
         let family = key.parent().map(|(family, _)| family);
-        let keys = [Some(key.clone()), family].into_iter().flatten();
-        let limits = keys.filter_map(|key| self.context.limits.get(&key));
-        let uids: BTreeSet<&Uid> = limits.flat_map(|limit| limit.named_by()).collect();
+        let uids: BTreeSet<&Uid> = [Some(key.clone()), family]
+            .into_iter()
+            .flatten()
+            .filter_map(|key| self.context.limits.get(&key))
+            .flat_map(|limit| limit.named_by())
+            .collect();
         uids.into_iter()
             .filter_map(|uid| Some((uid, &**self.requests.get(uid)?)))
     }
@@ -231,7 +238,10 @@ impl Ledger {
             };
 
             let had_lease = tombstone.is_some_and(|tombstone| {
-                tombstone.holders.get(uid).is_some_and(|it| *it >= attempt)
+                tombstone
+                    .holders
+                    .get(uid)
+                    .is_some_and(|recorded| *recorded >= attempt)
             });
             // The previous incarnation may have admitted a namespace that this one does not.
             let is_served = had_lease || self.context.serves(key, &view.namespace);
@@ -242,7 +252,7 @@ impl Ledger {
 
             let is_older = listed_at.is_none_or(|at| request.first_seen() <= at);
             let maybe_granted = had_lease || !is_exhaustive;
-            if wants.ignore_missing || is_older && maybe_granted {
+            if wants.ignore_missing || (is_older && maybe_granted) {
                 waiting.insert(uid.clone(), attempt);
             }
         }
@@ -256,16 +266,20 @@ impl Ledger {
     /// because one tenant's object must not block a limit. The controller keeps retrying, and does
     /// not grant the request until the raise succeeds.
     fn raise_attempts(&mut self, key: &LimitKey) -> bool {
-        let limit = self.context.limits.get_mut(key);
-        let recount = limit.map(|limit| limit.set_recount(RecountPhase::Adopting));
+        let recount = self
+            .context
+            .limits
+            .get_mut(key)
+            .map(|limit| limit.set_recount(RecountPhase::Adopting));
         let Some(RecountPhase::Raising(mut remaining)) = recount else {
             return true;
         };
 
         // Only requests that are still waiting with the listed attempt need a raise.
         remaining.retain(|uid, listed| {
-            let request = self.requests.get(uid);
-            request.is_some_and(|it| it.is_waiting() && it.view().attempt == Some(*listed))
+            self.requests.get(uid).is_some_and(|request| {
+                request.is_waiting() && request.view().attempt == Some(*listed)
+            })
         });
         let mut must_wait = false;
         for uid in remaining.keys() {
@@ -301,13 +315,18 @@ impl Ledger {
             return true;
         }
 
-        let blocked = self.recounts.blocked.entry(namespace).or_default();
-        blocked.insert(key.clone());
+        self.recounts
+            .blocked
+            .entry(namespace)
+            .or_default()
+            .insert(key.clone());
         // If every in-flight raise is failing, there is no point in waiting for the namespace's
         // other requests.
         let fails = |other: &Uid| {
-            let request = self.requests.get(other);
-            request.and_then(|it| it.is_abort_stuck(now)) == Some(true)
+            self.requests
+                .get(other)
+                .and_then(|request| request.is_abort_stuck(now))
+                == Some(true)
         };
         !raising.iter().all(fails)
     }
@@ -347,8 +366,11 @@ impl Ledger {
 
         let blocked = recounts.blocked.get(namespace);
         let is_blocked = |key: &LimitKey| blocked.is_some_and(|keys| keys.contains(key));
-        let named = request.referenced().iter();
-        for key in named.filter(|key| recounts.counting.contains(*key) && !is_blocked(key)) {
+        for key in request
+            .referenced()
+            .iter()
+            .filter(|key| recounts.counting.contains(*key) && !is_blocked(key))
+        {
             self.work_queue.enqueue_write(key);
         }
     }
@@ -363,8 +385,12 @@ impl Ledger {
                 continue;
             };
             running = running.saturating_add(1);
-            let limit = self.context.limits.get(key);
-            if !limit.is_some_and(|it| request.is_counted_as(it, &new.lease)) {
+            if !self
+                .context
+                .limits
+                .get(key)
+                .is_some_and(|limit| request.is_counted_as(limit, &new.lease))
+            {
                 uncounted.push((uid.clone(), new));
             }
         }
@@ -372,8 +398,12 @@ impl Ledger {
         for (uid, new) in uncounted {
             self.queue_lease(&uid, key, new);
         }
-        let limit = self.context.limits.get_mut(key);
-        if limit.is_none_or(|limit| limit.report_if_too_many_running(running)) {
+        if self
+            .context
+            .limits
+            .get_mut(key)
+            .is_none_or(|limit| limit.report_if_too_many_running(running))
+        {
             return WritePurpose::Plain;
         }
         WritePurpose::CountRunning

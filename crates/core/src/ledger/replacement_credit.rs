@@ -12,8 +12,12 @@ impl Ledger {
             return;
         };
         for key in request.held() {
-            let lease = self.context.limits.get(key).and_then(|it| it.lease(uid));
-            let units = lease.map_or(0, |lease| lease.amount.held());
+            let units = self
+                .context
+                .limits
+                .get(key)
+                .and_then(|limit| limit.lease(uid))
+                .map_or(0, |lease| lease.amount.held());
             self.context
                 .replacement_credits
                 .debit(key, request.view(), units);
@@ -23,16 +27,17 @@ impl Ledger {
     /// Suspends or drops the replacement credit that has expired.
     pub(super) fn expire_replacement_credit(&mut self) {
         let context = &mut self.context;
-        let credits = &mut context.replacement_credits;
-        credits.expire(context.now.tick, &context.queues, |key| {
-            let holders = context
-                .limits
-                .get(key.limit())
-                .into_iter()
-                .flat_map(Limit::holders);
-            let mut holders = holders.filter_map(|uid| self.requests.get(uid));
-            holders.any(|holder| key.owns(holder.view()))
-        });
+        context
+            .replacement_credits
+            .expire(context.now.tick, &context.queues, |key| {
+                context
+                    .limits
+                    .get(key.limit())
+                    .into_iter()
+                    .flat_map(Limit::holders)
+                    .filter_map(|uid| self.requests.get(uid))
+                    .any(|holder| key.owns(holder.view()))
+            });
     }
 
     /// Resumes the suspended credit of a pod that has joined a queue, if a holder of its workload
@@ -42,7 +47,7 @@ impl Ledger {
         let Some(shape) = context
             .queues
             .shape(joined)
-            .filter(|it| it.workload.is_some())
+            .filter(|shape| shape.workload.is_some())
         else {
             return;
         };
@@ -55,13 +60,13 @@ impl Ledger {
             .filter_map(|limit| CreditKey::of(limit, pod))
         {
             context.replacement_credits.resume_if(&key, || {
-                let holders = context
+                context
                     .limits
                     .get(key.limit())
                     .into_iter()
-                    .flat_map(Limit::holders);
-                let mut holders = holders.filter_map(|uid| Some(self.requests.get(uid)?.view()));
-                holders.any(|holder| key.owns(holder) && template_of(holder) != template_of(pod))
+                    .flat_map(Limit::holders)
+                    .filter_map(|uid| Some(self.requests.get(uid)?.view()))
+                    .any(|holder| key.owns(holder) && template_of(holder) != template_of(pod))
             });
         }
     }

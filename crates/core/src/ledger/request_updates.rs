@@ -61,8 +61,11 @@ impl Ledger {
             let Some(uid) = self.reads.pop() else {
                 break;
             };
-            let request = self.requests.get_mut(&uid);
-            if let Some(effect) = request.and_then(|request| request.begin_read()) {
+            if let Some(effect) = self
+                .requests
+                .get_mut(&uid)
+                .and_then(|request| request.begin_read())
+            {
                 self.reads.in_flight = self.reads.in_flight.saturating_add(1);
                 self.work_queue.enqueue_effect(effect);
                 started = true;
@@ -119,8 +122,9 @@ impl Ledger {
 
     /// Returns `true` if the request's object has been observed, not just its leases.
     fn is_observed(&self, uid: &Uid) -> bool {
-        let request = self.requests.get(uid);
-        request.is_some_and(|request| !request.is_lease_only())
+        self.requests
+            .get(uid)
+            .is_some_and(|request| !request.is_lease_only())
     }
 
     /// Handles a request from a relist or an audit.

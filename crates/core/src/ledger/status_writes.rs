@@ -33,7 +33,11 @@ impl Ledger {
             return;
         };
         let requests = &self.requests;
-        limit.void_unless(|uid| requests.get(uid).is_some_and(|it| !it.is_lease_only()));
+        limit.void_unless(|uid| {
+            requests
+                .get(uid)
+                .is_some_and(|request| !request.is_lease_only())
+        });
         let next = limit.next_write(&context);
         if !next.dropped.is_empty() {
             // Dropping a lease frees its slots, and a forgotten request cannot trigger a queue pass
@@ -60,8 +64,12 @@ impl Ledger {
     /// Writes only the conditions of a status that must not be replaced, so that users can see why.
     pub(super) fn write_conditions_only(&mut self, key: &LimitKey) {
         let now = self.context.now.server;
-        let limit = self.context.limits.get_mut(key);
-        if let Some(conditions) = limit.and_then(|limit| limit.conditions_write(now)) {
+        if let Some(conditions) = self
+            .context
+            .limits
+            .get_mut(key)
+            .and_then(|limit| limit.conditions_write(now))
+        {
             self.work_queue
                 .enqueue_effect(Effect::DescribeLimit(conditions));
         }

@@ -79,7 +79,11 @@ impl Ledger {
             return;
         }
 
-        if let Some(since) = self.requests.get(uid).and_then(|it| it.held_since()) {
+        if let Some(since) = self
+            .requests
+            .get(uid)
+            .and_then(|request| request.held_since())
+        {
             timings.last_holder = Some((uid.clone(), since));
         }
         let now = self.context.now;

@@ -44,8 +44,11 @@ impl Ledger {
             if self.context.limits.is_user_limit(&key) {
                 return false;
             }
-            let limit = self.context.limits.get(&key);
-            limit.is_none_or(|it| !it.is_absent() || it.may_exist()) || self.is_needed(&key)
+            self.context
+                .limits
+                .get(&key)
+                .is_none_or(|limit| !limit.is_absent() || limit.may_exist())
+                || self.is_needed(&key)
         });
         if !limit.is_deleting() {
             self.register_busy_workers(key, &mut workers);
@@ -58,9 +61,12 @@ impl Ledger {
             if waiting.len() > free {
                 waiting.select_nth_unstable(free);
             }
-            let admitted = waiting.into_iter().take(free);
-            let admitted = admitted.filter_map(|(_, worker)| worker.worker_in(key));
-            let admitted: Vec<Name> = admitted.map(Name::from).collect();
+            let admitted: Vec<Name> = waiting
+                .into_iter()
+                .take(free)
+                .filter_map(|(_, worker)| worker.worker_in(key))
+                .map(Name::from)
+                .collect();
             workers.extend(admitted);
         }
         Some(workers)
@@ -106,7 +112,7 @@ impl Ledger {
             limit.exists()
                 && key
                     .worker_in(family)
-                    .is_some_and(|it| !registered.contains(it))
+                    .is_some_and(|worker| !registered.contains(worker))
                 && !limits.may_be_worker_of(key, family)
         });
         disowned.filter(|(key, _)| self.is_busy_worker(key)).count()
@@ -147,11 +153,19 @@ impl Ledger {
             }
         }
 
-        let limit = self.context.limits.get_mut(family);
-        if limit.is_some_and(|it| it.set_can_replace_workers(evictions.suffice)) {
+        if self
+            .context
+            .limits
+            .get_mut(family)
+            .is_some_and(|limit| limit.set_can_replace_workers(evictions.suffice))
+        {
             // A pass updates the limit that is recorded as blocking each request.
-            let workers = self.context.limits.workers(family);
-            for (key, _) in workers.filter(|(_, limit)| !limit.exists()) {
+            for (key, _) in self
+                .context
+                .limits
+                .workers(family)
+                .filter(|(_, limit)| !limit.exists())
+            {
                 self.work_queue.enqueue_pass(key);
             }
         }
@@ -168,9 +182,9 @@ impl Ledger {
             let is_needed = self.is_needed(&key);
             let limit = limits
                 .existing(&key)
-                .filter(|it| !it.is_deletion_in_flight());
+                .filter(|limit| !limit.is_deletion_in_flight());
             // A limit whose deletion fails must not block the eviction of the others.
-            let evictable = limit.filter(|it| !is_needed && !it.is_backing_off(now));
+            let evictable = limit.filter(|limit| !is_needed && !limit.is_backing_off(now));
             if let Some(since) = evictable.and_then(Limit::idle_since) {
                 idle.push((since, key));
             } else if is_needed || limit.is_some() {
@@ -180,8 +194,10 @@ impl Ledger {
 
         let available = max.saturating_sub(active);
         // Stop counting early, because thousands of workers may be waiting.
-        let waiting = self.unregistered_workers(family, registered);
-        let waiting = waiting.take(available.saturating_add(1)).count();
+        let waiting = self
+            .unregistered_workers(family, registered)
+            .take(available.saturating_add(1))
+            .count();
         let retained = match waiting.min(available) {
             0 => idle.len(),
             admitted => available.saturating_sub(admitted),

@@ -17,7 +17,7 @@ impl Ledger {
     /// Returns `true` if a limit must be created or retained for the requests that name it.
     pub(super) fn is_needed(&self, key: &LimitKey) -> bool {
         let yields = self.context.limits.get(key).is_some_and(Limit::yields);
-        self.context.queues.is_wanted(key) && !yields || self.is_busy_worker(key)
+        (self.context.queues.is_wanted(key) && !yields) || self.is_busy_worker(key)
     }
 
     /// Determines which registered workers of a family yield.
@@ -25,7 +25,11 @@ impl Ledger {
         let Some(status) = self.context.limits.get(family).and_then(Limit::status) else {
             return;
         };
-        let registered: Vec<LimitKey> = status.workers.iter().map(|it| family.child(it)).collect();
+        let registered: Vec<LimitKey> = status
+            .workers
+            .iter()
+            .map(|worker| family.child(worker))
+            .collect();
         let yielding = self
             .yielding_workers(family, &registered)
             .unwrap_or_default();
@@ -53,8 +57,11 @@ impl Ledger {
             return None;
         }
 
-        let stalled = registered.iter().filter(|key| self.is_stalled(key));
-        let mut stalled: BTreeSet<LimitKey> = stalled.cloned().collect();
+        let mut stalled: BTreeSet<LimitKey> = registered
+            .iter()
+            .filter(|key| self.is_stalled(key))
+            .cloned()
+            .collect();
         if stalled.is_empty() {
             return None;
         }
@@ -87,8 +94,10 @@ impl Ledger {
             return false;
         }
         limits.parent_family(key).is_some_and(|(family, worker)| {
-            let status = limits.get(&family).and_then(Limit::status);
-            status.is_some_and(|status| !status.workers.contains(&worker))
+            limits
+                .get(&family)
+                .and_then(Limit::status)
+                .is_some_and(|status| !status.workers.contains(&worker))
         })
     }
 
@@ -98,8 +107,12 @@ impl Ledger {
         if let Some(limit) = self.context.limits.get_mut(worker) {
             limit.set_yields(false);
         }
-        let shapes = self.context.queues.shapes_for(worker);
-        let keys: BTreeSet<LimitKey> = shapes.flat_map(|it| it.demand.keys().cloned()).collect();
+        let keys: BTreeSet<LimitKey> = self
+            .context
+            .queues
+            .shapes_for(worker)
+            .flat_map(|shape| shape.demand.keys().cloned())
+            .collect();
         for key in &keys {
             self.enqueue_limit_and_family(key);
         }
@@ -125,12 +138,12 @@ impl Ledger {
             return false;
         }
 
-        let requests = worker
+        let mut holders = worker
             .named_by()
             .iter()
             .filter(|uid| is_included(uid))
-            .filter_map(|uid| self.requests.get(uid));
-        let mut holders = requests.filter(|request| request.view().is_gate_open());
+            .filter_map(|uid| self.requests.get(uid))
+            .filter(|request| request.view().is_gate_open());
         holders.any(|holder| {
             limits.parent_family(key).is_some_and(|(family, _)| {
                 !limits.get(&family).is_some_and(Limit::is_disabled)
@@ -144,7 +157,9 @@ impl Ledger {
         let limits = &self.context.limits;
         for key in keys {
             if let Some((family, _)) = limits.parent_family(key)
-                && limits.get(key).is_none_or(|it| it.lease(holder).is_none())
+                && limits
+                    .get(key)
+                    .is_none_or(|limit| limit.lease(holder).is_none())
             {
                 self.uncounted_workers.insert(key.clone());
                 self.work_queue.enqueue_write(&family);
@@ -158,7 +173,7 @@ impl Ledger {
             .context
             .limits
             .get(key)
-            .is_none_or(|it| it.named_by().is_empty())
+            .is_none_or(|limit| limit.named_by().is_empty())
         {
             self.uncounted_workers.remove(key);
         }

@@ -28,7 +28,14 @@ impl PendingRelease {
     /// Applies this release to a new version of its lease, and returns `true`, if the decision
     /// still holds: the lease has the same amount, attempt and token, and lingers no longer.
     pub(super) fn retarget(&mut self, current: &Arc<Lease>) -> bool {
-        let identity = |it: &Lease| (it.amount, it.attempt, it.token, it.linger.is_some());
+        let identity = |lease: &Lease| {
+            (
+                lease.amount,
+                lease.attempt,
+                lease.token,
+                lease.linger.is_some(),
+            )
+        };
         let applies =
             identity(current) == identity(&self.lease) && current.linger <= self.lease.linger;
         if applies {
@@ -105,7 +112,10 @@ impl Limit {
     }
 
     fn retained_of(&self, uid: &Uid, lease: &Lease) -> Option<Amount> {
-        let sent = self.write.in_flight().and_then(|it| it.removes.get(uid));
+        let sent = self
+            .write
+            .in_flight()
+            .and_then(|in_flight| in_flight.removes.get(uid));
         match self.removes.get(uid).or(sent) {
             Some(release) => release.retained,
             None => Some(lease.amount),
@@ -114,8 +124,9 @@ impl Limit {
 
     /// Iterates over the durable leases that are not being released, with the retained amounts.
     pub(crate) fn retained(&self) -> impl Iterator<Item = (&Uid, Amount)> {
-        let leases = self.held.iter();
-        leases.filter_map(|(uid, lease)| Some((uid, self.retained_of(uid, lease)?)))
+        self.held
+            .iter()
+            .filter_map(|(uid, lease)| Some((uid, self.retained_of(uid, lease)?)))
     }
 
     /// Recomputes the totals from the durable, queued and in-flight leases.
@@ -123,15 +134,21 @@ impl Limit {
         let in_flight = self.write.in_flight();
         let is_sent =
             |uid: &Uid| in_flight.is_some_and(|in_flight| in_flight.adds.contains_key(uid));
-        let durable = self.held.iter();
-        let durable =
-            durable.filter_map(|(uid, held)| Some((&held.namespace, self.retained_of(uid, held)?)));
-        let sent = in_flight.into_iter().flat_map(|in_flight| &in_flight.adds);
-        let sent = sent.filter(|(uid, _)| self.retained_amount(uid).is_none());
-        let queued = self.adds.iter();
-        let queued = queued.filter(|(uid, _)| self.retained_amount(uid).is_none() && !is_sent(uid));
-        let pending = sent.chain(queued);
-        let pending = pending.map(|(_, add)| (&add.lease.namespace, add.lease.amount));
+        let durable = self
+            .held
+            .iter()
+            .filter_map(|(uid, held)| Some((&held.namespace, self.retained_of(uid, held)?)));
+        let sent = in_flight
+            .into_iter()
+            .flat_map(|in_flight| &in_flight.adds)
+            .filter(|(uid, _)| self.retained_amount(uid).is_none());
+        let queued = self
+            .adds
+            .iter()
+            .filter(|(uid, _)| self.retained_amount(uid).is_none() && !is_sent(uid));
+        let pending = sent
+            .chain(queued)
+            .map(|(_, add)| (&add.lease.namespace, add.lease.amount));
         let mut usage = Usage {
             names: self.count_names(),
             ..Usage::default()
@@ -168,8 +185,11 @@ impl Limit {
 
     /// Cancels a queued lease. An in-flight lease may still become durable, but is not retried.
     pub(crate) fn cancel(&mut self, uid: &Uid) {
-        let in_flight = self.write.in_flight_mut();
-        if let Some(sent) = in_flight.and_then(|in_flight| in_flight.adds.get_mut(uid)) {
+        if let Some(sent) = self
+            .write
+            .in_flight_mut()
+            .and_then(|in_flight| in_flight.adds.get_mut(uid))
+        {
             sent.is_void |= sent.running_token.is_none();
         }
         let Some(new) = self.adds.remove(uid) else {
@@ -190,7 +210,7 @@ impl Limit {
         let sent = self
             .write
             .in_flight_mut()
-            .and_then(|it| it.adds.get_mut(uid));
+            .and_then(|in_flight| in_flight.adds.get_mut(uid));
         for lease in sent.into_iter().chain(self.adds.get_mut(uid)) {
             lease.is_void |= lease.running_token.is_none();
         }
@@ -209,10 +229,12 @@ impl Limit {
         let Some(lease) = self.held.get(uid).cloned() else {
             return false;
         };
-        let in_flight = self.write.in_flight();
-        let is_sent = in_flight.is_some_and(|in_flight| in_flight.removes.contains_key(uid));
+        let is_sent = self
+            .write
+            .in_flight()
+            .is_some_and(|in_flight| in_flight.removes.contains_key(uid));
         let queued = self.removes.get(uid);
-        if is_sent || queued.is_some_and(|it| it.retained.is_none()) {
+        if is_sent || queued.is_some_and(|release| release.retained.is_none()) {
             return false;
         }
 
@@ -248,16 +270,22 @@ impl Limit {
     /// again after that write. A lease with names never shrinks, because it is unknown which of
     /// them the holder retains.
     pub(crate) fn shrink(&mut self, uid: &Uid, retained: Amount) -> bool {
-        let lease = self.held.get(uid).filter(|it| it.slot_names.is_none());
-        let Some(lease) = lease.cloned() else {
+        let Some(lease) = self
+            .held
+            .get(uid)
+            .filter(|lease| lease.slot_names.is_none())
+            .cloned()
+        else {
             return false;
         };
 
-        let in_flight = self.write.in_flight();
-        let is_sent = in_flight.is_some_and(|it| it.removes.contains_key(uid));
+        let is_sent = self
+            .write
+            .in_flight()
+            .is_some_and(|in_flight| in_flight.removes.contains_key(uid));
         let is_less = self
             .retained_amount(uid)
-            .is_some_and(|it| retained.units() < it.units());
+            .is_some_and(|current| retained.units() < current.units());
         if is_sent || !is_less || self.adds.contains_key(uid) || self.has_lease_in_flight(uid) {
             return false;
         }

@@ -104,8 +104,10 @@ impl Limit {
             .removes
             .iter()
             .chain(sent)
-            .filter(|(uid, it)| it.used && self.held.get(*uid) == Some(&it.lease))
-            .map(|(_, it)| size(it.lease.amount).saturating_sub(it.retained.map_or(0, size)))
+            .filter(|(uid, release)| release.used && self.held.get(*uid) == Some(&release.lease))
+            .map(|(_, release)| {
+                size(release.lease.amount).saturating_sub(release.retained.map_or(0, size))
+            })
             .sum();
         if draining != u128::from(usage.draining) {
             violations.push((
@@ -147,14 +149,19 @@ impl Limit {
         }
 
         let written = &in_flight.write.status;
-        let leases = written.leases.iter().chain(&written.adopted);
-        let held: u128 = leases.map(|it| size(it.amount)).sum();
+        let held: u128 = written
+            .leases
+            .iter()
+            .chain(&written.adopted)
+            .map(|lease| size(lease.amount))
+            .sum();
         let spec = cached.spec.read();
         let decays = spec.is_some_and(|spec| spec.decay.is_some());
         let level = if decays { written.level } else { None };
-        let unrefilled = level.map_or(0, |it| it.parts.div_ceil(it.parts_per_slot));
-        let outside = cached.counted_outside();
-        let outside = outside.map_or(0, |outside| u128::from(outside.units));
+        let unrefilled = level.map_or(0, |level| level.parts.div_ceil(level.parts_per_slot));
+        let outside = cached
+            .counted_outside()
+            .map_or(0, |outside| u128::from(outside.units));
         let written = held
             .saturating_add(u128::from(unrefilled))
             .saturating_add(outside);
@@ -183,9 +190,14 @@ impl Limit {
         };
 
         let is_released = |uid: &Uid| {
-            let sent = self.write.in_flight().and_then(|it| it.removes.get(uid));
-            let release = self.removes.get(uid).or(sent);
-            release.is_some_and(|release| release.retained.is_none())
+            let sent = self
+                .write
+                .in_flight()
+                .and_then(|in_flight| in_flight.removes.get(uid));
+            self.removes
+                .get(uid)
+                .or(sent)
+                .is_some_and(|release| release.retained.is_none())
         };
         let mut holders: Vec<&Lease> = status.entries().collect();
         holders.retain(|lease| !is_released(&lease.uid));
@@ -206,14 +218,22 @@ impl Limit {
 
         let used: BTreeSet<&Name> = holders.iter().flat_map(|lease| lease.names()).collect();
         let is_free = |name: &&Name| !used.contains(name) && !names.paused().contains_key(*name);
-        let free = names.in_service(self.capacity()).iter().filter(is_free);
-        let free = free.map(|_| 1).sum::<u128>();
-        let free = free.saturating_sub(granting.values().sum());
+        let free = names
+            .in_service(self.capacity())
+            .iter()
+            .filter(is_free)
+            .map(|_| 1)
+            .sum::<u128>()
+            .saturating_sub(granting.values().sum());
         let taken = self.usage.units.saturating_add(self.blocked_by_names());
         let offered = self.capacity().saturating_sub(taken);
         let has_unnamed = holders.iter().any(|lease| !lease.is_named());
-        let is_blocked = self.usage.names.as_ref().is_some_and(|it| it.has_unnamed());
-        if has_unnamed != is_blocked || !is_blocked && u128::from(offered) > free {
+        let is_blocked = self
+            .usage
+            .names
+            .as_ref()
+            .is_some_and(|usage| usage.has_unnamed());
+        if has_unnamed != is_blocked || (!is_blocked && u128::from(offered) > free) {
             let message = format!("{key} has {free} free names, but {:?}", self.usage);
             violations.push((0, message));
         }
@@ -249,8 +269,10 @@ impl Limit {
         };
         let all_named = written.entries().all(Lease::is_named);
         for lease in written.entries() {
-            let new = in_flight.adds.get(&lease.uid);
-            let is_grant = new.is_some_and(|new| new.running_token.is_none());
+            let is_grant = in_flight
+                .adds
+                .get(&lease.uid)
+                .is_some_and(|new| new.running_token.is_none());
             if is_grant && !(all_named && lease.names().iter().all(is_valid)) {
                 let key = &self.key;
                 let uid = &lease.uid;
@@ -279,7 +301,7 @@ impl Limit {
         }
 
         let exclusive =
-            |uid: &Uid| self.held.get(uid).map(|it| it.amount) == Some(Amount::Exclusive);
+            |uid: &Uid| self.held.get(uid).map(|lease| lease.amount) == Some(Amount::Exclusive);
         if self.key.kind == LimitKind::Limit && self.held.keys().any(exclusive) {
             violations.push((0, format!("{key} is a limit with lock leases")));
         }

@@ -64,8 +64,10 @@ impl Limits {
     /// Returns the keys with the same kind and namespace as `key`.
     pub(crate) fn siblings<'a>(&'a self, key: &'a LimitKey) -> impl Iterator<Item = &'a LimitKey> {
         let first = LimitKey::new(key.kind, key.namespace.clone(), "".into());
-        let keys = self.by_key.range(first..).map(|(key, _)| key);
-        keys.take_while(|it| it.kind == key.kind && it.namespace == key.namespace)
+        self.by_key
+            .range(first..)
+            .map(|(key, _)| key)
+            .take_while(|sibling| sibling.kind == key.kind && sibling.namespace == key.namespace)
     }
 
     /// Returns the keys with the same kind and name in other namespaces.
@@ -81,8 +83,11 @@ impl Limits {
         let name = key.name.clone();
         let from = move |namespace: Name| {
             let first = LimitKey::new(kind, namespace, "".into());
-            let next = self.by_key.range(first..).next().map(|(key, _)| key);
-            next.filter(|key| key.kind == kind)
+            self.by_key
+                .range(first..)
+                .next()
+                .map(|(key, _)| key)
+                .filter(|key| key.kind == kind)
         };
 
         // Appending NUL yields the smallest name that sorts after this namespace.
@@ -93,13 +98,15 @@ impl Limits {
             self.by_key.get_key_value(&namesake).map(|(key, _)| key)
         });
         let own = key.namespace.clone();
-        matches.filter(move |it| it.namespace != own)
+        matches.filter(move |namesake| namesake.namespace != own)
     }
 
     /// Returns the interned copy of `key`, which is cheaper to compare.
     pub(crate) fn intern_key(&self, key: &LimitKey) -> LimitKey {
-        let interned = self.by_key.get_key_value(key);
-        interned.map_or(key, |(interned, _)| interned).clone()
+        self.by_key
+            .get_key_value(key)
+            .map_or(key, |(interned, _)| interned)
+            .clone()
     }
 
     /// Drops a limit that does not exist and that no request names.
@@ -150,15 +157,18 @@ impl Limits {
     /// Returns `true` if `worker` was created for `family`, which may have become a plain limit
     /// since.
     pub(crate) fn is_worker_of(&self, worker: &LimitKey, family: &LimitKey) -> bool {
-        let owner = self.get(worker).and_then(Limit::owner);
-        owner.is_some_and(|owner| self.uid(family) == Some(&owner.uid))
+        self.get(worker)
+            .and_then(Limit::owner)
+            .is_some_and(|owner| self.uid(family) == Some(&owner.uid))
     }
 
     /// Like [`is_worker_of`](Self::is_worker_of), but also accepts a limit that was restored from a
     /// backup without its owner.
     pub(crate) fn may_be_worker_of(&self, worker: &LimitKey, family: &LimitKey) -> bool {
-        let owner = self.get(worker).and_then(Limit::owner);
-        owner.is_some_and(Owner::is_orphaned) || self.is_worker_of(worker, family)
+        self.get(worker)
+            .and_then(Limit::owner)
+            .is_some_and(Owner::is_orphaned)
+            || self.is_worker_of(worker, family)
     }
 
     /// Returns `true` if an object that does not belong to `family` has the name of its worker.
@@ -168,7 +178,8 @@ impl Limits {
 
     /// Returns `true` if a user has created the limit with this key, so that it cannot be a worker.
     pub(crate) fn is_user_limit(&self, key: &LimitKey) -> bool {
-        self.existing(key).is_some_and(|it| !it.is_worker_limit())
+        self.existing(key)
+            .is_some_and(|limit| !limit.is_worker_limit())
     }
 
     /// Returns the maximum number of active workers. A `Disabled` family limits nobody, so only the
@@ -184,15 +195,20 @@ impl Limits {
         &'a self,
         family: &'a LimitKey,
     ) -> impl Iterator<Item = (&'a LimitKey, &'a Limit)> {
-        let range = self.by_key.range(family.worker_range());
-        range.filter(move |(key, _)| key.worker_in(family).is_some())
+        self.by_key
+            .range(family.worker_range())
+            .filter(move |(key, _)| key.worker_in(family).is_some())
     }
 
     /// Recomputes what a limit and its workers inherit. Returns the limits for which that changed.
     pub(crate) fn update_inheritance(&mut self, key: &LimitKey) -> Vec<LimitKey> {
-        let keys = self.workers(key).map(|(worker, _)| worker).chain([key]);
-        let outdated = keys.filter(|key| !self.is_inheritance_current(key));
-        let outdated: Vec<LimitKey> = outdated.cloned().collect();
+        let outdated: Vec<LimitKey> = self
+            .workers(key)
+            .map(|(worker, _)| worker)
+            .chain([key])
+            .filter(|key| !self.is_inheritance_current(key))
+            .cloned()
+            .collect();
 
         for key in &outdated {
             let inherited = self.inheritance(key).unwrap_or_default();

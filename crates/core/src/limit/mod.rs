@@ -209,7 +209,8 @@ impl Limit {
 
     /// Returns `true` if pods release their slots once they are Ready.
     pub(crate) fn is_startup_limit(&self) -> bool {
-        self.spec().is_some_and(|it| it.startup_timeout.is_some())
+        self.spec()
+            .is_some_and(|spec| spec.startup_timeout.is_some())
     }
 
     /// Returns `true` if a running holder of this kind gets a lease when it has none.
@@ -280,8 +281,9 @@ impl Limit {
     /// Returns `true` if an administrator has released this holder, because it has terminated or its
     /// slots are to be freed regardless.
     pub(crate) fn is_released(&self, uid: &Uid) -> bool {
-        let released = self.object().map(|cached| &cached.released);
-        released.is_some_and(|released| released.contains(uid))
+        self.object()
+            .map(|cached| &cached.released)
+            .is_some_and(|released| released.contains(uid))
     }
 
     /// Returns the durable lease of this holder.
@@ -296,8 +298,9 @@ impl Limit {
 
     /// Returns `true` if this holder's lease is queued for removal.
     pub(crate) fn is_releasing(&self, uid: &Uid) -> bool {
-        let release = self.removes.get(uid);
-        release.is_some_and(|release| release.retained.is_none())
+        self.removes
+            .get(uid)
+            .is_some_and(|release| release.retained.is_none())
     }
 
     /// Returns `true` if a lease for this holder is queued.
@@ -313,8 +316,9 @@ impl Limit {
 
     /// Returns `true` if the in-flight write may still create a lease for this holder.
     pub(crate) fn has_lease_in_flight(&self, uid: &Uid) -> bool {
-        let in_flight = self.write.in_flight();
-        in_flight.is_some_and(|in_flight| in_flight.adds.contains_key(uid))
+        self.write
+            .in_flight()
+            .is_some_and(|in_flight| in_flight.adds.contains_key(uid))
     }
 
     /// Returns the reported usage outside Sluice, if any.

@@ -91,7 +91,10 @@ impl NameUsage {
 impl Limit {
     /// Returns the slots that have no holder, but whose names are paused.
     pub(crate) fn paused_slots(&self) -> Units {
-        self.usage.names.as_ref().map_or(0, |it| it.paused_idle())
+        self.usage
+            .names
+            .as_ref()
+            .map_or(0, |usage| usage.paused_idle())
     }
 
     /// Counts the names of the durable leases and pending adoptions. Returns `None` for an unnamed
@@ -119,13 +122,15 @@ impl Limit {
             .write
             .in_flight()
             .into_iter()
-            .flat_map(|in_flight| &in_flight.adds);
-        let sent = sent.map(|(uid, new)| (uid, new, false));
-        let queued = self.adds.iter();
-        let queued = queued.map(|(uid, new)| (uid, new, self.has_lease_in_flight(uid)));
+            .flat_map(|in_flight| &in_flight.adds)
+            .map(|(uid, new)| (uid, new, false));
+        let queued = self
+            .adds
+            .iter()
+            .map(|(uid, new)| (uid, new, self.has_lease_in_flight(uid)));
         for (uid, new, is_also_sent) in sent.chain(queued) {
             let counted = durable(uid);
-            let is_same = counted.is_some_and(|it| it.slot_names == new.lease.slot_names);
+            let is_same = counted.is_some_and(|lease| lease.slot_names == new.lease.slot_names);
             if new.running_token.is_none() || is_same {
                 continue;
             }

@@ -37,11 +37,15 @@ impl FreeNames<'_> {
         let count = usize::try_from(amount.units()).unwrap_or(usize::MAX);
         let mut taken: Vec<usize> = self.free.drain(..count.min(self.free.len())).collect();
         let after = taken.last().map(|last| last.saturating_add(1));
-        let cursor = after.and_then(|after| after.checked_rem(self.in_service.len()));
-        next.next_name = cursor.and_then(|cursor| u32::try_from(cursor).ok());
+        next.next_name = after
+            .and_then(|after| after.checked_rem(self.in_service.len()))
+            .and_then(|cursor| u32::try_from(cursor).ok());
         taken.sort_unstable();
-        let names = taken.into_iter().filter_map(|at| self.in_service.get(at));
-        names.cloned().collect()
+        taken
+            .into_iter()
+            .filter_map(|at| self.in_service.get(at))
+            .cloned()
+            .collect()
     }
 }
 
@@ -59,13 +63,14 @@ impl Limit {
     /// Returns `true` if the spec has no names although the status was written for a named limit.
     /// Names cannot be removed, so older CRDs must have pruned them.
     pub(crate) fn has_lost_names(&self) -> bool {
-        self.status().is_some_and(|it| it.schema == NAMES_SCHEMA)
-            && self.spec().is_some_and(|it| it.names.is_none())
+        self.status()
+            .is_some_and(|status| status.schema == NAMES_SCHEMA)
+            && self.spec().is_some_and(|spec| spec.names.is_none())
     }
 
     /// Returns `true` if the limit must assign names, but its spec has none.
     pub(super) fn lacks_names(&self) -> bool {
-        self.has_lost_names() || self.inherited.has_lost_names && !self.is_named()
+        self.has_lost_names() || (self.inherited.has_lost_names && !self.is_named())
     }
 
     /// Returns the reason why the names prevent a grant of `amount`, regardless of free capacity.
@@ -136,7 +141,7 @@ impl Limit {
                 .write
                 .in_flight_mut()
                 .into_iter()
-                .flat_map(|it| it.adds.values_mut());
+                .flat_map(|in_flight| in_flight.adds.values_mut());
             for new in sent.chain(self.adds.values_mut()) {
                 new.is_void |= new.running_token.is_none();
             }
@@ -150,8 +155,11 @@ impl Limit {
         let names = self.names()?;
         let in_service = names.in_service(self.capacity());
         // Unconfirmed adoptions are not in the draft, but their holders may be running.
-        let adoptions = self.adds.values().filter(|it| it.running_token.is_some());
-        let holders = || next.entries().chain(adoptions.clone().map(|it| &it.lease));
+        let adoptions = self.adds.values().filter(|new| new.running_token.is_some());
+        let holders = || {
+            next.entries()
+                .chain(adoptions.clone().map(|new| &new.lease))
+        };
         let mut is_free = vec![holders().all(Lease::is_named); in_service.len()];
         let taken = holders()
             .flat_map(Lease::names)
@@ -162,8 +170,11 @@ impl Limit {
             }
         }
 
-        let cursor = next.next_name.and_then(|it| usize::try_from(it).ok());
-        let cursor = cursor.filter(|it| *it < in_service.len()).unwrap_or(0);
+        let cursor = next
+            .next_name
+            .and_then(|index| usize::try_from(index).ok())
+            .filter(|index| *index < in_service.len())
+            .unwrap_or(0);
         let order = (cursor..in_service.len()).chain(0..cursor);
         let free = order.filter(|at| is_free.get(*at) == Some(&true)).collect();
         Some(FreeNames { in_service, free })

@@ -121,8 +121,10 @@ impl Limit {
     /// Validates the epoch in the status. An epoch that no leader can have reached stops only this
     /// limit from granting.
     pub(crate) fn validate_epoch(&mut self, horizon: Epoch) {
-        let epoch = self.status().map(|status| status.epoch);
-        self.epoch_implausible = epoch.is_some_and(|epoch| epoch >= horizon);
+        self.epoch_implausible = self
+            .status()
+            .map(|status| status.epoch)
+            .is_some_and(|epoch| epoch >= horizon);
     }
 
     /// Returns `true` if the status has an epoch that no leader can have reached.
@@ -159,8 +161,11 @@ impl Limit {
                 |held: &Arc<Lease>| has_names(object) && held.slot_names != new.lease.slot_names;
             !new.is_unconfirmed || self.held.get(uid).is_none_or(differs)
         });
-        self.removes
-            .retain(|uid, release| self.held.get(uid).is_some_and(|it| release.retarget(it)));
+        self.removes.retain(|uid, release| {
+            self.held
+                .get(uid)
+                .is_some_and(|lease| release.retarget(lease))
+        });
         for (uid, previous) in old {
             match self.held.get(&uid) {
                 None => {
@@ -217,7 +222,8 @@ impl Limit {
         self.observed.delete(deletion);
 
         // A tombstone without holders is retained only if a request names the limit.
-        let matters = |it: &Tombstone| !it.holders.is_empty() || !self.named_by.is_empty();
+        let matters =
+            |tombstone: &Tombstone| !tombstone.holders.is_empty() || !self.named_by.is_empty();
         self.tombstone = tombstone.filter(matters);
         delta.removed = std::mem::take(&mut self.held).into_keys().collect();
         self.recompute_usage();
@@ -227,7 +233,10 @@ impl Limit {
     /// Drops the tombstone if no request names the limit, and none of its holders can still be
     /// granted.
     pub(crate) fn expire_tombstone(&mut self, is_waiting: impl Fn(&Uid) -> bool) {
-        let mut holders = self.tombstone.iter().flat_map(|it| it.holders.keys());
+        let mut holders = self
+            .tombstone
+            .iter()
+            .flat_map(|tombstone| tombstone.holders.keys());
         if !self.exists() && self.named_by.is_empty() && !holders.any(is_waiting) {
             self.tombstone = None;
         }
@@ -238,7 +247,10 @@ impl Limit {
     pub(super) fn is_unused(&self) -> bool {
         self.observed.can_forget()
             && self.named_by.is_empty()
-            && self.tombstone.iter().all(|it| it.holders.is_empty())
+            && self
+                .tombstone
+                .iter()
+                .all(|tombstone| tombstone.holders.is_empty())
             && !self.read.is_in_flight()
             && !self.read.is_disputed()
             && !self.worker.is_being_written
@@ -266,13 +278,17 @@ fn admits_of(object: &LimitObject) -> Option<&Admits> {
 }
 
 fn is_disabled_family(object: &LimitObject) -> bool {
-    let spec = object.spec.read();
-    spec.is_some_and(|spec| spec.family.is_some() && spec.mode == Mode::Disabled)
+    object
+        .spec
+        .read()
+        .is_some_and(|spec| spec.family.is_some() && spec.mode == Mode::Disabled)
 }
 
 fn has_startup(object: &LimitObject) -> bool {
-    let spec = object.spec.read();
-    spec.is_some_and(|spec| spec.startup_timeout.is_some())
+    object
+        .spec
+        .read()
+        .is_some_and(|spec| spec.startup_timeout.is_some())
 }
 
 fn owner_of(object: &LimitObject) -> Option<&Uid> {

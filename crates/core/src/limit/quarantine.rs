@@ -103,11 +103,11 @@ impl Limit {
     pub(crate) fn conditions_write(&mut self, now: Micros) -> Option<Box<LimitConditions>> {
         let cause = self.quarantine()?;
         let cached = self.object()?;
-        let sent_version = self.last_conditions.as_ref().map(|it| it.version);
+        let sent_version = self.last_conditions.as_ref().map(|last| last.version);
         let sent = self
             .last_conditions
             .as_ref()
-            .map(|it| Arc::clone(&it.conditions));
+            .map(|last| Arc::clone(&last.conditions));
 
         // The conditions of an unparsable status are unknown, so assume the ones that were last
         // sent.

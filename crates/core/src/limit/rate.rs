@@ -221,8 +221,10 @@ impl Limit {
         if shared < concurrent {
             return false;
         }
-        let refilled = u64::from(rate.slots).saturating_mul(span.0);
-        let refilled = refilled.checked_div(rate.period.0).unwrap_or(0);
+        let refilled = u64::from(rate.slots)
+            .saturating_mul(span.0)
+            .checked_div(rate.period.0)
+            .unwrap_or(0);
         let needed = sum([self.usage.units, self.unrefilled(now), total].into_iter());
         self.capacity().saturating_add(refilled) >= needed
     }
@@ -235,7 +237,10 @@ impl Limit {
     /// Returns the most slots that one take can get while the current holders remain. Allotments do
     /// not count, because they are recalled.
     pub(crate) fn largest_take(&self) -> Units {
-        let is_allotment = |uid| self.lease(uid).is_some_and(|it| it.comes_back.is_some());
+        let is_allotment = |uid| {
+            self.lease(uid)
+                .is_some_and(|lease| lease.comes_back.is_some())
+        };
         let holders = self.retained().filter(|(uid, _)| !is_allotment(uid));
         let held = sum(holders.map(|(_, amount)| amount.held()));
         self.capacity().saturating_sub(held)
@@ -270,8 +275,9 @@ impl Limit {
     /// Returns the refill rate for an allotment of `slots`: its proportional share of the decay.
     fn allotment_rate(&self, slots: Units) -> Option<Decay> {
         let decay = self.decay()?;
-        let all = u64::from(decay.slots).saturating_mul(slots);
-        let part = all.checked_div(self.capacity())?;
+        let part = u64::from(decay.slots)
+            .saturating_mul(slots)
+            .checked_div(self.capacity())?;
         let slots = u32::try_from(part).ok()?.min(decay.slots);
         (slots > 0).then_some(Decay { slots, ..decay })
     }

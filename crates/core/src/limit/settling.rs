@@ -64,7 +64,11 @@ impl Limit {
         for lease in next.leases.iter_mut().chain(&mut next.adopted) {
             if let Some(at) = self.settling.get(&lease.uid) {
                 let remaining = Span::seconds(at.since(now).0.div_ceil(1000));
-                lease.linger = Some(lease.linger.map_or(remaining, |it| it.min(remaining)));
+                lease.linger = Some(
+                    lease
+                        .linger
+                        .map_or(remaining, |linger| linger.min(remaining)),
+                );
             }
         }
     }

@@ -37,8 +37,7 @@ impl Limit {
 
     /// Returns the units that a namespace holds or is about to hold.
     pub(crate) fn taken_by(&self, namespace: &Name) -> Units {
-        let taken = self.usage.by_namespace.get(namespace);
-        taken.copied().unwrap_or(0)
+        self.usage.by_namespace.get(namespace).copied().unwrap_or(0)
     }
 
     /// Returns `true` if the namespace that holds the fewest slots is served first.
@@ -48,8 +47,8 @@ impl Limit {
 
     /// Returns `true` with `sharing: Fair`.
     pub(crate) fn shares_fairly(&self) -> bool {
-        let spec = self.spec();
-        spec.is_some_and(|spec| spec.sharing == Sharing::Fair)
+        self.spec()
+            .is_some_and(|spec| spec.sharing == Sharing::Fair)
     }
 
     /// Returns `true` if busy namespaces get equal shares of the refill (`queue/rate_shares.rs`).
@@ -79,8 +78,9 @@ impl Limit {
             return false;
         }
 
-        let leases = status.entries();
-        let theirs = leases.filter(|lease| lease.namespace == *namespace);
+        let theirs = status
+            .entries()
+            .filter(|lease| lease.namespace == *namespace);
         let taken = sum(theirs.map(|lease| lease.amount.held()));
         taken.saturating_add(amount.held()) > max
     }

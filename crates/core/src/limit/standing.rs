@@ -103,10 +103,14 @@ impl Limit {
     pub(super) fn manual_units(&self, assigned: Option<Units>) -> Option<Units> {
         let spec = self.spec()?;
         let owner = self.owner()?;
-        let names = spec.names.as_ref().map_or(Units::MAX, |it| it.count());
+        let names = spec
+            .names
+            .as_ref()
+            .map_or(Units::MAX, |names| names.count());
         // The record is outdated if a user has scaled the limit again.
-        let recorded = owner.manual_units;
-        let recorded = recorded.filter(|units| names.min(*units) == spec.capacity);
+        let recorded = owner
+            .manual_units
+            .filter(|units| names.min(*units) == spec.capacity);
         recorded.or((assigned? != spec.capacity).then_some(spec.capacity))
     }
 

@@ -111,7 +111,8 @@ impl Limit {
 
     /// Returns `true` if the limit stores nothing but the annotation that releases a holder.
     pub(crate) fn has_only_releases(&self, now: Now) -> bool {
-        self.object().is_some_and(|it| !it.released.is_empty())
+        self.object()
+            .is_some_and(|object| !object.released.is_empty())
             && self.held.is_empty()
             && self.retained_state(now).is_none()
     }
@@ -144,7 +145,7 @@ impl Limit {
     /// Returns `true` if a deletion was rejected or a write timed out, and its backoff has not elapsed.
     pub(crate) fn is_backing_off(&self, now: Tick) -> bool {
         self.worker.deletion.delayed_until(now).is_some()
-            || self.read.is_needed() && self.no_write_before(now).is_some()
+            || (self.read.is_needed() && self.no_write_before(now).is_some())
     }
 
     /// Deletes an idle worker limit before its timeout, so that another worker can be admitted.
@@ -224,7 +225,10 @@ impl Limit {
     fn update_worker(&mut self, desired: DesiredWorker) -> Option<WorkerAction> {
         let family = &desired.family;
         let cached = self.observed.object()?;
-        let owner = cached.owner.as_ref().filter(|it| it.may_be(&family.uid))?;
+        let owner = cached
+            .owner
+            .as_ref()
+            .filter(|owner| owner.may_be(&family.uid))?;
         let is_ahead = !owner.is_orphaned() && owner.generation > family.generation;
         if is_ahead && self.worker.family_read_for != Some(cached.version) {
             // Either an update of the family has not been observed yet, or the family was restored
@@ -240,7 +244,7 @@ impl Limit {
         // An earlier release did not record the override, which matters only for a manual scale.
         let is_recorded = owner.manual_units == family.manual_units
             && (family.manual_units.is_none() || owner.is_overridden == Some(family.is_overridden));
-        if cached.deleting || is_current && !differs && is_recorded {
+        if cached.deleting || (is_current && !differs && is_recorded) {
             return None;
         }
 
@@ -308,8 +312,12 @@ impl Limit {
                 .map_or(WorkerAction::Nothing, WorkerAction::Wait);
         };
 
-        let at = self.worker.idle_since.get_or_insert(since).after(after);
-        let at = at.max(self.worker.deletion.retry_at);
+        let at = self
+            .worker
+            .idle_since
+            .get_or_insert(since)
+            .after(after)
+            .max(self.worker.deletion.retry_at);
         if at > now.tick {
             return WorkerAction::Wait(at);
         }
@@ -366,10 +374,12 @@ impl Limit {
         family_generation: i64,
         now: Tick,
     ) {
-        let is_result = self.object().is_some_and(|it| it.version == written);
+        let is_result = self
+            .object()
+            .is_some_and(|object| object.version == written);
         let is_latest = self
             .owner()
-            .is_some_and(|it| it.generation == family_generation);
+            .is_some_and(|owner| owner.generation == family_generation);
         if is_result && is_latest && self.standing() == Standing::Outdated {
             self.worker
                 .update

@@ -27,8 +27,11 @@ impl Limit {
         outcome: WriteOutcome,
         now: Tick,
     ) -> WriteFollowUp {
-        let in_flight = self.write.in_flight();
-        let Some(in_flight) = in_flight.filter(|it| it.write.batch == *batch) else {
+        let Some(in_flight) = self
+            .write
+            .in_flight()
+            .filter(|in_flight| in_flight.write.batch == *batch)
+        else {
             return WriteFollowUp::Ignore;
         };
 
@@ -58,8 +61,10 @@ impl Limit {
     pub(crate) fn on_write_applied(&mut self, object: &LimitObject, now: Tick) -> Option<Applied> {
         let in_flight = self.write.finish()?;
         let is_adopted = |uid: &Uid| {
-            let new = in_flight.adds.get(uid);
-            new.is_some_and(|new| new.running_token.is_some())
+            in_flight
+                .adds
+                .get(uid)
+                .is_some_and(|new| new.running_token.is_some())
         };
         let adopted = self.new_adoptions(&in_flight, &in_flight.write.status);
 
@@ -109,7 +114,7 @@ impl Limit {
                 .adds
                 .get(&lease.uid)
                 .is_some_and(|new| is_running(new))
-                && observed.is_none_or(|it| it.token != lease.token)
+                && observed.is_none_or(|observed| observed.token != lease.token)
         });
         adopted.map(|lease| lease.uid.clone()).collect()
     }
@@ -141,7 +146,10 @@ impl Limit {
             .write
             .in_flight()
             .filter(|in_flight| in_flight.in_doubt)?;
-        let batch = object.status.read().and_then(|it| it.batch.as_ref());
+        let batch = object
+            .status
+            .read()
+            .and_then(|status| status.batch.as_ref());
         Some(batch == Some(&in_flight.write.batch))
     }
 
@@ -163,10 +171,11 @@ impl Limit {
             .write
             .in_flight()
             .into_iter()
-            .flat_map(|it| &it.removes);
+            .flat_map(|in_flight| &in_flight.removes);
         let outdated = sent.filter(|(uid, release)| {
-            let current = self.held.get(*uid);
-            current.is_some_and(|lease| *lease != release.lease)
+            self.held
+                .get(*uid)
+                .is_some_and(|lease| *lease != release.lease)
         });
         outdated.map(|(uid, _)| uid.clone()).collect()
     }
@@ -197,8 +206,9 @@ impl Limit {
             && in_flight.purpose == WritePurpose::Plain;
         let queued = !self.adds.is_empty() || !self.removes.is_empty();
         let level = self.decay().is_some() || status.level.is_some();
-        let spec = self.spec();
-        let is_static = spec.is_some_and(|it| it.family.is_none() && it.idle.is_none());
+        let is_static = self
+            .spec()
+            .is_some_and(|spec| spec.family.is_none() && spec.idle.is_none());
         sent && is_plain && !queued && !level && object.owner.is_none() && is_static
     }
 }

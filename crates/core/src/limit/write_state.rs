@@ -61,8 +61,11 @@ impl WriteState {
         generation: i64,
         batch: Option<Batch>,
     ) -> Guard {
-        let conflict_base = self.conflict_base.take();
-        if conflict_base.is_some_and(|base| base.generation == generation && base.batch == batch) {
+        if self
+            .conflict_base
+            .take()
+            .is_some_and(|base| base.generation == generation && base.batch == batch)
+        {
             self.spurious_conflicts = self.spurious_conflicts.saturating_add(1);
         } else {
             self.spurious_conflicts = 0;

@@ -61,7 +61,7 @@ impl Limit {
             StatusDiff::Holders => return WriteUrgency::Now,
             StatusDiff::Nothing => false,
             StatusDiff::Cosmetic => ours || is_due,
-            StatusDiff::WaitingCount => ours && crosses_zero || is_due,
+            StatusDiff::WaitingCount => (ours && crosses_zero) || is_due,
         };
         if write_cosmetic {
             return self.paced_urgency(now);

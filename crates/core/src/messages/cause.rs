@@ -327,8 +327,10 @@ fn not_found(limit: &LimitKey) -> String {
     }
 
     // The SDKs replace everything from `; create it` with their own advice.
-    let family = limit.intended_family().map(|it| it.text());
-    let family = family.map(|name| format!(", nor does a limit {name} with spec.perWorker"));
+    let family = limit
+        .intended_family()
+        .map(|family| family.text())
+        .map(|name| format!(", nor does a limit {name} with spec.perWorker"));
     format!(
         "{limit} does not exist{}; create it, or run without it (sluice.dev/if-missing: Ignore)",
         family.unwrap_or_default()

@@ -217,7 +217,9 @@ fn describe_quarantined(inputs: &ConditionInputs<'_>, next: &mut LimitState) {
 /// Sets the `Unguarded` condition: whether the admission policies and CRDs are complete.
 fn describe_guards(inputs: &ConditionInputs<'_>, next: &mut LimitState) {
     fn named(names: Option<&Arc<str>>) -> Option<&str> {
-        names.map(|it| &**it).filter(|it| !it.is_empty())
+        names
+            .map(|names| &**names)
+            .filter(|names| !names.is_empty())
     }
 
     let policies = named(inputs.guards_missing).map(|missing| {

@@ -51,8 +51,9 @@ impl HolderDetails {
     pub(crate) fn of(view: &RequestView, stall: Option<Stall>, now: Micros) -> Option<Self> {
         let claim = view.claim.as_ref();
         // Until its holder confirms the grant, a hold has an end time in the past.
-        let hold_end = claim.and_then(|claim| claim.hold_end(now));
-        let hold_end = hold_end.filter(|end| *end > now);
+        let hold_end = claim
+            .and_then(|claim| claim.hold_end(now))
+            .filter(|end| *end > now);
         let stuck = stall.map(HolderNotice::Stuck);
 
         let details = Self {
@@ -70,8 +71,9 @@ impl<'a> Holders<'a> {
         namespace: &Name,
         details: &'a BTreeMap<Uid, HolderDetails>,
     ) -> Self {
-        let leases = status.entries();
-        let leases = leases.filter(|it| it.namespace == *namespace && !it.amount.is_rate());
+        let leases = status
+            .entries()
+            .filter(|lease| lease.namespace == *namespace && !lease.amount.is_rate());
         let urgency = |(_, details): &(&Lease, Option<&HolderDetails>)| {
             let notice = details.and_then(|details| details.notice);
             (notice.is_none(), notice)
@@ -79,8 +81,8 @@ impl<'a> Holders<'a> {
 
         let mut listed = Vec::new();
         let mut more = 0_usize;
-        for holder in leases.map(|it| (it, details.get(&it.uid))) {
-            let position = listed.partition_point(|it| urgency(it) <= urgency(&holder));
+        for holder in leases.map(|lease| (lease, details.get(&lease.uid))) {
+            let position = listed.partition_point(|other| urgency(other) <= urgency(&holder));
             listed.insert(position, holder);
             if listed.len() > HOLDERS_LISTED_MAX {
                 listed.pop();
@@ -107,8 +109,11 @@ impl<'a> Holders<'a> {
 
     /// Returns the notices that the message states.
     pub(crate) fn notices(&self) -> Vec<HolderNotice> {
-        let details = self.listed.iter().filter_map(|(_, details)| *details);
-        details.filter_map(|details| details.notice).collect()
+        self.listed
+            .iter()
+            .filter_map(|(_, details)| *details)
+            .filter_map(|details| details.notice)
+            .collect()
     }
 
     /// Returns the end of a waiting message, which is empty if there is no holder to name.
@@ -118,15 +123,16 @@ impl<'a> Holders<'a> {
         };
 
         // One pointer is enough, and the length of an event is limited.
-        let remedy = match (details.and_then(|it| it.notice), limit) {
+        let remedy = match (details.and_then(|details| details.notice), limit) {
             (Some(HolderNotice::Stuck(stall)), Some(limit)) => {
                 format!("; {} is stuck: {}", first.name, stall.remedy(limit, first))
             }
             _ => String::new(),
         };
 
-        let listed = self.listed.iter();
-        let mut names: Vec<String> = listed
+        let mut names: Vec<String> = self
+            .listed
+            .iter()
             .map(|(lease, details)| holder(lease, *details))
             .collect();
         if self.more > 0 {
@@ -139,7 +145,10 @@ impl<'a> Holders<'a> {
 /// Formats a holder: its description, or else its name as `sluice why` accepts it, followed by its
 /// amount and notice.
 fn holder(lease: &Lease, details: Option<&HolderDetails>) -> String {
-    let name = match (details.and_then(|it| it.description.as_ref()), lease.kind) {
+    let name = match (
+        details.and_then(|details| details.description.as_ref()),
+        lease.kind,
+    ) {
         (Some(description), _) => quoted_description(description),
         (None, HolderKind::Job) => format!("job/{}", lease.name),
         (None, HolderKind::Pod | HolderKind::Claim) => lease.name.to_string(),
@@ -150,15 +159,17 @@ fn holder(lease: &Lease, details: Option<&HolderDetails>) -> String {
         Amount::Slots(slots) | Amount::Rate(slots) => Some(slots.to_string()),
         Amount::Shared => Some("shared".to_owned()),
     };
-    let notice = details.and_then(|it| it.notice).map(|notice| match notice {
-        HolderNotice::Stuck(stall) => match lease.describe_expiry() {
-            Some(expiry) if stall == Stall::ClaimDeleted => {
-                format!("stuck: {}, {expiry}", stall.describe())
-            }
-            _ => format!("stuck: {}", stall.describe()),
-        },
-        HolderNotice::HoldEnds(at) => format!("hold ends at {}", timestamp(at)),
-    });
+    let notice = details
+        .and_then(|details| details.notice)
+        .map(|notice| match notice {
+            HolderNotice::Stuck(stall) => match lease.describe_expiry() {
+                Some(expiry) if stall == Stall::ClaimDeleted => {
+                    format!("stuck: {}, {expiry}", stall.describe())
+                }
+                _ => format!("stuck: {}", stall.describe()),
+            },
+            HolderNotice::HoldEnds(at) => format!("hold ends at {}", timestamp(at)),
+        });
 
     let remarks: Vec<String> = amount.into_iter().chain(notice).collect();
     if remarks.is_empty() {
@@ -176,7 +187,11 @@ fn quoted_description(description: &Name) -> String {
 /// Names a request for users in its namespace, such as `pod large` or `claim "nightly export"`.
 pub(crate) fn request_name(view: &RequestView) -> String {
     let kind = view.kind().word();
-    match view.claim.as_ref().and_then(|it| it.description.as_ref()) {
+    match view
+        .claim
+        .as_ref()
+        .and_then(|claim| claim.description.as_ref())
+    {
         Some(text) => format!("{kind} {}", quoted_description(text)),
         // A generated name already states the kind.
         None if view.name.as_str().starts_with(&format!("{kind}-")) => view.name.to_string(),

@@ -24,7 +24,8 @@ pub(crate) struct NameConflict {
 
 impl NameConflict {
     pub(crate) fn new(name: &Name, first: &Lease, second: &Lease) -> Self {
-        let holder = |it: &Lease| format!("{} {}/{}", it.kind.word(), it.namespace, it.name);
+        let holder =
+            |lease: &Lease| format!("{} {}/{}", lease.kind.word(), lease.namespace, lease.name);
         Self {
             name: name.clone(),
             holders: [first, second].map(holder),

@@ -80,7 +80,9 @@ impl Protection {
     /// Returns which requests can overtake the waiting one, if any.
     pub(crate) fn overtaking(self) -> Option<Overtaking> {
         match self {
-            Self::Partial(it) | Self::BesideLongRunning(it) | Self::NotOvertaken(it) => Some(it),
+            Self::Partial(overtaking)
+            | Self::BesideLongRunning(overtaking)
+            | Self::NotOvertaken(overtaking) => Some(overtaking),
             Self::AfterOvertaking => None,
         }
     }

@@ -112,8 +112,11 @@ impl Reason {
     /// Parses the name of a reason. Returns [`Reason::Unknown`] for any other string, because a
     /// newer controller may report reasons that this version does not have.
     pub fn parse(name: &str) -> Self {
-        let known = Self::ALL.iter().find(|reason| reason.as_str() == name);
-        known.copied().unwrap_or(Self::Unknown)
+        Self::ALL
+            .iter()
+            .find(|reason| reason.as_str() == name)
+            .copied()
+            .unwrap_or(Self::Unknown)
     }
 
     /// Returns whether the request is waiting only for capacity to become available.

@@ -116,7 +116,9 @@ pub(crate) fn explain(cause: &Cause, context: &WaitContext) -> WaitMessage {
     WaitMessage {
         text,
         summary: Some(summary),
-        ahead: context.ahead.and_then(|it| u32::try_from(it.requests).ok()),
+        ahead: context
+            .ahead
+            .and_then(|ahead| u32::try_from(ahead.requests).ok()),
     }
 }
 
@@ -181,8 +183,9 @@ pub(crate) fn in_namespace(existing: &LimitKey, requester: &Name) -> String {
 ///
 /// This is only a fallback for controllers that do not write `status.ahead`.
 pub fn ahead_in(message: &str) -> Option<u32> {
-    let parts = message.split(['.', ',', ';']);
-    let mut positions = parts.filter_map(|part| part.strip_suffix(AHEAD));
+    let mut positions = message
+        .split(['.', ',', ';'])
+        .filter_map(|part| part.strip_suffix(AHEAD));
     positions.find_map(|number| number.split_whitespace().next()?.parse().ok())
 }
 
@@ -205,8 +208,9 @@ fn summary_and_usage(cause: &Cause, context: &WaitContext) -> (String, String) {
         }
         (LimitKind::Limit, None, exhausted) => {
             let outside = context.outside.filter(|(outside, _)| outside.units > 0);
-            let used = held.saturating_add(outside.map_or(0, |(outside, _)| outside.units));
-            let used = used.saturating_add(context.paused);
+            let used = held
+                .saturating_add(outside.map_or(0, |(outside, _)| outside.units))
+                .saturating_add(context.paused);
             let summary = match exhausted {
                 Some(limit) if used >= context.capacity => format!("{limit} is full"),
                 Some(limit) => insufficient_capacity(limit, context.requested),

@@ -22,8 +22,10 @@ impl BackOffs {
 
     pub(crate) fn insert(&mut self, uid: &Uid, back_off: BackOff) {
         for key in &back_off.limits {
-            let claims = self.by_limit.entry(key.clone()).or_default();
-            claims.push(uid.clone());
+            self.by_limit
+                .entry(key.clone())
+                .or_default()
+                .push(uid.clone());
         }
         self.by_claim.insert(uid.clone(), back_off);
     }
@@ -57,7 +59,7 @@ impl Context {
         let limit = self
             .limits
             .requestable(key)
-            .filter(|it| it.decay().is_some());
+            .filter(|limit| limit.decay().is_some());
         match limit {
             _ if self.has_bug(LedgerBug::BackOffIgnored) => BackOffScope::None,
             Some(limit) if self.serves(key, namespace) => match limit.share() {
@@ -70,14 +72,17 @@ impl Context {
 
     /// Returns a back-off that suspends a limit for requests from `namespace`.
     pub(crate) fn back_off_of(&self, key: &LimitKey, namespace: &Name) -> Option<&BackOff> {
-        let claims = self.back_offs.by_limit.get(key)?.iter();
-        let mut back_offs = claims.filter_map(|uid| self.back_offs.by_claim.get(uid));
-        back_offs.find(
-            |back_off| match self.back_off_scope(key, &back_off.namespace) {
-                BackOffScope::None => false,
-                BackOffScope::Namespace => back_off.namespace == *namespace,
-                BackOffScope::All => true,
-            },
-        )
+        self.back_offs
+            .by_limit
+            .get(key)?
+            .iter()
+            .filter_map(|uid| self.back_offs.by_claim.get(uid))
+            .find(
+                |back_off| match self.back_off_scope(key, &back_off.namespace) {
+                    BackOffScope::None => false,
+                    BackOffScope::Namespace => back_off.namespace == *namespace,
+                    BackOffScope::All => true,
+                },
+            )
     }
 }

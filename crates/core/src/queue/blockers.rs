@@ -52,7 +52,7 @@ impl Context {
         shortfalls: &[Shortfall],
     ) -> Blockers {
         // Later shared requests never overtake an exclusive one, not even behind a long-running workload.
-        let mut limits = shortfalls.iter().map(|it| &it.limit);
+        let mut limits = shortfalls.iter().map(|shortfall| &shortfall.limit);
         if limits
             .any(|key| key.kind == LimitKind::Limit && self.is_held_by_long_running(shape, key))
             && !self.has_bug(LedgerBug::ServicesIgnored)
@@ -88,7 +88,7 @@ impl Context {
         if held == 0 {
             return false;
         }
-        let Some(limit) = self.limits.get(key).filter(|it| !it.is_disabled()) else {
+        let Some(limit) = self.limits.get(key).filter(|limit| !limit.is_disabled()) else {
             return false;
         };
 
@@ -173,7 +173,7 @@ impl Context {
         // The grant changes a holder's version, so a new leader cannot order equal timestamps.
         let ranks_after = (holder.priority, holder.arrival) > (request.priority, request.arrival);
         if self.has_bug(LedgerBug::EveryHolderOvertakes)
-            || ranks_after && self.has_bug(LedgerBug::OvertakersNeverExpire)
+            || (ranks_after && self.has_bug(LedgerBug::OvertakersNeverExpire))
         {
             return Some(Span(u64::MAX));
         }

@@ -144,7 +144,9 @@ impl Context {
 
     /// Returns the family of a worker limit.
     fn family_of(&self, key: &LimitKey) -> Option<(LimitKey, &Limit)> {
-        self.limits.get(key).filter(|it| it.is_worker_limit())?;
+        self.limits
+            .get(key)
+            .filter(|limit| limit.is_worker_limit())?;
         let (family, _) = self.limits.parent_family(key)?;
         let limit = self.limits.get(&family)?;
         Some((family, limit))
@@ -165,8 +167,10 @@ impl Context {
     /// Returns a cause if this shape requests a rate from a limit without decay. If a worker's
     /// limit is missing or outdated, checks its family.
     pub(crate) fn without_decay(&self, shape: &Shape) -> Option<Cause> {
-        let demand = shape.demand.iter();
-        let mut rates = demand.filter(|(_, amount)| shape.is_for_rate(**amount));
+        let mut rates = shape
+            .demand
+            .iter()
+            .filter(|(_, amount)| shape.is_for_rate(**amount));
         let limit_without_decay = rates.find_map(|(key, _)| {
             let key = match self.limits.requestable(key) {
                 Some(limit) if limit.standing() == Standing::Current => key.clone(),
@@ -190,8 +194,8 @@ impl Context {
 
         let now = self.now.tick;
         let limits = || {
-            let demand = effective_demand(shape, self);
-            demand.filter_map(move |(key, amount)| Some((key, amount, self.limits.get(key)?)))
+            effective_demand(shape, self)
+                .filter_map(move |(key, amount)| Some((key, amount, self.limits.get(key)?)))
         };
         let insufficient = limits().find(|(_, amount, limit)| limit.free(now) < amount.units());
         if let Some((key, ..)) = insufficient {
@@ -247,10 +251,11 @@ impl Context {
     /// Returns a cause if one more request of this shape would exceed its namespace's share of a
     /// limit.
     pub(crate) fn share_exhausted(&self, shape: &Shape) -> Option<Cause> {
-        let mut demand = shape.demand.iter();
-        let full = demand.find(|(key, amount)| {
-            let limit = self.limits.requestable(key).filter(|it| !it.is_disabled());
-            limit.is_some_and(|it| it.share_left(&shape.namespace) < amount.held())
+        let full = shape.demand.iter().find(|(key, amount)| {
+            self.limits
+                .requestable(key)
+                .filter(|limit| !limit.is_disabled())
+                .is_some_and(|limit| limit.share_left(&shape.namespace) < amount.held())
         });
         full.map(|(key, _)| Cause::NamespaceFull(key.clone()))
     }
@@ -350,10 +355,12 @@ impl Context {
         let (Cause::NoRoom(key) | Cause::Reserved(key) | Cause::NamespaceFull(key)) = cause else {
             return Holders::default();
         };
-        let status = self.limits.get(key).and_then(Limit::status);
-        status.map_or_else(Holders::default, |status| {
-            Holders::select(status, namespace, &self.holder_details)
-        })
+        self.limits
+            .get(key)
+            .and_then(Limit::status)
+            .map_or_else(Holders::default, |status| {
+                Holders::select(status, namespace, &self.holder_details)
+            })
     }
 
     /// Returns a "did you mean" hint for a limit or lock that does not exist. Creating a duplicate
@@ -389,9 +396,11 @@ impl Context {
             return Some(not_per_worker(&plain, namespace));
         }
 
-        let siblings = self.limits.siblings(missing).take(COMPARED_MAX);
-        let mut similar =
-            siblings.filter(|key| is_misspelt(missing.name.as_str(), key.name.as_str()));
+        let mut similar = self
+            .limits
+            .siblings(missing)
+            .take(COMPARED_MAX)
+            .filter(|key| is_misspelt(missing.name.as_str(), key.name.as_str()));
         similar.find(|key| is_usable(key)).map(misspelt)
     }
 
@@ -402,8 +411,10 @@ impl Context {
             return Some(format!("{key} does not exist; {suggestion}"));
         }
         if let Cause::TooManyWorkers(family) = cause {
-            let workers = self.limits.workers(family);
-            let unused = workers.filter(|(_, worker)| worker.holders().len() == 0);
+            let unused = self
+                .limits
+                .workers(family)
+                .filter(|(_, worker)| worker.holders().len() == 0);
             let retained =
                 unused.filter_map(|(key, worker)| Some((key, worker.retained_state(self.now)?)));
             let retained = retained_workers(retained, namespace)?;
@@ -488,8 +499,10 @@ impl Context {
         let Some(limit) = self.limits.get(key) else {
             return cause.sentence().into();
         };
-        let shape = state.shape().and_then(|id| self.queues.shape(id));
-        let requested = shape.and_then(|shape| shape.demand.get(key));
+        let requested = state
+            .shape()
+            .and_then(|id| self.queues.shape(id))
+            .and_then(|shape| shape.demand.get(key));
         let suffix = self.names_suffix(key, limit);
         if let Cause::NamesPaused(_) = cause {
             return format!("{}{suffix}", cause.sentence()).into();

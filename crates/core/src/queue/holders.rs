@@ -65,8 +65,10 @@ impl HolderIndex {
     /// Adds a holder, which must not be in the index.
     pub(crate) fn insert(&mut self, holder: Holder, granted_at: Micros) {
         for holding in &holder.holdings {
-            let limit = self.by_limit.entry(holding.limit.clone()).or_default();
-            limit.insert(&holder, holding, granted_at);
+            self.by_limit
+                .entry(holding.limit.clone())
+                .or_default()
+                .insert(&holder, holding, granted_at);
         }
         self.by_uid.insert(holder.rank.uid.clone(), holder);
     }
@@ -87,7 +89,7 @@ impl HolderIndex {
         self.by_limit.remove(key);
         for uid in uids {
             if let Some(holder) = self.by_uid.get_mut(uid) {
-                holder.holdings.retain(|it| it.limit != *key);
+                holder.holdings.retain(|holding| holding.limit != *key);
             }
         }
     }
@@ -96,8 +98,9 @@ impl HolderIndex {
 impl LimitHolders {
     /// Iterates over the groups with their namespaces, from the lowest priority up to that of `rank`.
     pub(super) fn groups_up_to(&self, rank: &Rank) -> impl Iterator<Item = (&Name, &Group)> {
-        let groups = self.groups.iter().rev();
-        groups
+        self.groups
+            .iter()
+            .rev()
             .take_while(|((priority, _), _)| *priority >= rank.priority)
             .map(|((_, namespace), group)| (namespace, group))
     }
@@ -152,8 +155,11 @@ impl LimitHolders {
         let namespace = holder.namespace.clone();
         if holding.is_long_running {
             self.long_running_units = self.long_running_units.saturating_sub(holding.units);
-            let units = self.long_running.remove(&namespace).unwrap_or(0);
-            let left = units.saturating_sub(holding.units);
+            let left = self
+                .long_running
+                .remove(&namespace)
+                .unwrap_or(0)
+                .saturating_sub(holding.units);
             if left > 0 {
                 self.long_running.insert(namespace, left);
             }

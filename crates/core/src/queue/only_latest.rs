@@ -44,7 +44,7 @@ impl CreationOrder {
 
     /// Returns `true` if this request was definitely created before `newest`.
     fn is_before(self, newest: Self) -> bool {
-        self.arrival < newest.arrival || self.version.is_some() && self < newest
+        self.arrival < newest.arrival || (self.version.is_some() && self < newest)
     }
 }
 
@@ -74,8 +74,12 @@ impl OnlyLatestIndex {
         }
 
         group.created = created;
-        let others = group.requests.iter().filter(|other| *other != uid);
-        others.cloned().collect()
+        group
+            .requests
+            .iter()
+            .filter(|other| *other != uid)
+            .cloned()
+            .collect()
     }
 
     /// Removes a request that no longer exists.

@@ -33,7 +33,9 @@ impl Context {
 
         let blockers = self.recorded_blockers(*id, rank)?;
         let per_limit = keys.filter_map(|key| self.overtaking_in(key, *id, rank, blockers));
-        let Some(widest) = per_limit.max_by_key(|it| (it.by, it.until.is_none(), it.until)) else {
+        let Some(widest) = per_limit
+            .max_by_key(|overtaking| (overtaking.by, overtaking.until.is_none(), overtaking.until))
+        else {
             let is_overtaken = matches!(blockers, Blockers::Overtakers { .. });
             return is_overtaken.then_some(Protection::AfterOvertaking);
         };
@@ -67,14 +69,15 @@ impl Context {
     pub(crate) fn first_reserver(&self, key: &LimitKey) -> Option<(SortKey, &Shape)> {
         let heads = self.queues.of_limit(key).filter_map(|(id, shape_queue)| {
             let shape = &*shape_queue.shape;
-            let head = shape_queue.queue.first();
-            let head = head?;
+            let head = shape_queue.queue.first()?;
             if !self.has_position(shape) {
                 return None;
             }
-            let blockers = self.recorded_blockers(id, head);
-            let overtaking = blockers.and_then(|it| self.overtaking_in(key, id, head, it));
-            let reserves_nothing = overtaking.is_some_and(|it| it.by == Overtakers::AnyPriority);
+            let overtaking = self
+                .recorded_blockers(id, head)
+                .and_then(|blockers| self.overtaking_in(key, id, head, blockers));
+            let reserves_nothing =
+                overtaking.is_some_and(|overtaking| overtaking.by == Overtakers::AnyPriority);
             Some((reserves_nothing, self.sort_key(id, head), shape))
         });
         heads.min().map(|(_, sort_key, shape)| (sort_key, shape))
@@ -104,7 +107,9 @@ impl Context {
         let (by, until) = match reservation.state(self.now.server.since(rank.arrival)) {
             ReservationState::Suspended => (Overtakers::AnyPriority, None),
             ReservationState::Pending => (Overtakers::AnyPriority, starts),
-            _ if shortfalls.iter().any(|it| it.of_share) => (Overtakers::OtherNamespaces, None),
+            _ if shortfalls.iter().any(|shortfall| shortfall.of_share) => {
+                (Overtakers::OtherNamespaces, None)
+            }
             // No request is smaller than one unit.
             ReservationState::AgainstLowerPriority if amount.units() > 1 => {
                 (Overtakers::SamePriority, starts)

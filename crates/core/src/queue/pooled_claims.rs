@@ -90,11 +90,11 @@ impl PooledClaims {
 
     /// Returns the number of usable copies that a client has pooled on a limit.
     pub(crate) fn count(&self, key: &LimitKey, client: &Name) -> u32 {
-        let count = self
-            .0
+        self.0
             .get(key)
-            .and_then(|pool| pool.copies_by_client.get(client));
-        count.copied().unwrap_or(0)
+            .and_then(|pool| pool.copies_by_client.get(client))
+            .copied()
+            .unwrap_or(0)
     }
 
     /// Returns the units of a namespace's usable allotments of a limit.
@@ -104,8 +104,10 @@ impl PooledClaims {
 
     /// Iterates over the namespaces that have usable allotments of a limit.
     pub(super) fn namespaces(&self, key: &LimitKey) -> impl Iterator<Item = &Name> {
-        let pool = self.0.get(key).into_iter();
-        pool.flat_map(|pool| pool.allotted.keys())
+        self.0
+            .get(key)
+            .into_iter()
+            .flat_map(|pool| pool.allotted.keys())
     }
 
     /// Returns the number of copies that a claim's client may retain.
@@ -146,15 +148,17 @@ impl PooledClaims {
                 .recalled_at
                 .max(claim.acknowledged_at)
                 .after(SLOW_WRITE);
-            claim.is_releasing || claim.usable() < claim.copies && now < deadline
+            claim.is_releasing || (claim.usable() < claim.copies && now < deadline)
         })
     }
 
     /// Returns the units that would be released if the requester recalled every claim that it may
     /// recall.
     pub(crate) fn recallable_units(&self, key: &LimitKey, requester: RecallRequester<'_>) -> Units {
-        let claims = self.claims(key).filter(|claim| requester.may_recall(claim));
-        sum(claims.map(|claim| claim.units(claim.copies)))
+        sum(self
+            .claims(key)
+            .filter(|claim| requester.may_recall(claim))
+            .map(|claim| claim.units(claim.copies)))
     }
 
     fn claims(&self, key: &LimitKey) -> impl Iterator<Item = &PooledClaim> {
@@ -179,18 +183,20 @@ impl PooledClaims {
         let Some(pool) = self.0.get(key) else {
             return RecallChoice::None;
         };
-        let own = requester.client.map_or(0, |it| self.count(key, it));
-        let candidates = pool.claims.iter();
-        let candidates =
-            candidates.filter(|(_, claim)| claim.usable() > 0 && requester.may_recall(claim));
-        let candidates = candidates.filter_map(|(uid, claim)| {
-            let is_spared = pool.is_within_fair_share(claim, requester);
-            let lower = (claim.priority < requester.priority).then_some(Reverse(claim.priority));
-            let count = self.count(key, &claim.client);
-            // Break ties in favor of recalling the claim that has been pooled longest.
-            let order = (lower, !is_spared, count, Reverse(claim.since), Reverse(uid));
-            (!is_spared || !fits_after_refill).then_some(order)
-        });
+        let own = requester.client.map_or(0, |client| self.count(key, client));
+        let candidates = pool
+            .claims
+            .iter()
+            .filter(|(_, claim)| claim.usable() > 0 && requester.may_recall(claim))
+            .filter_map(|(uid, claim)| {
+                let is_spared = pool.is_within_fair_share(claim, requester);
+                let lower =
+                    (claim.priority < requester.priority).then_some(Reverse(claim.priority));
+                let count = self.count(key, &claim.client);
+                // Break ties in favor of recalling the claim that has been pooled longest.
+                let order = (lower, !is_spared, count, Reverse(claim.since), Reverse(uid));
+                (!is_spared || !fits_after_refill).then_some(order)
+            });
 
         let Some((lower, _, count, Reverse(since), Reverse(uid))) = candidates.max() else {
             return RecallChoice::None;
@@ -225,8 +231,8 @@ impl PooledClaims {
         };
         let candidates = pool.claims.iter().filter(|(_, claim)| {
             let yields = claim.priority < requester.priority
-                || claim.priority == requester.priority
-                    && pool.exceeds_fair_share(claim, requester);
+                || (claim.priority == requester.priority
+                    && pool.exceeds_fair_share(claim, requester));
             yields && claim.allotted() > 0 && requester.may_recall(claim)
         });
         let chosen = candidates.max_by_key(|(_, claim)| {
@@ -262,7 +268,7 @@ impl PooledClaims {
         let mut next = None::<Tick>;
         for (uid, claim) in self.0.get(key).into_iter().flat_map(|pool| &pool.claims) {
             let retained = u32::from(claim.is_allotment);
-            let is_within = within.is_none_or(|it| *it == claim.namespace);
+            let is_within = within.is_none_or(|namespace| *namespace == claim.namespace);
             if !is_within || claim.is_releasing || claim.allowed <= retained {
                 continue;
             }
@@ -276,8 +282,11 @@ impl PooledClaims {
 
     /// Records a recall of one copy of this claim. `is_paced` delays the next transfer.
     pub(crate) fn recall(&mut self, key: &LimitKey, uid: &Uid, is_paced: bool, now: Tick) {
-        let claim = self.0.get(key).and_then(|pool| pool.claims.get(uid));
-        let usable = claim.map_or(0, PooledClaim::usable);
+        let usable = self
+            .0
+            .get(key)
+            .and_then(|pool| pool.claims.get(uid))
+            .map_or(0, PooledClaim::usable);
         self.allow(key, uid, usable.saturating_sub(1), now);
         if let Some(pool) = self.0.get_mut(key)
             && is_paced
@@ -291,9 +300,12 @@ impl PooledClaims {
         let Some(pool) = self.0.get_mut(key) else {
             return;
         };
-        let claim = pool.claims.get(uid);
-        let claim = claim.filter(|it| allowed < it.allowed && !it.is_releasing);
-        if let Some(claim) = claim.cloned() {
+        if let Some(claim) = pool
+            .claims
+            .get(uid)
+            .filter(|claim| allowed < claim.allowed && !claim.is_releasing)
+            .cloned()
+        {
             let recalled = PooledClaim {
                 allowed,
                 recalled_at: now,
@@ -331,15 +343,24 @@ impl LimitPool {
     /// Inserts or replaces a claim, or removes it if `claim` is `None`.
     fn set(&mut self, uid: &Uid, claim: Option<PooledClaim>) {
         let known = self.claims.get(uid);
-        if let Some(namespace) = claim.as_ref().or(known).map(|it| it.namespace.clone()) {
-            let units = self.allotted.remove(&namespace).unwrap_or(0);
-            let units = units.saturating_sub(known.map_or(0, PooledClaim::allotted));
+        if let Some(namespace) = claim
+            .as_ref()
+            .or(known)
+            .map(|claim| claim.namespace.clone())
+        {
+            let units = self
+                .allotted
+                .remove(&namespace)
+                .unwrap_or(0)
+                .saturating_sub(known.map_or(0, PooledClaim::allotted));
             let units = units.saturating_add(claim.as_ref().map_or(0, PooledClaim::allotted));
             self.allotted
                 .extend((units > 0).then_some((namespace, units)));
         }
 
-        let added = claim.as_ref().map(|it| (it.client.clone(), it.usable()));
+        let added = claim
+            .as_ref()
+            .map(|claim| (claim.client.clone(), claim.usable()));
         let previous = match claim {
             Some(claim) => self.claims.insert(uid.clone(), claim),
             None => self.claims.remove(uid),
@@ -372,6 +393,7 @@ impl RecallRequester<'_> {
 
     /// Returns `true` if the requester could use the slots of this claim.
     fn can_use(&self, claim: &PooledClaim) -> bool {
-        self.within.is_none_or(|it| *it == claim.namespace)
+        self.within
+            .is_none_or(|namespace| *namespace == claim.namespace)
     }
 }

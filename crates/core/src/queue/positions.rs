@@ -39,8 +39,10 @@ impl Positions {
         uid: &Uid,
         namespace: &Name,
     ) -> Ahead {
-        let counted = self.by_uid.get(uid).copied();
-        counted.unwrap_or_else(|| self.behind_all(held_by(context, key, namespace)))
+        self.by_uid
+            .get(uid)
+            .copied()
+            .unwrap_or_else(|| self.behind_all(held_by(context, key, namespace)))
     }
 
     /// Returns the position after all counted requests, for a namespace that holds `held` slots.

@@ -40,12 +40,18 @@ impl RateShares {
 impl Context {
     /// Updates the shares of the fair rate limits among `shapes`, before a pass over their queues.
     pub(crate) fn update_rate_shares(&mut self, shapes: &BTreeSet<ShapeId>) {
-        let shapes = shapes.iter().filter_map(|id| self.queues.shape(*id));
-        let keys = shapes.flat_map(|shape| shape.demand.keys());
-        let limits = keys.filter_map(|key| Some((key, self.limits.get(key)?)));
-        let limits: BTreeMap<&LimitKey, &Limit> = limits.filter(|it| it.1.shares_rate()).collect();
+        let limits: BTreeMap<&LimitKey, &Limit> = shapes
+            .iter()
+            .filter_map(|id| self.queues.shape(*id))
+            .flat_map(|shape| shape.demand.keys())
+            .filter_map(|key| Some((key, self.limits.get(key)?)))
+            .filter(|(_, limit)| limit.shares_rate())
+            .collect();
         for (key, limit) in limits {
-            let waiting = self.queues.of_limit(key).map(|(_, it)| &it.shape.namespace);
+            let waiting = self
+                .queues
+                .of_limit(key)
+                .map(|(_, shape_queue)| &shape_queue.shape.namespace);
             let users: BTreeSet<&Name> = waiting.chain(self.pooled.namespaces(key)).collect();
             let users = Units::try_from(users.len()).unwrap_or(Units::MAX);
             let shares = self.rate_shares.0.entry(key.clone()).or_default();

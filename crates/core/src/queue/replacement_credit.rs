@@ -40,10 +40,15 @@ impl CreditKey {
     }
 
     fn has_waiting_pod(&self, queues: &Queues) -> bool {
-        let shapes = queues.by_limit.get(&self.limit).into_iter().flatten();
-        shapes.filter_map(|id| queues.shape(*id)).any(|shape| {
-            shape.namespace == self.namespace && shape.workload.as_ref() == Some(&self.workload)
-        })
+        queues
+            .by_limit
+            .get(&self.limit)
+            .into_iter()
+            .flatten()
+            .filter_map(|id| queues.shape(*id))
+            .any(|shape| {
+                shape.namespace == self.namespace && shape.workload.as_ref() == Some(&self.workload)
+            })
     }
 
     pub(crate) fn limit(&self) -> &LimitKey {
@@ -164,7 +169,6 @@ impl ReplacementCredits {
             namespace: namespace.clone(),
             workload: workload.clone(),
         };
-        let known = self.units.get(&key);
-        known.map_or(0, |credit| credit.units)
+        self.units.get(&key).map_or(0, |credit| credit.units)
     }
 }

@@ -69,7 +69,9 @@ impl Sessions {
 
         let session = self.sessions.entry(member.session.clone()).or_default();
         session.claims = session.claims.saturating_add(1);
-        if previous.is_none_or(|it| it.written != member.written || it.session != member.session) {
+        if previous.is_none_or(|previous| {
+            previous.written != member.written || previous.session != member.session
+        }) {
             session.written_at = now;
             session.has_expired = false;
         } else if let Some(terms) = claim.terms
@@ -99,7 +101,7 @@ impl Sessions {
         let session = self
             .members
             .get(uid)
-            .and_then(|it| self.sessions.get(&it.session));
-        session.is_some_and(|it| it.has_expired)
+            .and_then(|member| self.sessions.get(&member.session));
+        session.is_some_and(|session| session.has_expired)
     }
 }

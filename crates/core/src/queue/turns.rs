@@ -11,7 +11,9 @@ use crate::limit::Limit;
 impl Queues {
     /// Moves a namespace that released slots of a fair-sharing limit behind those that hold as many.
     pub(crate) fn record_release(&mut self, limit: &LimitKey, namespace: &Name, now: Micros) {
-        self.update_namespace(limit, namespace, |it| it.released_at = now);
+        self.update_namespace(limit, namespace, |shape_queue| {
+            shape_queue.released_at = now
+        });
     }
 
     /// Moves the other pods from the template of a pod that timed out on a startup limit behind the
@@ -38,8 +40,11 @@ impl Queues {
         update: impl Fn(&mut ShapeQueue),
     ) {
         for id in self.by_limit.get(limit).into_iter().flatten() {
-            let shape_queue = self.by_shape.get_mut(id);
-            if let Some(shape_queue) = shape_queue.filter(|it| it.shape.namespace == *namespace) {
+            if let Some(shape_queue) = self
+                .by_shape
+                .get_mut(id)
+                .filter(|shape_queue| shape_queue.shape.namespace == *namespace)
+            {
                 update(shape_queue);
             }
         }
@@ -50,12 +55,19 @@ impl Context {
     /// Gives an empty queue its namespace's turn. Arrivals are rounded down to seconds, so its first
     /// request could otherwise precede the last release, and overtake the namespace's older requests.
     pub(crate) fn inherit_turn(&mut self, id: ShapeId) {
-        let Some(own) = self.queues.by_shape.get(&id).filter(|it| it.is_empty()) else {
+        let Some(own) = self
+            .queues
+            .by_shape
+            .get(&id)
+            .filter(|shape_queue| shape_queue.is_empty())
+        else {
             return;
         };
         let releases = self.fair_limits(&own.shape).filter_map(|key| {
-            let mut others = self.queues.of_limit(key);
-            let (_, sibling) = others.find(|(_, it)| it.shape.namespace == own.shape.namespace)?;
+            let (_, sibling) = self
+                .queues
+                .of_limit(key)
+                .find(|(_, other)| other.shape.namespace == own.shape.namespace)?;
             Some(sibling.released_at)
         });
         if let Some(latest) = releases.max()
@@ -66,8 +78,10 @@ impl Context {
     }
 
     fn fair_limits<'a>(&'a self, shape: &'a Shape) -> impl Iterator<Item = &'a LimitKey> {
-        let keys = shape.demand.keys();
-        keys.filter(|key| self.limits.get(key).is_some_and(Limit::shares_fairly))
+        shape
+            .demand
+            .keys()
+            .filter(|key| self.limits.get(key).is_some_and(Limit::shares_fairly))
     }
 
     /// Pins the oldest request for several limits that the head of a queue is about to overtake
@@ -83,8 +97,9 @@ impl Context {
             return;
         };
 
-        let limits = self.fair_limits(shape);
-        let others = limits.flat_map(|key| self.queues.of_limit(key));
+        let others = self
+            .fair_limits(shape)
+            .flat_map(|key| self.queues.of_limit(key));
         let bypassed = others.filter_map(|(id, other)| {
             let head = other.queue.first()?;
             let is_bypassed = other.shape.demand.len() > 1

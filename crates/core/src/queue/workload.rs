@@ -20,10 +20,10 @@ pub(crate) fn long_running_owner(request: &RequestView) -> Option<&Workload> {
         "Deployment" | "ReplicaSet" | "StatefulSet" | "DaemonSet" => true,
         "Job" => false,
         // Third-party controllers use the labels of the built-in kinds that they resemble.
-        _ => {
-            let mut labels = request.labels.iter();
-            labels.any(|(key, _)| [TEMPLATE_HASH, STATEFUL_SET_POD, REVISION].contains(&key))
-        }
+        _ => request
+            .labels
+            .iter()
+            .any(|(key, _)| [TEMPLATE_HASH, STATEFUL_SET_POD, REVISION].contains(&key)),
     };
     (is_long_running && request.kind() == HolderKind::Pod).then_some(owner)
 }
@@ -36,8 +36,9 @@ pub(crate) fn workload_of(pod: &RequestView) -> Option<Name> {
 /// Returns the ID of the template from which a workload created a pod. Correcting the template
 /// changes the ID.
 pub(crate) fn template_of(pod: &RequestView) -> Option<&str> {
-    let mut labels = [TEMPLATE_HASH, REVISION, JOB_UID].into_iter();
-    labels.find_map(|label| pod.labels.get(label))
+    [TEMPLATE_HASH, REVISION, JOB_UID]
+        .into_iter()
+        .find_map(|label| pod.labels.get(label))
 }
 
 #[cfg(test)]

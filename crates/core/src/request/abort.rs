@@ -90,8 +90,10 @@ impl Request {
             return;
         };
 
-        let leases = self.attempts(context).map(|(_, attempt)| attempt);
-        let highest = leases.fold(from, Attempt::max);
+        let highest = self
+            .attempts(context)
+            .map(|(_, attempt)| attempt)
+            .fold(from, Attempt::max);
         let to = match reason {
             AbortReason::TimedOut | AbortReason::Denied(_) => Attempt::TimedOut,
             // There is no attempt above the final one. A lease with the final attempt belongs to a
@@ -156,8 +158,12 @@ impl Request {
     /// anything.
     fn limits_to_confirm(&self, context: &Context) -> BTreeSet<LimitKey> {
         let exists = |key: &&LimitKey| context.limits.existing(key).is_some();
-        let keys = self.referenced.iter().chain(&self.held);
-        keys.filter(exists).cloned().collect()
+        self.referenced
+            .iter()
+            .chain(&self.held)
+            .filter(exists)
+            .cloned()
+            .collect()
     }
 
     /// Advances an abort in progress.

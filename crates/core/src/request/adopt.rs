@@ -57,8 +57,9 @@ impl Request {
             return self.lease_of(limit, amount, attempt, Token(0), None);
         };
 
-        let leases = self.held_leases();
-        let leases = leases.filter(|lease| self.counts_in(lease, key, context));
+        let leases = self
+            .held_leases()
+            .filter(|lease| self.counts_in(lease, key, context));
         let first = leases.clone().next()?;
         let mut others = leases.clone().skip(1);
         let amount = others.try_fold(first.amount, |sum, lease| sum.merge(lease.amount))?;
@@ -124,9 +125,9 @@ impl Request {
                 continue;
             };
 
-            let active = limit.spec().is_some_and(|it| it.mode != Mode::Disabled);
+            let active = limit.spec().is_some_and(|spec| spec.mode != Mode::Disabled);
             let has_tentative = limit.is_unconfirmed(self.uid());
-            let queued = limit.has_queued(self.uid()) && !has_tentative
+            let queued = (limit.has_queued(self.uid()) && !has_tentative)
                 || limit.has_lease_in_flight(self.uid());
             let counted = self.is_counted_as(limit, &new.lease);
             if counted && limit.is_named() {
@@ -169,12 +170,17 @@ impl Request {
                 keys: resolved.into_demand().into_keys().collect(),
             };
         };
-        let leases = granted.leases.iter();
-        let mut keys: Vec<LimitKey> = leases.map(|lease| lease.limit.clone()).collect();
+        let mut keys: Vec<LimitKey> = granted
+            .leases
+            .iter()
+            .map(|lease| lease.limit.clone())
+            .collect();
         let mut referenced: BTreeSet<_> = keys.iter().cloned().chain(families(granted)).collect();
 
-        let leases = self.held_leases();
-        for successor in leases.filter_map(|lease| self.successor(lease, context)) {
+        for successor in self
+            .held_leases()
+            .filter_map(|lease| self.successor(lease, context))
+        {
             referenced.insert(successor.key.clone());
             if !successor.is_name_taken && !keys.contains(&successor.key) {
                 keys.push(successor.key);
@@ -204,8 +210,10 @@ impl Request {
         }
 
         if self.view.granted.is_none() {
-            let demand = resolve(&self.view, context).into_demand();
-            return demand.get(worker).is_some_and(|amount| !amount.is_rate());
+            return resolve(&self.view, context)
+                .into_demand()
+                .get(worker)
+                .is_some_and(|amount| !amount.is_rate());
         }
         self.held_leases()
             .any(|lease| self.counts_in(lease, worker, context))
@@ -251,7 +259,7 @@ impl Request {
         // A pooled claim may retain less than its lease (`copies.rs`).
         let may_retain_less = self.view.reuse().is_some();
         let covers =
-            |held: Amount| held == amount || may_retain_less && held.units() > amount.units();
+            |held: Amount| held == amount || (may_retain_less && held.units() > amount.units());
         let preserves_proof = self.is_claim() || self.view.finalizer;
         lease.is_some_and(|lease| {
             lease.attempt == attempt
@@ -281,7 +289,7 @@ impl Request {
 
         let is_recorded = |key: &LimitKey| {
             granted.leases.iter().any(|lease| lease.limit == *key)
-                || families(granted).any(|it| it == *key)
+                || families(granted).any(|family| family == *key)
         };
         granted.leases.iter().all(is_durable)
             && families(granted).all(|family| self.referenced.contains(&family))
@@ -305,9 +313,9 @@ impl Request {
 /// Returns the keys that are or were the families of the granted limits. A limit that is created
 /// under such a key must find the holder, even if the worker's limit is gone.
 fn families(granted: &Granted) -> impl Iterator<Item = LimitKey> {
-    let parents = granted
+    granted
         .leases
         .iter()
-        .filter_map(|lease| lease.limit.parent());
-    parents.map(|(family, _)| family)
+        .filter_map(|lease| lease.limit.parent())
+        .map(|(family, _)| family)
 }

@@ -44,12 +44,15 @@ impl Request {
             (PlanEntry::PassThrough { confirmed, .. }, Some(object)) => {
                 let status = object.status.read();
                 let disabled = object.spec.read().map(|spec| spec.mode) == Some(Mode::Disabled);
-                *confirmed && disabled && status.is_some_and(|it| it.open && !it.fenced)
+                *confirmed && disabled && status.is_some_and(|status| status.open && !status.fenced)
             }
             (PlanEntry::Lease { planned, .. }, Some(object)) => {
                 // Include `adopted`, because a recount may have moved all leases there.
-                let status = object.status.read().into_iter();
-                let leases = status.flat_map(|status| status.leases.iter().chain(&status.adopted));
+                let leases = object
+                    .status
+                    .read()
+                    .into_iter()
+                    .flat_map(|status| status.leases.iter().chain(&status.adopted));
                 let attempt = self.plan().map(|plan| plan.attempt);
                 let is_named = object.spec.read().is_some_and(|spec| spec.names.is_some());
                 leases

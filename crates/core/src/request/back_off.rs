@@ -10,7 +10,10 @@ use crate::queue::BackOff;
 
 impl Request {
     pub(super) fn is_back_off(&self) -> bool {
-        self.view.claim.as_ref().is_some_and(|it| it.is_back_off)
+        self.view
+            .claim
+            .as_ref()
+            .is_some_and(|claim| claim.is_back_off)
     }
 
     /// Iterates over the limits that a back-off names. Any other request yields none.
@@ -20,13 +23,15 @@ impl Request {
         } else {
             None
         };
-        let mentions = wants.into_iter().flat_map(|wants| wants.mentions.iter());
-        mentions.map(|mention| &mention.limit)
+        wants
+            .into_iter()
+            .flat_map(|wants| wants.mentions.iter())
+            .map(|mention| &mention.limit)
     }
 
     /// Returns the back-off that this claim is, while it is granted.
     pub(crate) fn granted_back_off(&self) -> Option<BackOff> {
-        let claim = self.view.claim.as_ref().filter(|it| it.is_back_off)?;
+        let claim = self.view.claim.as_ref().filter(|claim| claim.is_back_off)?;
         let is_held = claim.phase == ClaimPhase::Granted && !claim.release;
         (is_held && !self.presence.is_gone()).then(|| BackOff {
             namespace: self.view.namespace.clone(),

@@ -94,8 +94,10 @@ impl Request {
     pub(super) fn terms_for(&self, shape: &Shape, context: &Context) -> Option<LeaseTerms> {
         let claim = self.view.claim.as_ref()?;
         let specs = || {
-            let keys = shape.demand.keys();
-            keys.filter_map(|key| context.limits.get(key)?.spec())
+            shape
+                .demand
+                .keys()
+                .filter_map(|key| context.limits.get(key)?.spec())
         };
         let limit_lease = specs().filter_map(|spec| spec.lease).min();
         let default_max = claim.until.map_or(CLAIM_LEASE_MAX, |_| HOLD_LEASE_MAX);
@@ -184,8 +186,10 @@ impl Request {
                 QueueState::Unresolvable(cause @ Cause::WorkerUnknown(..)) => Some(cause.clone()),
                 // The labels of a new namespace may not have been observed yet.
                 QueueState::Unresolvable(cause @ Cause::Forbidden(key)) => {
-                    let spec = context.limits.authoritative_spec(key);
-                    let own_only = spec.is_some_and(|spec| spec.admits == Admits::Same);
+                    let own_only = context
+                        .limits
+                        .authoritative_spec(key)
+                        .is_some_and(|spec| spec.admits == Admits::Same);
                     (own_only && wants.deny_missing).then(|| cause.clone())
                 }
                 QueueState::Unresolvable(_)
@@ -199,7 +203,10 @@ impl Request {
         let cause = context.obstacle(shape, Some(self.uid()))?;
         let denies = if let Cause::ExceedsLimit(key) = &cause {
             // A limit may be scaled to 0 temporarily, so wait for it.
-            context.limits.get(key).is_some_and(|it| it.capacity() > 0)
+            context
+                .limits
+                .get(key)
+                .is_some_and(|limit| limit.capacity() > 0)
         } else if matches!(cause, Cause::NotFound(_)) {
             wants.deny_missing
         } else {
@@ -264,7 +271,8 @@ impl Request {
     /// renew, lose or release.
     pub(super) fn is_rate_claim(&self) -> bool {
         let mentions = self.parsed().map_or(&[][..], |wants| &wants.mentions);
-        let is_take = !mentions.is_empty() && mentions.iter().all(|it| it.amount.is_rate());
+        let is_take =
+            !mentions.is_empty() && mentions.iter().all(|mention| mention.amount.is_rate());
         self.is_claim() && is_take && !self.is_back_off()
     }
 
@@ -279,7 +287,9 @@ impl Request {
         written: Option<Span>,
     ) -> Span {
         let fixed = self.terms();
-        let own = limit.spec().map_or(fixed.lock_delay, |it| it.lock_delay);
+        let own = limit
+            .spec()
+            .map_or(fixed.lock_delay, |spec| spec.lock_delay);
         let lock_delay = own.min(fixed.lock_delay);
         if claim.phase == ClaimPhase::Revoked && claim.expired {
             let written = written.unwrap_or_default();
@@ -300,11 +310,14 @@ impl Request {
 
     /// Returns the lease terms fixed at grant time, or the defaults if the claim has none.
     pub(super) fn terms(&self) -> LeaseTerms {
-        let fixed = self.view.claim.as_ref().and_then(|claim| claim.terms);
-        fixed.unwrap_or(LeaseTerms {
-            lease: CLAIM_LEASE_DEFAULT,
-            lock_delay: Span(0),
-        })
+        self.view
+            .claim
+            .as_ref()
+            .and_then(|claim| claim.terms)
+            .unwrap_or(LeaseTerms {
+                lease: CLAIM_LEASE_DEFAULT,
+                lock_delay: Span(0),
+            })
     }
 
     /// Returns until when a deleted claim must be remembered although it has no leases. A deleted
@@ -323,12 +336,13 @@ impl Request {
             let limit = context.limits.get(&lease.limit);
             let same = limit
                 .and_then(Limit::object)
-                .is_some_and(|it| it.uid == lease.limit_uid);
+                .is_some_and(|object| object.uid == lease.limit_uid);
             !same || limit.is_none_or(|limit| !limit.is_counted() || limit.is_disabled())
         });
         let linger = claim.terms.map_or(Span(0), LeaseTerms::linger);
-        let at = self.hold_settles_at(context.now);
-        let at = at.unwrap_or(since.after(linger));
+        let at = self
+            .hold_settles_at(context.now)
+            .unwrap_or(since.after(linger));
         (may_be_recounted && at > context.now.tick).then_some(at)
     }
 

@@ -100,14 +100,20 @@ impl Request {
         let claim = self.view.claim.as_ref()?;
         let now = context.now.tick;
         let is_released = |key: &&LimitKey| {
-            let limit = context.limits.get(key);
-            limit.is_some_and(|limit| limit.is_released(self.uid()))
+            context
+                .limits
+                .get(key)
+                .is_some_and(|limit| limit.is_released(self.uid()))
         };
 
         // Also check the limits in the grant record, because the slots may have been freed before
         // the claim could be revoked.
-        let granted = self.view.granted.iter().flat_map(|it| it.leases.iter());
-        let granted = granted.map(|it| &it.limit);
+        let granted = self
+            .view
+            .granted
+            .iter()
+            .flat_map(|granted| granted.leases.iter());
+        let granted = granted.map(|lease| &lease.limit);
         let mut keys = self
             .held
             .iter()
@@ -190,8 +196,10 @@ impl Request {
 
     fn schedule_expiry_check(&mut self, context: &Context, actions: &mut Actions) {
         self.poll_holder_pod(context, actions);
-        let claim = self.view.claim.as_ref();
-        let max_hold = claim
+        let max_hold = self
+            .view
+            .claim
+            .as_ref()
             .and_then(|claim| claim.hold_max)
             .zip(self.held_since)
             .map(|(max_hold, since)| since.after(max_hold));
@@ -204,7 +212,7 @@ impl Request {
 
     /// Polls the pod in `spec.podRef`, because the claim is revoked when that pod terminates.
     fn poll_holder_pod(&mut self, context: &Context, actions: &mut Actions) {
-        let pod = self.view.claim.as_ref().and_then(|it| it.pod.clone());
+        let pod = self.view.claim.as_ref().and_then(|claim| claim.pod.clone());
         let Some((pod, name)) = pod else {
             return;
         };

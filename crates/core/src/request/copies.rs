@@ -33,10 +33,14 @@ impl Request {
         let free = || {
             let now = context.now.tick;
             let per_limit = single.demand.iter().map(|(key, amount)| {
-                let limit = context.limits.requestable(key);
-                let grants = limit.filter(|limit| limit.still_grants() && limit.decay().is_none());
-                let free = grants.map_or(0, |limit| limit.free_for(&single.namespace, now));
-                free.checked_div(amount.units()).unwrap_or(0)
+                let grants = context
+                    .limits
+                    .requestable(key)
+                    .filter(|limit| limit.still_grants() && limit.decay().is_none());
+                grants
+                    .map_or(0, |limit| limit.free_for(&single.namespace, now))
+                    .checked_div(amount.units())
+                    .unwrap_or(0)
             });
             let copies: Option<Units> = per_limit.min();
             u32::try_from(copies.unwrap_or(1)).unwrap_or(u32::MAX)
@@ -70,11 +74,14 @@ impl Request {
         }
 
         let is_reduced = |retained: &&GrantedLease| {
-            let limit = context.limits.get(&retained.limit);
-            let lease = limit.and_then(|limit| limit.lease(self.uid()));
-            lease.is_some_and(|lease| {
-                lease.attempt == granted.attempt && retained.amount.units() < lease.amount.units()
-            })
+            context
+                .limits
+                .get(&retained.limit)
+                .and_then(|limit| limit.lease(self.uid()))
+                .is_some_and(|lease| {
+                    lease.attempt == granted.attempt
+                        && retained.amount.units() < lease.amount.units()
+                })
         };
         let reduced = granted.leases.iter().filter(is_reduced);
         actions.extend(

@@ -29,11 +29,19 @@ impl Footprint {
             Ask::Bad(_) => &[],
         };
         let count = mentions.len().max(1);
-        let leases = view.granted.as_ref().map_or(0, |it| it.leases.len());
+        let leases = view
+            .granted
+            .as_ref()
+            .map_or(0, |granted| granted.leases.len());
         let text = text_bytes(view);
-        let names = [&view.namespace, &view.name].into_iter();
-        let names = names.chain(view.owner.iter().flat_map(|it| [&it.kind, &it.name]));
-        let names = names.chain(mentions.iter().map(|mention| &mention.limit.name));
+        let names = [&view.namespace, &view.name]
+            .into_iter()
+            .chain(
+                view.owner
+                    .iter()
+                    .flat_map(|owner| [&owner.kind, &owner.name]),
+            )
+            .chain(mentions.iter().map(|mention| &mention.limit.name));
 
         Self {
             nominal_kb: count.saturating_mul(REQUEST_KB).saturating_add(text / 1024),
@@ -62,10 +70,10 @@ fn text_bytes(view: &RequestView) -> usize {
         .chain(&view.unknown_annotation)
         .chain(view.finalizers.iter())
         .chain(claim.flat_map(|claim| claim.description.iter().chain(&claim.user)))
-        .chain(workers.into_iter().flat_map(|it| &it.inherited));
+        .chain(workers.into_iter().flat_map(|workers| &workers.inherited));
     sum([
         view.labels.len_bytes(),
-        workers.map_or(0, |it| it.segments.len_bytes()),
+        workers.map_or(0, |workers| workers.segments.len_bytes()),
         sum(strings.map(string_bytes)),
     ])
 }

@@ -14,8 +14,10 @@ use crate::data::{ClaimPhase, Micros, Now, Span, Tick};
 impl Request {
     /// Returns `true` if the request is a claim with an end time.
     pub(super) fn is_hold(&self) -> bool {
-        let claim = self.view.claim.as_ref();
-        claim.is_some_and(|claim| claim.until.is_some())
+        self.view
+            .claim
+            .as_ref()
+            .is_some_and(|claim| claim.until.is_some())
     }
 
     /// Returns when a hold ends: at `until`, but not before its latest renewal has been observed
@@ -23,8 +25,13 @@ impl Request {
     pub(super) fn hold_ends_at(&self, now: Now) -> Option<Tick> {
         let claim = self.view.claim.as_ref()?;
         let until = claim.until?;
-        let renewed = self.claim.renewed.filter(|it| it.seq >= claim.seq);
-        let observed = renewed.map(|it| it.observed_at).or(self.presumed_since)?;
+        let renewed = self
+            .claim
+            .renewed
+            .filter(|renewed| renewed.seq >= claim.seq);
+        let observed = renewed
+            .map(|renewed| renewed.observed_at)
+            .or(self.presumed_since)?;
         let server = self.trusted_server_time(now);
         let at = if until > server {
             let remaining = until.0.saturating_sub(server.0).div_ceil(1000);

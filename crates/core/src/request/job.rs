@@ -85,26 +85,30 @@ impl Request {
             return None;
         }
 
-        let mut demand = context.queues.shape(id)?.demand.iter();
-        demand.find_map(|(key, amount)| {
-            let limit = context
-                .limits
-                .requestable(key)
-                .filter(|it| !it.is_disabled());
-            let spec = limit?.spec()?;
-            if amount.is_rate() {
-                return None;
-            }
-            if spec.release == ReleasePolicy::Confirmed {
-                return Some(Cause::PodsOnly(key.clone()));
-            }
-            if spec.startup_timeout.is_some() {
-                return Some(Cause::StartupForPods(key.clone()));
-            }
-            spec.names
-                .is_some()
-                .then(|| Cause::NamedForPods(key.clone()))
-        })
+        context
+            .queues
+            .shape(id)?
+            .demand
+            .iter()
+            .find_map(|(key, amount)| {
+                let limit = context
+                    .limits
+                    .requestable(key)
+                    .filter(|limit| !limit.is_disabled());
+                let spec = limit?.spec()?;
+                if amount.is_rate() {
+                    return None;
+                }
+                if spec.release == ReleasePolicy::Confirmed {
+                    return Some(Cause::PodsOnly(key.clone()));
+                }
+                if spec.startup_timeout.is_some() {
+                    return Some(Cause::StartupForPods(key.clone()));
+                }
+                spec.names
+                    .is_some()
+                    .then(|| Cause::NamedForPods(key.clone()))
+            })
     }
 
     /// Emits an event if a user or another controller suspends the Job while it holds slots,

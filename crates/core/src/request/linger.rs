@@ -32,7 +32,7 @@ impl Linger {
     /// none. Only the lock delay of `limit` applies, not that of the request's other limits.
     pub(super) fn for_grant(terms: Option<LeaseTerms>, amount: Amount, limit: &Limit) -> Self {
         let spec = limit.spec();
-        let requires_proof = spec.is_some_and(|it| it.release == ReleasePolicy::Confirmed);
+        let requires_proof = spec.is_some_and(|spec| spec.release == ReleasePolicy::Confirmed);
         match (amount, terms) {
             (Amount::Rate(_), _) => Self::Unspecified,
             (_, Some(terms)) => {

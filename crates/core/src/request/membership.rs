@@ -63,7 +63,8 @@ impl Request {
         }
 
         let serves_family = |other: &LimitKey| {
-            *other == family || other.worker_in(&family).is_some() && !self.requests_slots_of(other)
+            *other == family
+                || (other.worker_in(&family).is_some() && !self.requests_slots_of(other))
         };
         let mut others = self.held_leases().filter(|other| other.limit != *key);
         if self.requests_slots_of(&family) && !others.any(|other| serves_family(&other.limit)) {
@@ -84,9 +85,11 @@ impl Request {
 
     /// Iterates over the leases in the grant record, except for slots consumed for a rate.
     pub(super) fn held_leases(&self) -> impl Iterator<Item = &GrantedLease> + Clone {
-        let granted = self.view.granted.iter();
-        let leases = granted.flat_map(|granted| granted.leases.iter());
-        leases.filter(|lease| !lease.amount.is_rate())
+        self.view
+            .granted
+            .iter()
+            .flat_map(|granted| granted.leases.iter())
+            .filter(|lease| !lease.amount.is_rate())
     }
 
     /// Returns the limit that would serve a lease now, if it differs from the one that granted it.
@@ -121,14 +124,17 @@ impl Request {
     pub(crate) fn slots_counted_twice(&self, family: &LimitKey, context: &Context) -> Units {
         let is_member = |key: &LimitKey| {
             key == family
-                || key.worker_in(family).is_some() && context.limits.may_be_worker_of(key, family)
+                || (key.worker_in(family).is_some() && context.limits.may_be_worker_of(key, family))
         };
-        let leases = self.leases(context).filter(|(key, ..)| is_member(key));
-        let counted: Vec<Units> = leases.map(|(.., lease)| lease.amount.held()).collect();
+        let counted: Vec<Units> = self
+            .leases(context)
+            .filter(|(key, ..)| is_member(key))
+            .map(|(.., lease)| lease.amount.held())
+            .collect();
 
         let was_member = |lease: &&GrantedLease| {
             is_member(&lease.limit)
-                || lease.limit.worker_in(family).is_some() && lease.via != Some(Via::Plain)
+                || (lease.limit.worker_in(family).is_some() && lease.via != Some(Via::Plain))
         };
         let granted = self.held_leases().filter(was_member);
         let granted = sum(granted.map(|lease| lease.amount.held()));

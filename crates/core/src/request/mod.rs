@@ -322,7 +322,7 @@ impl Request {
     /// claim. So are requests that a sweep found, because a leader must count them.
     pub(crate) fn can_forget(&self) -> bool {
         let has_left_watch = self.is_unwatched() && !self.presence.is_only_listed();
-        self.is_finished() || has_left_watch && self.held.is_empty()
+        self.is_finished() || (has_left_watch && self.held.is_empty())
     }
 
     /// Returns `true` if the request has terminated, has no lease, and needs no cleanup.
@@ -428,8 +428,8 @@ impl Request {
         &'a self,
         context: &'a Context,
     ) -> impl Iterator<Item = (&'a LimitKey, Attempt)> {
-        let leases = self.leases(context);
-        leases.map(|(key, _, lease)| (key, lease.attempt))
+        self.leases(context)
+            .map(|(key, _, lease)| (key, lease.attempt))
     }
 }
 

@@ -43,8 +43,7 @@ impl Request {
 
     /// Returns `true` if a newer request has the same `only-latest` key.
     pub(super) fn is_superseded(&self, context: &Context) -> bool {
-        let only_latest_key = self.only_latest_key();
-        only_latest_key.is_some_and(|key| {
+        self.only_latest_key().is_some_and(|key| {
             context
                 .only_latest
                 .is_superseded(&key, self.creation_order())

@@ -46,8 +46,8 @@ impl PatchRetry {
     /// Returns `true` if the patch has been failing for `span`, although the API server responds to
     /// reads.
     pub(super) fn has_failed_for(&self, span: Span, now: Tick) -> bool {
-        let since = self.failing_since;
-        since.is_some_and(|since| now.since(since) >= span)
+        self.failing_since
+            .is_some_and(|since| now.since(since) >= span)
     }
 
     /// Schedules a retry with exponential backoff, after a live read found that the patch was not

@@ -157,7 +157,7 @@ impl Plan {
                 } => {
                     planned.find(uid, limit).is_some()
                         || limit.has_lease_in_flight(uid)
-                        || limit.has_queued(uid) && limit.still_grants()
+                        || (limit.has_queued(uid) && limit.still_grants())
                 }
                 // A limit that was replaced since the confirmation has not recorded the pass-through.
                 PlanEntry::PassThrough { confirmed, .. } => {

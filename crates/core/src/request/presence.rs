@@ -94,7 +94,9 @@ impl Presence {
 
     /// Returns `true` if a live read found the holder running after its leases last shrank.
     pub(super) fn is_confirmed_alive(&self) -> bool {
-        self.observed.as_ref().is_some_and(|it| it.confirmed_alive)
+        self.observed
+            .as_ref()
+            .is_some_and(|observed| observed.confirmed_alive)
     }
 
     /// Returns `true` for a deleted Job whose pods may still be running.
@@ -121,8 +123,9 @@ impl Presence {
     }
 
     fn watch(&self) -> WatchState {
-        let observed = self.observed.as_ref();
-        observed.map_or(WatchState::Unwatched, |it| it.watch)
+        self.observed
+            .as_ref()
+            .map_or(WatchState::Unwatched, |observed| observed.watch)
     }
 
     /// Records that this version of the object was observed.

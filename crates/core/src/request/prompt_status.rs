@@ -21,8 +21,11 @@ impl Request {
         context: &Context,
         actions: &mut Actions,
     ) {
-        let claim = self.view.claim.as_ref();
-        let is_pending = claim.is_some_and(|it| it.phase == ClaimPhase::Pending && !it.release);
+        let is_pending = self
+            .view
+            .claim
+            .as_ref()
+            .is_some_and(|claim| claim.phase == ClaimPhase::Pending && !claim.release);
         if !is_pending || self.side_patch {
             return;
         }
@@ -47,7 +50,7 @@ impl Request {
             && self
                 .referenced
                 .iter()
-                .any(|it| context.limits.requestable(it).is_none())
+                .any(|key| context.limits.requestable(key).is_none())
             && matches!(context.wait_cause(state), Some(Cause::NotFound(_)))
     }
 
@@ -55,8 +58,11 @@ impl Request {
     /// would be timed out now. The client gives up only once it has observed a reason, so a longer
     /// timeout never does worse than a shorter one.
     fn is_timeout_near(&self, context: &Context, actions: &mut Actions) -> bool {
-        let timeout = self.parsed().and_then(|wants| wants.timeout);
-        let Some(timeout) = timeout.filter(|it| Span(0) < *it && *it <= SHORT_TIMEOUT_MAX) else {
+        let Some(timeout) = self
+            .parsed()
+            .and_then(|wants| wants.timeout)
+            .filter(|timeout| Span(0) < *timeout && *timeout <= SHORT_TIMEOUT_MAX)
+        else {
             return false;
         };
         if self.claim.block_reported == self.view.attempt {

@@ -105,7 +105,7 @@ impl Request {
     /// Returns `true` if the remaining settling time is written to the lease, for a next controller
     /// that knows only the lease.
     fn checkpoints_settling(&self) -> bool {
-        self.is_lease_only() || self.is_hold() && self.presence.is_gone()
+        self.is_lease_only() || (self.is_hold() && self.presence.is_gone())
     }
 
     /// Returns `true` if the kubelet rejected the pod, most likely before any container ran.
@@ -126,7 +126,10 @@ impl Request {
         if let Some(granted) = &self.view.granted {
             return lease.attempt >= granted.attempt;
         }
-        let is_void = self.view.attempt.is_some_and(|it| lease.attempt < it);
+        let is_void = self
+            .view
+            .attempt
+            .is_some_and(|attempt| lease.attempt < attempt);
         let never_granted =
             !self.view.is_gate_open() && self.presence.gone() == Some(DeletionEvidence::Watched);
         !is_void && !never_granted
@@ -163,9 +166,8 @@ impl Request {
         if let Some(plan) = self.plan() {
             // Another controller may have opened the gate while leases were still being written.
             let queued = |key: &&LimitKey| {
-                let limit = context.limits.get(key);
-                limit.is_some_and(|it| {
-                    it.has_queued(self.uid()) || it.has_lease_in_flight(self.uid())
+                context.limits.get(key).is_some_and(|limit| {
+                    limit.has_queued(self.uid()) || limit.has_lease_in_flight(self.uid())
                 })
             };
             for key in plan.entries.keys().filter(queued) {
@@ -191,8 +193,9 @@ impl Request {
 
         // Slots consumed for a rate are not held. The request was granted them, so they count as
         // used.
-        let leases = self.leases(context);
-        let rates = leases.filter(|(_, _, lease)| lease.amount.is_rate());
+        let rates = self
+            .leases(context)
+            .filter(|(_, _, lease)| lease.amount.is_rate());
         actions.extend(
             rates.map(|(key, _, lease)| self.release_action(key, lease, ReleaseReason::Rate)),
         );
@@ -253,8 +256,10 @@ impl Request {
         }
 
         if needs_proof || settles {
-            let limits = self.leases(context).map(|(_, limit, _)| limit);
-            let deadlines = limits.filter_map(|limit| self.settles_at(limit, context.now));
+            let deadlines = self
+                .leases(context)
+                .map(|(_, limit, _)| limit)
+                .filter_map(|limit| self.settles_at(limit, context.now));
             let soonest = deadlines.min().filter(|at| *at > now);
             actions.extend(soonest.map(|at| Action::WakeAt(self.next_check(at, now))));
         }
@@ -271,8 +276,9 @@ impl Request {
     /// Frees the slots that an administrator has released, regardless of the pod's state and even
     /// if the request is lease-only.
     pub(super) fn free_if_released(&self, context: &Context, actions: &mut Actions) {
-        let leases = self.leases(context);
-        let released = leases.filter(|(_, limit, _)| limit.is_released(self.uid()));
+        let released = self
+            .leases(context)
+            .filter(|(_, limit, _)| limit.is_released(self.uid()));
         actions.extend(
             released.map(|(key, _, lease)| self.release_action(key, lease, ReleaseReason::Forced)),
         );
@@ -286,8 +292,10 @@ impl Request {
         }
         let shape = context.queues.shape(self.queue_state.shape()?)?;
         shape.demand.keys().find(|key| {
-            let limit = context.limits.get(key);
-            limit.is_some_and(|limit| limit.is_released(self.uid()))
+            context
+                .limits
+                .get(key)
+                .is_some_and(|limit| limit.is_released(self.uid()))
         })
     }
 
@@ -349,25 +357,30 @@ impl Request {
         }
         // The references of a holder that was just listed are not indexed yet.
         self.held_limits(context).keys.iter().any(|key| {
-            let limit = context.limits.get(key);
-            limit.is_some_and(Limit::is_recounting) && self.running_lease(key, context).is_some()
+            context.limits.get(key).is_some_and(Limit::is_recounting)
+                && self.running_lease(key, context).is_some()
         })
     }
 
     /// Returns `true` if an in-flight status write may still create a lease for this request.
     pub(super) fn may_get_lease(&self, context: &Context) -> bool {
-        let keys = self.referenced.iter().chain(&self.held);
-        let mut limits = keys.filter_map(|key| context.limits.get(key));
-        limits.any(|limit| limit.has_lease_in_flight(self.uid()))
+        self.referenced
+            .iter()
+            .chain(&self.held)
+            .filter_map(|key| context.limits.get(key))
+            .any(|limit| limit.has_lease_in_flight(self.uid()))
     }
 
     /// Returns `true` if a limit in the grant record may still need to count this holder, because
     /// it is being recounted, or was deleted and may be re-created. A pod that is being deleted
     /// does not wait for a deleted limit.
     fn may_require_proof(&self, context: &Context) -> bool {
-        let granted = self.view.granted.iter();
-        let leases = granted.flat_map(|it| it.leases.iter());
-        let mut held = leases.filter(|it| !it.amount.is_rate());
+        let mut held = self
+            .view
+            .granted
+            .iter()
+            .flat_map(|granted| granted.leases.iter())
+            .filter(|lease| !lease.amount.is_rate());
         held.any(|lease| match context.limits.existing(&lease.limit) {
             Some(limit) => {
                 !limit.is_disabled() && !limit.is_counted() && !limit.is_released(self.uid())
@@ -382,14 +395,24 @@ impl Request {
     /// `last_token` has reached the lease's token.
     fn lags_behind_record(&self, context: &Context, actions: &mut Actions) -> bool {
         let mut lags = false;
-        let granted = self.view.granted.iter();
-        for lease in granted.flat_map(|granted| granted.leases.iter()) {
+        for lease in self
+            .view
+            .granted
+            .iter()
+            .flat_map(|granted| granted.leases.iter())
+        {
             let token = lease.token.if_plausible(context.latest);
             let Some(limit) = context.limits.get(&lease.limit) else {
                 continue;
             };
-            let same = limit.object().is_some_and(|it| it.uid == lease.limit_uid);
-            if same && limit.status().is_none_or(|it| it.last_token < token) {
+            let same = limit
+                .object()
+                .is_some_and(|object| object.uid == lease.limit_uid);
+            if same
+                && limit
+                    .status()
+                    .is_none_or(|status| status.last_token < token)
+            {
                 actions.push(Action::MarkStale(lease.limit.clone()));
                 lags = true;
             }

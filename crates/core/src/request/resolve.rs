@@ -140,7 +140,7 @@ impl Resolver {
             }
 
             let known = demand.get(&key).copied();
-            let merged = known.map_or(Some(mention.amount), |it| it.merge(mention.amount));
+            let merged = known.map_or(Some(mention.amount), |known| known.merge(mention.amount));
             if let Some(amount) = merged {
                 demand.insert(key, amount);
             } else if known.is_some_and(Amount::is_rate) != mention.amount.is_rate() {
@@ -171,7 +171,7 @@ impl Resolver {
                     .is_some_and(|reuse| reuse.purpose == ReusePurpose::Rate),
                 has_extra_copies: false,
                 workload: Some(view)
-                    .filter(|it| it.kind() == HolderKind::Pod)
+                    .filter(|view| view.kind() == HolderKind::Pod)
                     .and_then(workload_of),
                 template: template.map(Name::from),
             }),

@@ -45,14 +45,17 @@ impl Request {
                 && context.serves(key, namespace)
                 && context.back_off_of(key, namespace).is_none()
         };
-        !context.claims.reuse || !granted.leases.iter().all(|it| is_reusable(&it.limit))
+        !context.claims.reuse || !granted.leases.iter().all(|lease| is_reusable(&lease.limit))
     }
 
     /// Asks the client to retain at most `allowed` copies, and to release the rest once their
     /// current acquisitions finish. Allowing an allotment its only copy marks it as contended.
     pub(crate) fn recall(&mut self, allowed: u32, context: &Context, actions: &mut Actions) {
-        let claim = self.view.claim.as_ref();
-        let held = claim.filter(|claim| claim.phase == ClaimPhase::Granted && !claim.release);
+        let held = self
+            .view
+            .claim
+            .as_ref()
+            .filter(|claim| claim.phase == ClaimPhase::Granted && !claim.release);
         let is_lower = held
             .and_then(|claim| claim.reuse.as_ref())
             .is_some_and(|reuse| {

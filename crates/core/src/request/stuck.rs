@@ -49,7 +49,7 @@ impl Request {
         }
 
         let stall = is_holder
-            .then(|| self.classify_stall(own.map(|it| it.0), context))
+            .then(|| self.classify_stall(own.map(|(stall, _)| stall), context))
             .flatten();
         let state = &mut self.stall;
         let is_crash = |stall| matches!(stall, Stall::CrashLoopBackOff | Stall::ContainerConfig);
@@ -87,14 +87,17 @@ impl Request {
             stall,
             self.stall
                 .undated_since
-                .map_or(from, |it| it.after(PROGRESS_WITHIN)),
+                .map_or(from, |since| since.after(PROGRESS_WITHIN)),
         ))
     }
 
     fn classify_stall(&self, own: Option<Stall>, context: &Context) -> Option<Stall> {
         let now = context.now;
-        let of_pods = self.stall.of_pods.filter(|(_, from)| *from <= now.server);
-        let of_pods = of_pods.map(|(stall, _)| stall);
+        let of_pods = self
+            .stall
+            .of_pods
+            .filter(|(_, from)| *from <= now.server)
+            .map(|(stall, _)| stall);
         let mut limits = self.leases(context).map(|(_, limit, _)| limit);
         match self.termination() {
             _ if self.presence.pods_may_remain() => of_pods,

@@ -23,14 +23,22 @@ impl Request {
         if self.min_slots().is_empty() || self.phase != Phase::Waiting {
             return false;
         }
-        let id = self.queue_state.shape();
-        let shape = id.and_then(|id| context.queues.shape(id));
-        let mut demand = shape.into_iter().flat_map(|shape| &shape.demand);
-        demand.any(|(key, amount)| self.take_size(key, context).is_some_and(|it| it != *amount))
+        self.queue_state
+            .shape()
+            .and_then(|id| context.queues.shape(id))
+            .into_iter()
+            .flat_map(|shape| &shape.demand)
+            .any(|(key, amount)| {
+                self.take_size(key, context)
+                    .is_some_and(|size| size != *amount)
+            })
     }
 
     fn min_slots(&self) -> &[u32] {
-        self.view.claim.as_ref().map_or(&[], |it| &it.min_slots)
+        self.view
+            .claim
+            .as_ref()
+            .map_or(&[], |claim| &claim.min_slots)
     }
 
     /// Returns the amount to take from a limit, or `None` if the claim fixes it.
@@ -39,7 +47,7 @@ impl Request {
         let limit = context
             .limits
             .requestable(key)
-            .filter(|it| !it.is_disabled());
+            .filter(|limit| !limit.is_disabled());
         let Some(limit) = limit else {
             return Some(Amount::Rate(most));
         };
@@ -52,8 +60,9 @@ impl Request {
             Some(PlanEntry::Lease { planned, .. }) => Some(planned.amount),
             Some(_) | None => None,
         };
-        let lease = limit.lease(self.uid());
-        let lease = lease.filter(|lease| Some(lease.attempt) == self.view.attempt);
+        let lease = limit
+            .lease(self.uid())
+            .filter(|lease| Some(lease.attempt) == self.view.attempt);
         let fixed = planned.or(lease.map(|lease| lease.amount));
         let units: Units = fixed.map_or_else(|| limit.largest_take(), Amount::units);
         let slots = u32::try_from(units).unwrap_or(u32::MAX);
@@ -62,11 +71,15 @@ impl Request {
 
     /// Returns the fewest and the most slots that the claim's entries for a limit add up to.
     fn take_range(&self, key: &LimitKey) -> Option<(u32, u32)> {
-        let entries = self.parsed()?.mentions.iter().zip(self.min_slots());
-        let ranges = entries.filter_map(|(mention, least)| match mention.amount {
-            Amount::Rate(most) if mention.limit == *key => Some((*least, most)),
-            Amount::Rate(_) | Amount::Slots(_) | Amount::Shared | Amount::Exclusive => None,
-        });
+        let ranges = self
+            .parsed()?
+            .mentions
+            .iter()
+            .zip(self.min_slots())
+            .filter_map(|(mention, least)| match mention.amount {
+                Amount::Rate(most) if mention.limit == *key => Some((*least, most)),
+                Amount::Rate(_) | Amount::Slots(_) | Amount::Shared | Amount::Exclusive => None,
+            });
         ranges.reduce(|sum, next| (sum.0.saturating_add(next.0), sum.1.saturating_add(next.1)))
     }
 }

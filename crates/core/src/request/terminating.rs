@@ -54,9 +54,9 @@ impl Request {
     pub(super) fn is_presumed_dead(&self, limit: &Limit, now: Tick) -> bool {
         let has_timeout = limit
             .spec()
-            .is_some_and(|it| it.terminating_timeout.is_some());
+            .is_some_and(|spec| spec.terminating_timeout.is_some());
         let was_released = limit.is_counted() && limit.lease(self.uid()).is_none();
-        has_timeout && self.is_terminating_pod() && was_released
+        (has_timeout && self.is_terminating_pod() && was_released)
             || self.presumed_dead_at(limit).is_some_and(|at| at <= now)
     }
 }

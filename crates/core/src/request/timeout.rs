@@ -59,9 +59,9 @@ impl Request {
             let is_recalled = context
                 .pooled
                 .awaits_release(key, requester, context.now.tick);
-            is_recalled && waited < TRY_ONCE_RECALL_TIMEOUT.plus(round_trip)
-                || waited < TRY_ONCE_RECALL_TIMEOUT
-                    && context.pooled.recallable_units(key, requester) > 0
+            (is_recalled && waited < TRY_ONCE_RECALL_TIMEOUT.plus(round_trip))
+                || (waited < TRY_ONCE_RECALL_TIMEOUT
+                    && context.pooled.recallable_units(key, requester) > 0)
         };
 
         let is_transient = || match context.wait_cause(&self.queue_state) {
@@ -87,7 +87,7 @@ impl Request {
 
         let waited = self.waited(context.now);
         waited >= timeout.plus(self.timeout_grace())
-            || waited >= timeout && self.plan().is_none() && !is_transient()
+            || (waited >= timeout && self.plan().is_none() && !is_transient())
     }
 
     fn timeout_grace(&self) -> Span {
@@ -172,7 +172,7 @@ impl Request {
 
     /// Records why the request is waiting, before the abort for its timeout hides the cause.
     pub(super) fn record_timeout_cause(&mut self, context: &Context) {
-        self.wait_report.timeout_cause = self.explain_wait(context).map(|it| it.text);
+        self.wait_report.timeout_cause = self.explain_wait(context).map(|message| message.text);
     }
 
     fn explain_wait(&self, context: &Context) -> Option<WaitMessage> {
@@ -185,8 +185,8 @@ impl Request {
         let (detail, ahead) = if is_final_attempt {
             (self.wait_report.timeout_cause.clone(), None)
         } else {
-            let detail = self.explain_wait(context);
-            detail.map_or((None, None), |it| (Some(it.text), it.ahead))
+            self.explain_wait(context)
+                .map_or((None, None), |message| (Some(message.text), message.ahead))
         };
         let timeout = self.parsed().and_then(|parsed| parsed.timeout);
         WaitMessage {
@@ -219,8 +219,9 @@ impl Request {
 
     /// Returns the wait time according to the creation timestamp and the API server's clock.
     fn wait_by_timestamp(&self, now: Now) -> Span {
-        let elapsed = now.server.since(self.view.arrival);
-        elapsed.minus(TIMESTAMP_RESOLUTION)
+        now.server
+            .since(self.view.arrival)
+            .minus(TIMESTAMP_RESOLUTION)
     }
 
     /// Records how long a request that was discovered by a list had already waited, according to

@@ -24,7 +24,10 @@ impl Request {
             self.terminating_since.get_or_insert(now);
         }
         if let Some(claim) = &self.view.claim
-            && self.claim.renewed.is_none_or(|it| it.seq < claim.seq)
+            && self
+                .claim
+                .renewed
+                .is_none_or(|renewed| renewed.seq < claim.seq)
         {
             self.claim.renewed = Some(Renewal {
                 seq: claim.seq,

@@ -29,11 +29,12 @@ impl Request {
         for (key, amount) in resolved.into_demand() {
             let limit = context.limits.requestable(&key);
             // Slots consumed for a rate are not held, and a `Disabled` limit counts no holders.
-            let ignores_holder = |it: &Limit| it.is_disabled() || !it.adopts(self.view.kind());
+            let ignores_holder =
+                |limit: &Limit| limit.is_disabled() || !limit.adopts(self.view.kind());
             if amount.is_rate() || limit.is_some_and(ignores_holder) {
                 continue;
             }
-            if limit.is_some_and(|it| it.quarantine().is_some()) {
+            if limit.is_some_and(|limit| limit.quarantine().is_some()) {
                 never.get_or_insert(Cause::Quarantined(key));
             } else if limit.is_some() || context.limits.parent_family(&key).is_some() {
                 soon.push(key);

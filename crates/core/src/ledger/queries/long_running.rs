@@ -54,9 +54,10 @@ impl Ledger {
     ) -> Option<BlockingServices> {
         let state = self.requests.get(uid)?.queue_state();
         let shape = self.context.queues.shape(state.queued_in()?)?;
-        let mut limits = shape.demand.iter();
-        let (key, amount) =
-            limits.find(|(key, _)| self.context.is_held_by_long_running(shape, key))?;
+        let (key, amount) = shape
+            .demand
+            .iter()
+            .find(|(key, _)| self.context.is_held_by_long_running(shape, key))?;
         let limit = self.context.limits.get(key)?;
         let workloads = cache
             .entry(key.clone())
@@ -64,8 +65,9 @@ impl Ledger {
 
         let namespace = &shape.namespace;
         let is_own = shape.workload.as_ref().is_some_and(|own| {
-            let first = local_from(workloads, namespace, own.clone()).next();
-            first.is_some_and(|workload| workload.name == *own)
+            local_from(workloads, namespace, own.clone())
+                .next()
+                .is_some_and(|workload| workload.name == *own)
         });
         if is_own || workloads.is_empty() || self.context.obstacle(shape, None).is_some() {
             return None;
@@ -103,7 +105,7 @@ impl Ledger {
         };
         for lease in limit.status()?.entries() {
             let holder = self.requests.get(&lease.uid);
-            let Some(owner) = holder.and_then(|it| long_running_owner(it.view())) else {
+            let Some(owner) = holder.and_then(|holder| long_running_owner(holder.view())) else {
                 continue;
             };
             capacity.holders.push(lease.uid.clone());

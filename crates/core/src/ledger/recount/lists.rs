@@ -50,8 +50,11 @@ impl Ledger {
         recounts.throttled_until.retain(|_, until| *until > now);
         let ticket = recounts.tickets.saturating_add(1);
         for key in std::mem::take(&mut recounts.list_wanted) {
-            let limit = self.context.limits.get_mut(&key);
-            let Some(limit) = limit.filter(|limit| *limit.recount() == RecountPhase::ListWanted)
+            let Some(limit) = self
+                .context
+                .limits
+                .get_mut(&key)
+                .filter(|limit| *limit.recount() == RecountPhase::ListWanted)
             else {
                 continue;
             };
@@ -110,8 +113,10 @@ impl Ledger {
 
         let limits = &self.context.limits;
         let is_listed = |limit: &Limit| *limit.recount() == RecountPhase::Listing(ticket);
-        let counting = self.recounts.counting.iter();
-        let mut keys: Vec<LimitKey> = counting
+        let mut keys: Vec<LimitKey> = self
+            .recounts
+            .counting
+            .iter()
             .filter(|key| limits.get(key).is_some_and(is_listed))
             .cloned()
             .collect();
@@ -121,14 +126,21 @@ impl Ledger {
         }
 
         self.recounts.list_failures = 0;
-        match self.recounts.refresh.take_if(|it| it.has_started()) {
+        match self
+            .recounts
+            .refresh
+            .take_if(|refresh| refresh.has_started())
+        {
             Some(refresh) => keys.extend(self.finish_refresh(refresh)),
             None => self.throttle_lists(),
         }
 
         let at = self.context.now.tick;
-        let changed = self.recounts.changed.take();
-        self.recounts.last_list = changed.map(|changed| CompletedList { at, changed });
+        self.recounts.last_list = self
+            .recounts
+            .changed
+            .take()
+            .map(|changed| CompletedList { at, changed });
         for key in keys {
             if let Some(limit) = self.context.limits.get_mut(&key) {
                 limit.set_recount(RecountPhase::Listed);

@@ -58,8 +58,11 @@ impl Ledger {
         // The watch usually delivers the deletion first, and with it the request's final state.
         let read_at = self.context.now.tick.after(RECHECK_EVERY);
         for uid in refresh.unlisted.iter().flatten() {
-            let request = self.requests.get_mut(uid);
-            if request.is_some_and(|it| it.schedule_presence_read(read_at)) {
+            if self
+                .requests
+                .get_mut(uid)
+                .is_some_and(|request| request.schedule_presence_read(read_at))
+            {
                 self.work_queue.enqueue_request(uid);
             }
         }
