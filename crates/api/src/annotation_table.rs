@@ -307,8 +307,10 @@ pub(super) const SLUICE_NAMES: [AnnotationDoc; 18] = [
 
 /// Returns the annotations in `list`, in table order.
 fn keys(list: KeyList) -> Vec<&'static str> {
-    let rows = USER_NAMES.iter().chain(&SLUICE_NAMES);
-    rows.filter(|row| row.lists.contains(&list))
+    USER_NAMES
+        .iter()
+        .chain(&SLUICE_NAMES)
+        .filter(|row| row.lists.contains(&list))
         .map(|row| row.name)
         .collect()
 }

@@ -500,8 +500,10 @@ impl ClaimGrant {
 pub fn crd() -> CustomResourceDefinition {
     let mut crd = SlotClaim::crd();
     for version in &mut crd.spec.versions {
-        let schema = version.schema.as_mut();
-        let root = schema.and_then(|schema| schema.open_api_v3_schema.as_mut());
+        let root = version
+            .schema
+            .as_mut()
+            .and_then(|schema| schema.open_api_v3_schema.as_mut());
         let Some(parts) = root.and_then(|root| root.properties.as_mut()) else {
             continue;
         };

@@ -48,7 +48,7 @@ impl ClaimSpecExtension {
     pub fn with_min_slots(entries: impl IntoIterator<Item = Option<u32>>) -> Self {
         let entry = |min_slots| ClaimSlotsExtension { min_slots };
         let mut slots: Vec<_> = entries.into_iter().map(entry).collect();
-        if slots.iter().all(|it| it.min_slots.is_none()) {
+        if slots.iter().all(|entry| entry.min_slots.is_none()) {
             slots = Vec::new();
         }
         Self {
@@ -68,7 +68,7 @@ impl ClaimSpecExtension {
         let min_slots = |entry: &Value| u32::try_from(entry[MIN_SLOTS].as_u64()?).ok();
         Self {
             is_back_off: spec["kind"] == BACK_OFF,
-            ..Self::with_min_slots(entries.map(|entry| min_slots(entry).filter(|it| *it > 0)))
+            ..Self::with_min_slots(entries.map(|entry| min_slots(entry).filter(|least| *least > 0)))
         }
     }
 
@@ -93,14 +93,19 @@ impl ClaimSpecExtension {
 pub(crate) fn extend_schema(spec: &mut JSONSchemaProps) {
     let fields = spec.properties.get_or_insert_default();
     if let Some(kind) = fields.get_mut("kind") {
-        let values = kind.enum_.get_or_insert_default();
-        values.push(JSON(json!(BACK_OFF)));
+        kind.enum_
+            .get_or_insert_default()
+            .push(JSON(json!(BACK_OFF)));
     }
 
-    let entry = fields.get_mut("slots").and_then(|it| it.items.as_mut());
+    let entry = fields
+        .get_mut("slots")
+        .and_then(|slots| slots.items.as_mut());
     if let Some(JSONSchemaPropsOrArray::Schema(entry)) = entry {
-        let fields = entry.properties.get_or_insert_default();
-        fields.insert(MIN_SLOTS.to_owned(), min_slots_schema());
+        entry
+            .properties
+            .get_or_insert_default()
+            .insert(MIN_SLOTS.to_owned(), min_slots_schema());
     }
 }
 

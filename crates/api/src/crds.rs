@@ -31,8 +31,11 @@ fn unwrap_lines(schema: &mut Value) {
             for (name, value) in fields {
                 match value {
                     Value::String(text) if name == "description" => {
-                        let paragraphs = text.split("\n\n").map(|it| it.replace('\n', " "));
-                        *text = paragraphs.collect::<Vec<_>>().join("\n\n");
+                        *text = text
+                            .split("\n\n")
+                            .map(|paragraph| paragraph.replace('\n', " "))
+                            .collect::<Vec<_>>()
+                            .join("\n\n");
                     }
                     value => unwrap_lines(value),
                 }

@@ -174,11 +174,14 @@ impl Granted {
             leases: Vec<WithVia<&'a GrantedLease>>,
         }
 
-        let leases = self.leases.iter().enumerate();
-        let leases = leases.map(|(index, lease)| WithVia {
-            lease,
-            via: via.get(index).copied().flatten(),
-        });
+        let leases = self
+            .leases
+            .iter()
+            .enumerate()
+            .map(|(index, lease)| WithVia {
+                lease,
+                via: via.get(index).copied().flatten(),
+            });
         serde_json::to_string(&Record {
             attempt: self.attempt,
             leases: leases.collect(),
@@ -217,8 +220,10 @@ impl Granted {
 
     /// Returns the annotations with the pod's slot names, as keys and values.
     pub fn slot_name_annotations(&self) -> impl Iterator<Item = (String, String)> {
-        let leases = self.leases.iter();
-        let grants = leases.map(|it| (&*it.namespace, &*it.key, it.slot_names.as_slice()));
+        let grants = self
+            .leases
+            .iter()
+            .map(|lease| (&*lease.namespace, &*lease.key, lease.slot_names.as_slice()));
         let groups = slot_names::group_names(grants, slot_names::annotation_key);
         groups
             .into_iter()

@@ -89,9 +89,14 @@ pub fn all_crds() -> Vec<CustomResourceDefinition> {
     ];
 
     let versions = crds.iter_mut().flat_map(|crd| &mut crd.spec.versions);
-    for root in versions.filter_map(|it| it.schema.as_mut()?.open_api_v3_schema.as_mut()) {
+    for root in versions.filter_map(|version| version.schema.as_mut()?.open_api_v3_schema.as_mut())
+    {
         rules::explain_colon_in_name(root);
-        if let Some(spec) = root.properties.as_mut().and_then(|it| it.get_mut("spec")) {
+        if let Some(spec) = root
+            .properties
+            .as_mut()
+            .and_then(|fields| fields.get_mut("spec"))
+        {
             forbid_null_objects(spec);
         }
     }
@@ -108,7 +113,11 @@ fn forbid_null_objects(schema: &mut JSONSchemaProps) {
         schema.nullable = None;
     }
 
-    for field in schema.properties.iter_mut().flat_map(|it| it.values_mut()) {
+    for field in schema
+        .properties
+        .iter_mut()
+        .flat_map(|fields| fields.values_mut())
+    {
         forbid_null_objects(field);
     }
     if let Some(JSONSchemaPropsOrArray::Schema(item)) = &mut schema.items {
@@ -123,14 +132,20 @@ fn complete_spec(
     extend: fn(&mut JSONSchemaProps),
 ) -> CustomResourceDefinition {
     for version in &mut crd.spec.versions {
-        let schema = version.schema.as_mut();
-        let Some(root) = schema.and_then(|it| it.open_api_v3_schema.as_mut()) else {
+        let Some(root) = version
+            .schema
+            .as_mut()
+            .and_then(|schema| schema.open_api_v3_schema.as_mut())
+        else {
             continue;
         };
         // Editors and linters validate a manifest without applying defaults.
         root.required = None;
-        let fields = root.properties.as_mut();
-        if let Some(spec) = fields.and_then(|it| it.get_mut("spec")) {
+        if let Some(spec) = root
+            .properties
+            .as_mut()
+            .and_then(|fields| fields.get_mut("spec"))
+        {
             spec.default = Some(JSON(serde_json::json!({})));
             extend(spec);
         }

@@ -266,7 +266,10 @@ impl ConcurrencyLimitSpec {
             let slots = self.slots;
             return Err(BadSlotNames::TooManySlots { slots, names });
         }
-        let mut overrides = self.per_worker.iter().flat_map(|it| &it.overrides);
+        let mut overrides = self
+            .per_worker
+            .iter()
+            .flat_map(|per_worker| &per_worker.overrides);
         if let Some((worker, &slots)) = overrides.find(|(_, slots)| **slots > parsed.count()) {
             let worker = quoted(worker);
             return Err(BadSlotNames::TooManyWorkerSlots {

@@ -147,13 +147,15 @@ fn add_field(
     field: JSONSchemaProps,
     rules: &[&SchemaRule],
 ) {
-    let fields = spec.properties.get_or_insert_default();
-    fields.insert(name.to_owned(), field);
+    spec.properties
+        .get_or_insert_default()
+        .insert(name.to_owned(), field);
 
-    let validations = spec.x_kubernetes_validations.get_or_insert_default();
-    validations.extend(rules.iter().map(|rule| ValidationRule {
-        rule: rule.cel.to_owned(),
-        message: Some(rule.message.to_owned()),
-        ..ValidationRule::default()
-    }));
+    spec.x_kubernetes_validations
+        .get_or_insert_default()
+        .extend(rules.iter().map(|rule| ValidationRule {
+            rule: rule.cel.to_owned(),
+            message: Some(rule.message.to_owned()),
+            ..ValidationRule::default()
+        }));
 }

@@ -70,8 +70,9 @@ impl Rate {
     pub fn decay(self) -> Result<Decay, BadRate> {
         let divided_by = |divisor: u64| {
             let part = |value: u32, most: i32| {
-                let value = i32::try_from(u64::from(value) / divisor).ok();
-                value.filter(|it| *it <= most)
+                i32::try_from(u64::from(value) / divisor)
+                    .ok()
+                    .filter(|value| *value <= most)
             };
             Some(Decay {
                 slots: part(self.slots, MAX_SLOTS)?,
@@ -124,7 +125,10 @@ fn parse_decimal(text: &str) -> Result<(u64, u64), BadRate> {
 fn parse_period(text: &str) -> Result<u64, BadRate> {
     let digits = text.bytes().take_while(u8::is_ascii_digit).count();
     let (count, unit) = text.split_at(digits);
-    if let Some((_, seconds)) = UNITS.iter().find(|it| it.0.contains(&unit.trim_start())) {
+    if let Some((_, seconds)) = UNITS
+        .iter()
+        .find(|(spellings, _)| spellings.contains(&unit.trim_start()))
+    {
         let count: u64 = match count {
             "" => 1,
             count => count.parse().map_err(|_| BadRate::Range)?,
@@ -140,7 +144,7 @@ fn parse_period(text: &str) -> Result<u64, BadRate> {
 }
 
 fn is_number(text: &str) -> bool {
-    !text.is_empty() && text.bytes().all(|it| it.is_ascii_digit())
+    !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit())
 }
 
 fn gcd(one: u64, other: u64) -> u64 {

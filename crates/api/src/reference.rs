@@ -199,8 +199,7 @@ fn kind(
 /// Renders the table of a kind's fields, followed by the names of its shared and internal fields.
 fn table(kind: &str, fields: Vec<Field>, printed: &mut Printed) -> String {
     let is_internal = |field: &Field| {
-        let mut all = INTERNAL_FIELDS.iter();
-        all.any(|internal| {
+        INTERNAL_FIELDS.iter().any(|internal| {
             field.path == *internal || field.path.starts_with(&format!("{internal}."))
         })
     };
@@ -229,18 +228,22 @@ fn table(kind: &str, fields: Vec<Field>, printed: &mut Printed) -> String {
     let is_nested = |path: &str| {
         let parent = path.rsplit_once('.').map_or("", |(parent, _)| parent);
         let parent = parent.trim_end_matches("[]");
-        common.iter().any(|(_, it)| it.path == parent)
+        common.iter().any(|(_, field)| field.path == parent)
     };
-    let top_level = common.iter().filter(|(_, it)| !is_nested(&it.path));
-    let paths: Vec<String> = top_level.map(|(_, it)| format!("`{}`", it.path)).collect();
+    let paths: Vec<String> = common
+        .iter()
+        .filter(|(_, field)| !is_nested(&field.path))
+        .map(|(_, field)| format!("`{}`", field.path))
+        .collect();
     if let Some((first, _)) = common.first() {
         let _ = writeln!(out, "\nSame as for a {first}: {}.", paths.join(", "));
     }
 
-    let internal = internal
+    let internal: Vec<String> = internal
         .iter()
-        .filter(|it| INTERNAL_FIELDS.contains(&it.path.as_str()));
-    let internal: Vec<String> = internal.map(|it| format!("`{}`", it.path)).collect();
+        .filter(|field| INTERNAL_FIELDS.contains(&field.path.as_str()))
+        .map(|field| format!("`{}`", field.path))
+        .collect();
     if !internal.is_empty() {
         let _ = writeln!(
             out,
@@ -320,7 +323,7 @@ fn rows(path: &str, schema: &Value, out: &mut Vec<Field>) {
         } else {
             vec![type_, bounds(property), default]
         };
-        value.retain(|it| !it.is_empty());
+        value.retain(|part| !part.is_empty());
         out.push(Field {
             path: path.clone(),
             value: value.join(", "),
@@ -336,8 +339,8 @@ fn rows(path: &str, schema: &Value, out: &mut Vec<Field>) {
 
 /// Returns whether the description mentions every enum value, which makes listing them redundant.
 fn mentions_all(description: &str, values: &[Value]) -> bool {
-    let mut top_level = values.iter().map(|it| format!("`{}`", text(it)));
-    !values.is_empty() && top_level.all(|it| description.contains(&it))
+    let mut top_level = values.iter().map(|value| format!("`{}`", text(value)));
+    !values.is_empty() && top_level.all(|quoted| description.contains(&quoted))
 }
 
 /// Returns the name of a later sibling list with the same item schema. The items are documented
@@ -349,9 +352,12 @@ fn twin<'a>(
 ) -> Option<&'a str> {
     let items = &property["items"];
     items["properties"].as_object()?;
-    let mut later = siblings.iter().skip_while(|(it, _)| *it != name).skip(1);
+    let mut later = siblings
+        .iter()
+        .skip_while(|(sibling, _)| *sibling != name)
+        .skip(1);
     later
-        .find(|(_, it)| it["items"] == *items)
+        .find(|(_, schema)| schema["items"] == *items)
         .map(|(name, _)| name.as_str())
 }
 

@@ -315,8 +315,9 @@ fn parse_if_missing(value: &str) -> Result<IfMissing, Problem> {
 /// Parses a [`names::ONLY_LATEST`] value, which is one key segment. Claims and the CLI use the same
 /// syntax.
 pub fn parse_only_latest(value: &str) -> Result<String, Problem> {
-    let key = Key::parse(value).ok();
-    let is_name = key.is_some_and(|key| key.segments().count() == 1);
+    let is_name = Key::parse(value)
+        .ok()
+        .is_some_and(|key| key.segments().count() == 1);
     if is_name && value.len() <= MAX_ONLY_LATEST_LENGTH {
         Ok(value.to_owned())
     } else {

@@ -122,8 +122,12 @@ const COLON_IN_NAME: &str = "a name cannot contain \":\". For a limit per worker
 
 /// Makes [`NAME_IS_KEY`] report [`COLON_IN_NAME`] where it applies. `root` is the schema of a kind.
 pub(crate) fn explain_colon_in_name(root: &mut JSONSchemaProps) {
-    let validations = root.x_kubernetes_validations.iter_mut().flatten();
-    for validation in validations.filter(|it| it.rule == NAME_IS_KEY.cel) {
+    for validation in root
+        .x_kubernetes_validations
+        .iter_mut()
+        .flatten()
+        .filter(|validation| validation.rule == NAME_IS_KEY.cel)
+    {
         let otherwise = NAME_IS_KEY.message;
         validation.message_expression = Some(format!(
             "self.metadata.name.contains(':') ? {COLON_IN_NAME:?} : {otherwise:?}"

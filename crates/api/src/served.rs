@@ -24,8 +24,9 @@ pub fn document_lacks(document: &Value) -> String {
     let schema_of = |kind: &str| {
         let mut all = schemas.into_iter().flatten();
         let has_kind = |schema: &Value| {
-            let kinds = schema["x-kubernetes-group-version-kind"].as_array();
-            kinds.is_some_and(|kinds| kinds.iter().any(|it| it["kind"] == kind))
+            schema["x-kubernetes-group-version-kind"]
+                .as_array()
+                .is_some_and(|kinds| kinds.iter().any(|served| served["kind"] == kind))
         };
         all.find(|(_, schema)| has_kind(schema))
             .map(|(_, schema)| schema)

@@ -290,14 +290,18 @@ pub fn group_names<'a>(
     grants: impl IntoIterator<Item = (&'a str, &'a str, &'a [String])>,
     group_of: impl Fn(&str) -> String,
 ) -> BTreeMap<String, Vec<&'a str>> {
-    let named = grants.into_iter().filter(|(_, _, names)| !names.is_empty());
-    let mut grants: Vec<_> = named.collect();
+    let mut grants: Vec<_> = grants
+        .into_iter()
+        .filter(|(_, _, names)| !names.is_empty())
+        .collect();
     grants.sort_by_key(|&(namespace, key, _)| (key, namespace));
 
     let mut groups = BTreeMap::<String, Vec<&str>>::new();
     for (_, key, names) in grants {
-        let group = groups.entry(group_of(key)).or_default();
-        group.extend(names.iter().map(String::as_str));
+        groups
+            .entry(group_of(key))
+            .or_default()
+            .extend(names.iter().map(String::as_str));
     }
     groups
 }

@@ -30,8 +30,10 @@ pub enum Via {
 impl Via {
     /// Reads the field of each lease in a list. A missing or unknown value is `None`.
     pub fn read_all(leases: &Value) -> Vec<Option<Self>> {
-        let leases = leases.as_array().into_iter().flatten();
         leases
+            .as_array()
+            .into_iter()
+            .flatten()
             .map(|lease| Self::parse(lease[FIELD].as_str()?))
             .collect()
     }
@@ -91,8 +93,10 @@ pub(crate) fn extend_schema(grants: &mut JSONSchemaProps) {
         ..JSONSchemaProps::default()
     };
 
-    let fields = grant.properties.get_or_insert_default();
-    fields.insert(FIELD.to_owned(), schema);
+    grant
+        .properties
+        .get_or_insert_default()
+        .insert(FIELD.to_owned(), schema);
 }
 
 #[cfg(test)]

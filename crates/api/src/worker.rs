@@ -57,15 +57,17 @@ pub fn segment(name: &str) -> Result<Cow<'_, str>, BadWorker> {
     if is_segment(name) {
         return Ok(name.into());
     }
-    let encoded = is_label_value(name).then(|| encode(name).into());
-    encoded.ok_or(BadWorker)
+    is_label_value(name)
+        .then(|| encode(name).into())
+        .ok_or(BadWorker)
 }
 
 /// Returns the worker name for a key segment: the inverse of [`segment`].
 pub fn name(mapped: &str) -> Cow<'_, str> {
-    let is_original = |name: &String| segment(name).is_ok_and(|it| it == mapped);
-    let original = decode(mapped).filter(is_original);
-    original.map_or(mapped.into(), Cow::Owned)
+    let is_original = |name: &String| segment(name).is_ok_and(|encoded| encoded == mapped);
+    decode(mapped)
+        .filter(is_original)
+        .map_or(mapped.into(), Cow::Owned)
 }
 
 /// Replaces the mapped segments of the keys in `text` with their worker names, for display.
@@ -74,8 +76,11 @@ pub fn with_names(text: &str) -> String {
     let mut parts = text.split(':');
     let first = parts.next().unwrap_or_default().to_owned();
     parts.fold(first, |done, part| {
-        let mut words = part.split(|it| !matches!(it, 'a'..='z' | '0'..='9' | '-' | '.'));
-        let word = words.next().unwrap_or_default().trim_end_matches('.');
+        let word = part
+            .split(|character| !matches!(character, 'a'..='z' | '0'..='9' | '-' | '.'))
+            .next()
+            .unwrap_or_default()
+            .trim_end_matches('.');
         let (word, rest) = part.split_at(word.len());
         done + ":" + &name(word) + rest
     })
@@ -119,10 +124,11 @@ pub fn with_segments(list: &str) -> Cow<'_, str> {
         Some(format!("{family}:{}{amount}", segment(name).ok()?))
     };
 
-    let entries = list
-        .split(',')
-        .map(|entry| map_entry(entry).unwrap_or_else(|| entry.to_owned()));
-    entries.collect::<Vec<_>>().join(",").into()
+    list.split(',')
+        .map(|entry| map_entry(entry).unwrap_or_else(|| entry.to_owned()))
+        .collect::<Vec<_>>()
+        .join(",")
+        .into()
 }
 
 /// Returns a warning about the first setting of a family that matches no pod. `family` is its
@@ -140,7 +146,10 @@ pub fn unmatched_setting<'a>(
              key such as customer or example.com/worker"
         ));
     }
-    if NODE_LABELS.iter().any(|it| pod_label.starts_with(it)) {
+    if NODE_LABELS
+        .iter()
+        .any(|prefix| pod_label.starts_with(prefix))
+    {
         return Some(format!(
             "spec.perWorker.podLabel {label} is a node label, but Sluice reads a pod's labels \
              before the pod has a node; use a label that you set on the pod"
@@ -149,7 +158,8 @@ pub fn unmatched_setting<'a>(
 
     let object_prefix = format!("{family}--");
     let mut workers = overrides.into_iter().map(name);
-    let worker = workers.find(|it| segment(it).is_err() || it.starts_with(&object_prefix))?;
+    let worker =
+        workers.find(|worker| segment(worker).is_err() || worker.starts_with(&object_prefix))?;
     Some(format!(
         "spec.perWorker.overrides key {} is not a worker's name; use only the value of the pod label, such as worker-1",
         quoted(&worker)
@@ -157,13 +167,13 @@ pub fn unmatched_setting<'a>(
 }
 
 fn is_label_value(text: &str) -> bool {
-    let is_alphanumeric = |it: char| it.is_ascii_alphanumeric();
+    let is_alphanumeric = |character: char| character.is_ascii_alphanumeric();
     text.len() <= MAX_LABEL_LENGTH
         && text.starts_with(is_alphanumeric)
         && text.ends_with(is_alphanumeric)
         && text
             .chars()
-            .all(|it| is_alphanumeric(it) || code_of(it).is_some())
+            .all(|character| is_alphanumeric(character) || code_of(character).is_some())
 }
 
 fn is_label_key(text: &str) -> bool {
@@ -174,8 +184,10 @@ fn is_label_key(text: &str) -> bool {
 }
 
 fn code_of(punctuation: char) -> Option<[bool; 2]> {
-    let found = PUNCTUATION.iter().find(|it| it.0 == punctuation);
-    found.map(|it| it.1)
+    PUNCTUATION
+        .iter()
+        .find(|(known, _)| *known == punctuation)
+        .map(|(_, code)| *code)
 }
 
 /// Encodes a label value. After the hash, each letter and separator of the stem has a bit that is
@@ -212,9 +224,10 @@ fn encode(name: &str) -> String {
     }
 
     let value = |bits: &[bool]| bits.iter().rfold(0, |sum, bit| sum << 1 | u32::from(*bit));
-    let digits = bits.chunks(DIGIT_BITS).map(value);
-    let suffix: String = digits
-        .filter_map(|it| char::from_digit(it, RADIX))
+    let suffix: String = bits
+        .chunks(DIGIT_BITS)
+        .map(value)
+        .filter_map(|digit| char::from_digit(digit, RADIX))
         .collect();
     format!("{stem}-{}", suffix.trim_end_matches('0'))
 }
@@ -222,9 +235,11 @@ fn encode(name: &str) -> String {
 /// Decodes a segment as if it were mapped. Does not verify the hash.
 fn decode(mapped: &str) -> Option<String> {
     let (stem, suffix) = mapped.rsplit_once('-')?;
-    let digits = suffix.chars().filter_map(|it| it.to_digit(RADIX));
-    let bits = digits.flat_map(|digit| (0..DIGIT_BITS).map(move |at| digit >> at & 1 == 1));
-    let mut bits = bits.skip(HASH_BITS);
+    let mut bits = suffix
+        .chars()
+        .filter_map(|digit| digit.to_digit(RADIX))
+        .flat_map(|digit| (0..DIGIT_BITS).map(move |at| digit >> at & 1 == 1))
+        .skip(HASH_BITS);
     let mut next = || bits.next().unwrap_or(false);
 
     let mut name = String::new();
@@ -236,7 +251,10 @@ fn decode(mapped: &str) -> Option<String> {
         } else {
             name.extend(std::iter::from_fn(|| {
                 let code = [next(), next()];
-                PUNCTUATION.iter().find(|it| it.1 == code).map(|it| it.0)
+                PUNCTUATION
+                    .iter()
+                    .find(|(_, known)| *known == code)
+                    .map(|(punctuation, _)| *punctuation)
             }));
         }
     }

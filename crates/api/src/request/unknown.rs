@@ -70,8 +70,9 @@ fn with_name_like(keys: &[&'static str], name: &str) -> Option<&'static str> {
     };
 
     let name = letters(name);
-    let mut keys = keys.iter().copied();
-    keys.find(|key| letters(key.trim_start_matches(names::PREFIX)) == name)
+    keys.iter()
+        .copied()
+        .find(|key| letters(key.trim_start_matches(names::PREFIX)) == name)
 }
 
 /// Finds the request that a key such as `sluice.io/slots`, `sluice/lock` or `sluice.dev.slots`
