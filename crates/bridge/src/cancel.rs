@@ -133,8 +133,10 @@ impl Cancel {
     /// assert_eq!(inner, Ok(cancel.deadline()));
     /// ```
     pub fn current() -> Cancel {
-        let current = CURRENT.try_with(|current| current.borrow().clone());
-        current.unwrap_or_default().unwrap_or_default()
+        CURRENT
+            .try_with(|current| current.borrow().clone())
+            .unwrap_or_default()
+            .unwrap_or_default()
     }
 
     /// Runs `body` with `cancel` as the current [`Cancel`].
@@ -218,8 +220,10 @@ impl Cancel {
     /// missed.
     pub(super) fn next_deadline(&self) -> Option<Instant> {
         let now = Instant::now();
-        let deadlines = self.chain().filter_map(|cancel| cancel.node.deadline);
-        deadlines.filter(|deadline| *deadline > now).min()
+        self.chain()
+            .filter_map(|cancel| cancel.node.deadline)
+            .filter(|deadline| *deadline > now)
+            .min()
     }
 
     /// Registers `waker` to be woken on every state change, until the returned guard is dropped.

@@ -32,8 +32,10 @@ pub(super) fn wait_on<'a, T>(
             .unwrap_or_else(PoisonError::into_inner);
     };
     let left = until.saturating_duration_since(Instant::now());
-    let waited = condition.wait_timeout(guard, left);
-    waited.unwrap_or_else(PoisonError::into_inner).0
+    condition
+        .wait_timeout(guard, left)
+        .unwrap_or_else(PoisonError::into_inner)
+        .0
 }
 
 /// Runs `body` with a thread-local set to `value`, and restores the previous value afterwards, even
