@@ -259,8 +259,9 @@ where
 
     let spent = engine.now().at_most_since(started);
     request.draft.deduct(spent);
-    let result = acquire(request).await;
-    result.map_err(|error| error.after_waiting(spent))
+    acquire(request)
+        .await
+        .map_err(|error| error.after_waiting(spent))
 }
 
 /// Tries once, and again up to `retries` times, without ever waiting in the queue.
@@ -367,8 +368,11 @@ fn submit(
 
     let cache = request.client.reuse_cache();
     cache.engine().check_process()?;
-    let cancel = request.cancel.as_ref();
-    if cancel.is_some_and(CancellationToken::is_cancelled) {
+    if request
+        .cancel
+        .as_ref()
+        .is_some_and(CancellationToken::is_cancelled)
+    {
         return Err(AcquireError::Cancelled {
             request: plan.summary,
         });
@@ -425,6 +429,7 @@ fn route(
 
 /// Returns whether every limit that the request would create from its template is known to exist.
 fn has_template_limits(engine: &Engine, plan: &Plan) -> bool {
-    let template = plan.template.as_ref();
-    template.is_none_or(|(keys, _)| keys.iter().all(|key| engine.knows_limit(key)))
+    plan.template
+        .as_ref()
+        .is_none_or(|(keys, _)| keys.iter().all(|key| engine.knows_limit(key)))
 }

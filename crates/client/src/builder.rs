@@ -300,8 +300,10 @@ impl ClientBuilder {
         };
         let engine = Engine::start(thread, settings).map_err(ConnectError::NoThread)?;
 
-        let holder = &mut self.defaults.draft.holder;
-        holder.get_or_insert_with(default_holder);
+        self.defaults
+            .draft
+            .holder
+            .get_or_insert_with(default_holder);
         Ok(Client::new(engine, self.defaults))
     }
 
@@ -334,8 +336,10 @@ impl std::fmt::Debug for ClientBuilder {
 
 /// Returns a human-readable holder description: the host name and process ID.
 fn default_holder() -> String {
-    let variable = std::env::var("HOSTNAME").ok().filter(|it| !it.is_empty());
-    let host = variable.or_else(crate::data::host_name);
+    let host = std::env::var("HOSTNAME")
+        .ok()
+        .filter(|name| !name.is_empty())
+        .or_else(crate::data::host_name);
     let trimmed = host.as_deref().map_or("unknown host", str::trim);
     let short: String = trimmed.chars().take(200).collect();
     format!("{short}, process {}", std::process::id())

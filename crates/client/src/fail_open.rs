@@ -125,8 +125,13 @@ fn queued_timeout(request: Request, error: AcquireError, waited: Duration) -> Ac
         return error;
     };
 
-    let plan = request.draft.plan().ok().flatten();
-    let request = plan.map(|it| it.summary).unwrap_or_default();
+    let request = request
+        .draft
+        .plan()
+        .ok()
+        .flatten()
+        .map(|plan| plan.summary)
+        .unwrap_or_default();
     AcquireError::Timeout {
         request,
         waited,
@@ -140,8 +145,10 @@ fn bypass(mut request: Request) -> Result<Slots, AcquireError> {
         request.draft.locks.push((lock.key()?, lock.mode));
     }
 
-    let is_cancelled = request.cancel.as_ref();
-    let is_cancelled = is_cancelled.is_some_and(CancellationToken::is_cancelled);
+    let is_cancelled = request
+        .cancel
+        .as_ref()
+        .is_some_and(CancellationToken::is_cancelled);
     match request.draft.plan()? {
         None => Ok(Slots::empty()),
         Some(plan) if is_cancelled => Err(AcquireError::Cancelled {

@@ -80,7 +80,7 @@ impl Client {
             lookups
                 .iter()
                 .flatten()
-                .any(|it| matches!(it.error, Some(AcquireError::Unavailable(_))))
+                .any(|lookup| matches!(lookup.error, Some(AcquireError::Unavailable(_))))
         };
 
         let draft = &self.defaults().draft;
@@ -89,7 +89,7 @@ impl Client {
             IfUnavailable::Fail => draft.timeout,
             IfUnavailable::Proceed => engine
                 .proceeds_in(draft.timeout)
-                .map(|it| it.max(Duration::from_secs(1))),
+                .map(|delay| delay.max(Duration::from_secs(1))),
         };
         let error = match engine.with_login(timeout, attempt, is_unavailable).await {
             Ok(Some(lookups)) => return lookups,
@@ -116,8 +116,10 @@ async fn read(store: &dyn Store, kind: LookupKind, text: &str) -> Lookup {
     };
 
     let lock = kind != LookupKind::Limit;
-    let mut lookups = explain::look_up(store, &[Wanted { lock, key }]).await;
-    lookups.pop().unwrap_or_default()
+    explain::look_up(store, &[Wanted { lock, key }])
+        .await
+        .pop()
+        .unwrap_or_default()
 }
 
 fn unread(kind: LookupKind, key: &str, error: AcquireError) -> Lookup {

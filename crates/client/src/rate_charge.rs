@@ -181,14 +181,20 @@ impl RateCharge {
     /// Returns whether there is a refund to value on a limit that has not been read recently.
     fn needs_read(&self) -> bool {
         let debt = locked(self.client().rate_debt());
-        let mut limits = self.takes.iter().map(|take| &take.limit);
-        limits.any(|limit| debt.has_credit(limit) && debt.is_unread(limit, self.started))
+        self.takes
+            .iter()
+            .map(|take| &take.limit)
+            .any(|limit| debt.has_credit(limit) && debt.is_unread(limit, self.started))
     }
 
     /// Reads the limits that have not been read recently.
     async fn read_limits(&self) {
         let timeout = match self.request.draft.if_unavailable {
-            IfUnavailable::Fail => self.request.draft.timeout.filter(|it| *it >= FRESH_FOR),
+            IfUnavailable::Fail => self
+                .request
+                .draft
+                .timeout
+                .filter(|timeout| *timeout >= FRESH_FOR),
             IfUnavailable::Proceed if self.client().health() != Health::Healthy => return,
             // The read must not delay the detection of an outage.
             IfUnavailable::Proceed => Some(FRESH_FOR),
@@ -196,8 +202,11 @@ impl RateCharge {
         let within = timeout.unwrap_or(READ_TIMEOUT);
 
         let now = self.now();
-        let limits = self.takes.iter().map(|take| &take.limit);
-        let unread = limits.filter(|limit| locked(self.client().rate_debt()).is_unread(limit, now));
+        let unread = self
+            .takes
+            .iter()
+            .map(|take| &take.limit)
+            .filter(|limit| locked(self.client().rate_debt()).is_unread(limit, now));
         join_all(unread.map(|limit| read_limit(self.client(), limit, within))).await;
     }
 
@@ -208,8 +217,10 @@ impl RateCharge {
         let mut request = self.remaining_request();
         let mut is_large = false;
         for ((_, slots), take) in request.draft.slots.iter_mut().zip(&self.takes) {
-            let pace = self.client().pace(&take.limit);
-            let pace = pace.filter(|pace| (pace.at_once..=pace.most).contains(&take.slots));
+            let pace = self
+                .client()
+                .pace(&take.limit)
+                .filter(|pace| (pace.at_once..=pace.most).contains(&take.slots));
             *slots = pace.map_or(take.slots, |pace| pace.at_once);
             is_large |= *slots < take.slots;
         }
@@ -233,11 +244,11 @@ impl RateCharge {
     /// Returns the time of a grant for which the caller had to wait.
     fn granted_at(&mut self, slots: &Slots) -> Option<Stamp> {
         let holder_state = slots.holder_state()?;
-        let received_at = holder_state.grant(|it| it.granted_at)?;
+        let received_at = holder_state.grant(|grant| grant.granted_at)?;
         if self.was_delayed {
             return Some(received_at);
         }
-        let transit = holder_state.grant(|it| it.transit);
+        let transit = holder_state.grant(|grant| grant.transit);
         self.was_delayed = !transit.is_zero();
         Some(Stamp {
             monotonic: received_at.monotonic.saturating_sub(transit),
@@ -256,7 +267,10 @@ impl RateCharge {
 
     /// Returns how long the call may wait in this process.
     fn timeout(&self) -> Option<Duration> {
-        let polls_for = self.request.max_retries.map(|it| RETRY_INTERVAL * it);
+        let polls_for = self
+            .request
+            .max_retries
+            .map(|retries| RETRY_INTERVAL * retries);
         self.request
             .draft
             .timeout
@@ -272,8 +286,11 @@ impl RateCharge {
             return Duration::ZERO;
         }
         let now = self.now();
-        let left = self.takes.iter().map(|it| back_offs.left(&it.limit, now));
-        left.max().unwrap_or_default()
+        self.takes
+            .iter()
+            .map(|take| back_offs.left(&take.limit, now))
+            .max()
+            .unwrap_or_default()
     }
 
     /// Waits until this client has no back-off on the request's limits.
@@ -314,8 +331,10 @@ impl RateCharge {
         // A delay in which no slot refills cannot add one to any window.
         Box::pin(self.read_limits()).await;
         let debt = locked(self.client().rate_debt());
-        let mut slot_times = self.takes.iter().map(|take| debt.slot_time(&take.limit));
-        slot_times.any(|time| time.is_none_or(|time| age() > time))
+        self.takes
+            .iter()
+            .map(|take| debt.slot_time(&take.limit))
+            .any(|time| time.is_none_or(|time| age() > time))
     }
 
     /// Removes the discounts whose credit expired while the request was waiting. Returns whether there were any.
@@ -326,7 +345,7 @@ impl RateCharge {
 
         let client = &self.request.client;
         let mut is_revoked = false;
-        for take in self.takes.iter_mut().filter(|it| it.slots < it.named) {
+        for take in self.takes.iter_mut().filter(|take| take.slots < take.named) {
             let discount = take.named - take.slots;
             let now = client.engine().now();
             if locked(client.rate_debt()).revoke_expired(&take.limit, discount, FRESH_FOR, now) {
@@ -354,8 +373,10 @@ impl RateCharge {
     }
 
     fn exceeds_timeout(&self, wait: Duration) -> bool {
-        let timeout = self.request.draft.timeout;
-        timeout.is_some_and(|timeout| self.waited().saturating_add(wait) > timeout)
+        self.request
+            .draft
+            .timeout
+            .is_some_and(|timeout| self.waited().saturating_add(wait) > timeout)
     }
 
     /// Waits for this long, or fails with `cause` once the request has waited for `timeout`.
@@ -370,7 +391,9 @@ impl RateCharge {
         }
 
         let engine = self.client().engine();
-        let time = timeout.map_or(wait, |it| it.saturating_sub(self.waited()).min(wait));
+        let time = timeout.map_or(wait, |timeout| {
+            timeout.saturating_sub(self.waited()).min(wait)
+        });
         let times_out = time < wait;
 
         let cancelled = async {
@@ -404,9 +427,11 @@ impl RateCharge {
 
     /// Formats the slots to take, as in `llm-calls=1, llm-tokens=1843`.
     fn describe(&self) -> String {
-        let takes = self.takes.iter();
-        let takes = takes.map(|take| format!("{}={}", take.limit, take.slots));
-        takes.collect::<Vec<_>>().join(", ")
+        self.takes
+            .iter()
+            .map(|take| format!("{}={}", take.limit, take.slots))
+            .collect::<Vec<_>>()
+            .join(", ")
     }
 }
 

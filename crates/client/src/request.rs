@@ -100,7 +100,11 @@ impl Request {
 
     /// Creates a request for one slot of each of these limits. Duplicate keys are ignored.
     pub(crate) fn for_keys(client: Client, keys: impl Keys, mut draft: Draft) -> Self {
-        for entry in keys.keys().into_iter().flat_map(|it| limit_entries(it, 1)) {
+        for entry in keys
+            .keys()
+            .into_iter()
+            .flat_map(|key| limit_entries(key, 1))
+        {
             if !draft.slots.contains(&entry) {
                 draft.slots.push(entry);
             }

@@ -143,9 +143,10 @@ impl Worker {
     }
 
     fn own_keys(&self, families: impl Keys) -> Vec<String> {
-        let families = families.keys().into_iter();
         families
-            .map(|it| self.client.key(&it, Some(&self.segment)))
+            .keys()
+            .into_iter()
+            .map(|family| self.client.key(&family, Some(&self.segment)))
             .collect()
     }
 }
@@ -194,8 +195,9 @@ fn label(file: &Path) -> Option<String> {
     let mut opened = std::fs::File::open(file).ok()?.take(LABELS_BYTES_MAX);
     opened.read_to_string(&mut text).ok()?;
 
-    let mut lines = text.lines();
-    let value = lines.find_map(|line| line.strip_prefix(names::WORKER)?.strip_prefix('='))?;
+    let value = text
+        .lines()
+        .find_map(|line| line.strip_prefix(names::WORKER)?.strip_prefix('='))?;
     // Label values cannot contain quotes.
     Some(value.trim().trim_matches('"').to_owned())
 }

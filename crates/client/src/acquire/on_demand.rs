@@ -32,8 +32,9 @@ pub(super) async fn acquire_creating_locks(mut request: Request) -> Result<Slots
     }
     request.draft.on_demand.clone_from(&locks);
 
-    let acquired = create_and_retry(request, &locks).await;
-    acquired.map_err(|error| with_names(error, &locks))
+    create_and_retry(request, &locks)
+        .await
+        .map_err(|error| with_names(error, &locks))
 }
 
 async fn create_and_retry(request: Request, locks: &[OnDemandLock]) -> Result<Slots, AcquireError> {
@@ -46,15 +47,23 @@ async fn create_and_retry(request: Request, locks: &[OnDemandLock]) -> Result<Sl
         }
 
         let spent = engine.now().at_most_since(started);
-        let retry = Retry::within(request.draft.timeout.map(|it| it.saturating_sub(spent)));
-        let created = engine.call_store(|store| create(store, locks.to_vec(), retry));
-        created.await.unwrap_or(Err(AcquireError::Closed))?;
+        let retry = Retry::within(
+            request
+                .draft
+                .timeout
+                .map(|timeout| timeout.saturating_sub(spent)),
+        );
+        engine
+            .call_store(|store| create(store, locks.to_vec(), retry))
+            .await
+            .unwrap_or(Err(AcquireError::Closed))?;
 
         let spent = engine.now().at_most_since(started);
         let mut remaining = request.clone();
         remaining.draft.deduct(spent);
-        let retried = acquire_existing(remaining).await;
-        result = retried.map_err(|error| error.after_waiting(spent));
+        result = acquire_existing(remaining)
+            .await
+            .map_err(|error| error.after_waiting(spent));
     }
     result
 }

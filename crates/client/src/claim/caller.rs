@@ -204,14 +204,15 @@ impl Caller {
     }
 
     fn on_controller_response(&self) {
-        let has_warned = &self.engine.has_warned_of_controller;
-        has_warned.store(false, Ordering::Relaxed);
+        self.engine
+            .has_warned_of_controller
+            .store(false, Ordering::Relaxed);
     }
 
     /// Warns if no controller responds to a request that would otherwise wait silently.
     fn check_controller(&mut self) {
         let unreported_for = self.deadline.unreported_for(self.timer_started.elapsed());
-        let Some(waited) = unreported_for.filter(|it| *it >= COUNTED_WITHIN) else {
+        let Some(waited) = unreported_for.filter(|unreported| *unreported >= COUNTED_WITHIN) else {
             return;
         };
         let has_warned = self.engine.has_warned_of_controller.load(Ordering::Relaxed);
@@ -225,7 +226,9 @@ impl Caller {
         let engine = Arc::clone(&self.engine);
         let request = self.plan.summary.clone();
         self.engine.spawn(async move {
-            let is_absent = diagnosis.await.is_ok_and(|(_, it)| it.is_controller_absent);
+            let is_absent = diagnosis
+                .await
+                .is_ok_and(|(_, diagnosis)| diagnosis.is_controller_absent);
             if is_absent && !engine.has_warned_of_controller.swap(true, Ordering::Relaxed) {
                 warn!(target: "sluice::client", "{request}: {NO_CONTROLLER}; the request keeps waiting");
             }
@@ -384,7 +387,7 @@ impl Caller {
     pub(crate) fn succeed(&mut self) -> bool {
         let now = self.engine.now();
         self.holder_state
-            .grant(|it| it.granted_at = it.granted_at.or(Some(now)));
+            .grant(|grant| grant.granted_at = grant.granted_at.or(Some(now)));
         self.on_controller_response();
         self.send_result(Ok(()))
     }
@@ -410,8 +413,9 @@ impl Caller {
         let request = self.plan.summary.clone();
         let uid = Some(self.holder_state.uid()).filter(|uid| !uid.is_empty());
         let kind = || EventKind::TimedOut { waited };
-        let events = self.engine.events();
-        events.emit(self.holder_state.name(), uid.as_deref(), &request, kind);
+        self.engine
+            .events()
+            .emit(self.holder_state.name(), uid.as_deref(), &request, kind);
 
         let probe = match evidence {
             Evidence::Current => None,
@@ -458,8 +462,9 @@ impl Caller {
 
     /// Sends the result, at most once. Returns whether the caller received it.
     fn send_result(&mut self, result: Result<(), SubmissionError>) -> bool {
-        let reply = self.reply.take();
-        reply.is_some_and(|reply| reply.send(result).is_ok())
+        self.reply
+            .take()
+            .is_some_and(|reply| reply.send(result).is_ok())
     }
 }
 

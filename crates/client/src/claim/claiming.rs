@@ -184,7 +184,9 @@ impl Claiming {
     /// Returns the UID of a claim whose takeover has an unknown outcome. The previous holder may
     /// still be using it.
     pub(super) fn takeover_in_doubt(&self) -> Option<&str> {
-        self.swap.as_ref().map(|it| it.swap.at.uid.as_str())
+        self.swap
+            .as_ref()
+            .map(|takeover| takeover.swap.at.uid.as_str())
     }
 
     /// Handles the response to a request.
@@ -409,7 +411,7 @@ impl Claiming {
     fn can_wait_for_predecessor(&self, found: &ClaimVersion, cx: &EventContext) -> bool {
         let waited = self
             .waiting_since(found)
-            .map(|it| cx.now.at_least_since(it));
+            .map(|since| cx.now.at_least_since(since));
         let lease = lease_or_default(found.status.lease_duration_seconds);
         let needed = lease.saturating_sub(waited.unwrap_or_default());
         needed.is_zero()
@@ -568,8 +570,8 @@ impl Claiming {
 /// Returns `spec` with resolved keys. An older client or the CLI may have spelled them otherwise.
 fn resolved(spec: &SlotClaimSpec, namespace: &str) -> SlotClaimSpec {
     let mut spec = spec.clone();
-    let limits = spec.slots.iter_mut().map(|it| &mut it.limit);
-    let locks = spec.locks.iter_mut().map(|it| &mut it.lock);
+    let limits = spec.slots.iter_mut().map(|entry| &mut entry.limit);
+    let locks = spec.locks.iter_mut().map(|entry| &mut entry.lock);
     resolve_keys(limits.chain(locks), namespace);
     spec
 }

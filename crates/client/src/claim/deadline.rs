@@ -205,8 +205,10 @@ impl Deadline {
         } else {
             DECISION_TIMEOUT
         };
-        let may_expire_first =
-            latency >= SLOW_RESPONSE && self.timeout.is_some_and(|it| it <= DECISION_TIMEOUT);
+        let may_expire_first = latency >= SLOW_RESPONSE
+            && self
+                .timeout
+                .is_some_and(|timeout| timeout <= DECISION_TIMEOUT);
         if self.depends_on_report() || may_expire_first {
             self.deferred_until = Some(now + allowance);
         }

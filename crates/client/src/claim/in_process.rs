@@ -50,12 +50,12 @@ pub(crate) fn begin_in_process(
             if let Some(wanted) = plan_for_missing {
                 let granted = store.tokens(&id);
                 let missing = wanted.missing(&granted, engine.store().namespace());
-                holder_state.grant(|it| it.missing = missing);
+                holder_state.grant(|grant| grant.missing = missing);
             }
             if !extension.slots.is_empty() {
                 // The claim is deleted below, and the caller needs the amounts.
                 let granted = store.tokens(&id);
-                holder_state.grant(|it| it.tokens = granted);
+                holder_state.grant(|grant| grant.tokens = granted);
             }
 
             let description = submission.plan.summary;

@@ -296,8 +296,11 @@ async fn run_in_process(
         Err(detail) => return fail_with_conflict(&mut caller, &holder_state, detail),
     };
 
-    let store = engine.store().direct();
-    let Some(claim) = store.and_then(|store| store.detach_claim(&id)) else {
+    let Some(claim) = engine
+        .store()
+        .direct()
+        .and_then(|store| store.detach_claim(&id))
+    else {
         let gone = format!("{}: the claim was deleted while waiting", plan.summary);
         caller.fail(AcquireError::Unavailable(gone));
         return holder_state.finish(Ok(()));

@@ -30,7 +30,7 @@ pub(crate) fn spawn_reaper(engine: &Arc<Engine>, pod: Pod, lease: Duration) {
     let weak = Arc::downgrade(engine);
     engine.spawn(async move {
         let now = scan_with_retries(&weak, &pod, &HashSet::new()).await;
-        if let Some(unused) = now.filter(|it| !it.is_empty()) {
+        if let Some(unused) = now.filter(|unused| !unused.is_empty()) {
             tokio::time::sleep(lease).await;
             scan_with_retries(&weak, &pod, &unused).await;
         }
@@ -50,14 +50,16 @@ async fn scan_with_retries(
             None => Ok(None),
         }
     };
-    let result = Retry::for_all_of(SCAN_WINDOW).run(attempt).await;
-    result.unwrap_or_else(|error| {
-        warn!(
-            target: "sluice::client", %error,
-            "failed to release claims left by a previous process in this container"
-        );
-        None
-    })
+    Retry::for_all_of(SCAN_WINDOW)
+        .run(attempt)
+        .await
+        .unwrap_or_else(|error| {
+            warn!(
+                target: "sluice::client", %error,
+                "failed to release claims left by a previous process in this container"
+            );
+            None
+        })
 }
 
 /// Returns this container's claims that no process is using, and releases those that are also in

@@ -37,7 +37,9 @@ pub(super) async fn create(store: &dyn Store, plan: &Plan) -> Result<(), String>
     }
 
     for lock in &plan.on_demand {
-        lock.create(store).await.map_err(|it| it.to_string())?;
+        lock.create(store)
+            .await
+            .map_err(|error| error.to_string())?;
     }
     Ok(())
 }

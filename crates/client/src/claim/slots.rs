@@ -101,8 +101,9 @@ impl Slots {
 
     /// Returns the fencing tokens, one for each limit and lock.
     pub fn tokens(&self) -> Vec<Token> {
-        let held = self.held.as_ref();
-        held.map(|held| held.holder_state.tokens())
+        self.held
+            .as_ref()
+            .map(|held| held.holder_state.tokens())
             .unwrap_or_default()
     }
 
@@ -191,7 +192,10 @@ impl Slots {
     pub fn names(&self, key: &str) -> Result<Vec<String>, NameError> {
         let held = self.held.as_ref();
         let key = with_segments(key);
-        let query = NameQuery::new(&key, held.map_or("", |it| it.engine.store().namespace()));
+        let query = NameQuery::new(
+            &key,
+            held.map_or("", |held| held.engine.store().namespace()),
+        );
         let found = held.and_then(|held| held.holder_state.slot_names().find(&query));
         let found = found.ok_or_else(|| query.error(&self.tokens(), &self.missing()));
         // Checked last, because an in-process store forgets the grant of a lost claim.
@@ -215,10 +219,10 @@ impl Slots {
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     pub fn names_by_segment(&self) -> BTreeMap<String, Vec<String>> {
-        let names = self
-            .holder_state()
-            .map(|holder_state| holder_state.slot_names());
-        names.unwrap_or_default().by_segment()
+        self.holder_state()
+            .map(|holder_state| holder_state.slot_names())
+            .unwrap_or_default()
+            .by_segment()
     }
 
     /// Returns the requested limits and locks that do not exist.
@@ -227,8 +231,9 @@ impl Slots {
     /// [`ClaimIfMissing::Ignore`](sluice_api::claim::ClaimIfMissing::Ignore). [`Slots::tokens`]
     /// lists the ones that were granted.
     pub fn missing(&self) -> Vec<Wanted> {
-        let held = self.held.as_ref();
-        held.map(|held| held.holder_state.missing())
+        self.held
+            .as_ref()
+            .map(|held| held.holder_state.missing())
             .unwrap_or_default()
     }
 
@@ -259,8 +264,8 @@ impl Slots {
     /// Use this to stop external work before the slots are lost. Returns `None` if there is no
     /// lease, as for an empty request.
     pub fn lease(&self) -> Option<(Duration, Duration)> {
-        let holder_state = self.holder_state()?;
-        holder_state.lease(|lease, now| (lease.changes_in(now), lease.duration()))
+        self.holder_state()?
+            .lease(|lease, now| (lease.changes_in(now), lease.duration()))
     }
 
     /// Returns why the latest renewal failed, or `None` if one has succeeded since.
@@ -357,7 +362,7 @@ impl Slots {
         let held = self
             .held
             .as_ref()
-            .filter(|it| it.holder_state.holds_alone())?;
+            .filter(|held| held.holder_state.holds_alone())?;
         if held.engine.store().direct().is_some() {
             return None;
         }

@@ -109,10 +109,10 @@ async fn call_store(
         StoreCall::TakeOver(swap) => store.adopt(&swap).await.map(written),
         StoreCall::Release(at, after) => store.release_after(&at, after).await.map(written),
         StoreCall::Delete(uid) => store.delete(name, &uid).await.map(|()| StoreResponse::Done),
-        StoreCall::Renew(at, renewal) => {
-            let renewed = store.renew_after(&at, renewal.after, renewal.seq, renewal.copies);
-            renewed.await.map(written)
-        }
+        StoreCall::Renew(at, renewal) => store
+            .renew_after(&at, renewal.after, renewal.seq, renewal.copies)
+            .await
+            .map(written),
         // Handled by the task without contacting the server.
         StoreCall::LockName => Ok(StoreResponse::Done),
     }
@@ -121,9 +121,12 @@ async fn call_store(
 /// Warns if an existing limit does not have the `slots` that the caller wanted to create it with.
 async fn warn_if_size_differs(store: Arc<dyn Store>, key: String, slots: i32) {
     let wanted = [Wanted { lock: false, key }];
-    let status = store.limit_statuses(&wanted).await.pop();
-    let actual = status.and_then(|it| it.found?.slots);
-    if let Some(actual) = actual.filter(|it| *it != i64::from(slots)) {
+    let actual = store
+        .limit_statuses(&wanted)
+        .await
+        .pop()
+        .and_then(|status| status.found?.slots);
+    if let Some(actual) = actual.filter(|actual| *actual != i64::from(slots)) {
         let key = &wanted[0].key;
         tracing::warn!(
             target: "sluice::client",

@@ -22,11 +22,16 @@ pub(super) fn delay(
     server_time: Option<Duration>,
     waited: Duration,
 ) -> Duration {
-    let granted_at = claim.status.granted_at.as_ref().map(|it| it.0.as_second());
-    let granted_at = granted_at.and_then(|it| u64::try_from(it).ok());
-    let age = server_time.zip(granted_at);
-    let age = age.map(|(now, at)| now.saturating_sub(Duration::from_secs(at)));
-    age.filter(|age| *age > UNCERTAINTY)
+    let granted_at = claim
+        .status
+        .granted_at
+        .as_ref()
+        .map(|time| time.0.as_second())
+        .and_then(|seconds| u64::try_from(seconds).ok());
+    server_time
+        .zip(granted_at)
+        .map(|(now, at)| now.saturating_sub(Duration::from_secs(at)))
+        .filter(|age| *age > UNCERTAINTY)
         .unwrap_or_default()
         .min(waited)
 }

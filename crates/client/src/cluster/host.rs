@@ -46,7 +46,8 @@ fn source_address(server: &str) -> Option<IpAddr> {
 /// Reads one of the kernel's tables. It is empty if the system has none.
 fn table(path: &str) -> String {
     let mut text = String::new();
-    let read = File::open(path).and_then(|it| it.take(TABLE_BYTES_MAX).read_to_string(&mut text));
+    let read =
+        File::open(path).and_then(|file| file.take(TABLE_BYTES_MAX).read_to_string(&mut text));
     read.map(|_| text).unwrap_or_default()
 }
 
@@ -70,8 +71,8 @@ fn join(addresses: impl Iterator<Item = IpAddr>) -> Option<String> {
     let mut listed: Vec<String> = Vec::new();
     for address in addresses {
         let is_link_local = match address {
-            IpAddr::V4(it) => it.is_link_local(),
-            IpAddr::V6(it) => it.is_unicast_link_local(),
+            IpAddr::V4(address) => address.is_link_local(),
+            IpAddr::V6(address) => address.is_unicast_link_local(),
         };
         let text = address.to_string();
         let is_useful = !is_link_local && !address.is_loopback() && !listed.contains(&text);

@@ -191,8 +191,10 @@ impl Identity {
         }
 
         let mut names = self.names.lock().await;
-        let known = names.current.take();
-        let known = known.filter(|current| same(current.cached.as_ref(), Some(&before)));
+        let known = names
+            .current
+            .take()
+            .filter(|current| same(current.cached.as_ref(), Some(&before)));
         let previous = match known {
             Some(named) => named,
             None => AuthenticatedUser {
@@ -228,12 +230,12 @@ impl Identity {
         let held: ObjectList<SlotClaim> =
             call::<Value, _>(&client, Method::GET, &path, JSON, None).await?;
 
-        let held = held
+        let transferred = held
             .items
             .iter()
-            .filter(|claim| claim.spec.user == previous.name);
-        let held = held.filter_map(|claim| claim.metadata.name.as_deref());
-        let transferred = held.map(|claim| self.transfer(&previous, claim, &name));
+            .filter(|claim| claim.spec.user == previous.name)
+            .filter_map(|claim| claim.metadata.name.as_deref())
+            .map(|claim| self.transfer(&previous, claim, &name));
         futures::future::join_all(transferred).await;
         Ok(())
     }
@@ -275,7 +277,9 @@ async fn query_user_name(client: &Client) -> Result<String, StoreError> {
     let path = "/apis/authentication.k8s.io/v1/selfsubjectreviews";
     let response: Value = call(client, Method::POST, path, JSON, Some(&review)).await?;
 
-    let name = response["status"]["userInfo"]["username"].as_str();
-    let name = name.filter(|name| !name.is_empty()).map(str::to_owned);
-    name.ok_or_else(|| StoreError::Unknown("the server did not report a user name".to_owned()))
+    response["status"]["userInfo"]["username"]
+        .as_str()
+        .filter(|name| !name.is_empty())
+        .map(str::to_owned)
+        .ok_or_else(|| StoreError::Unknown("the server did not report a user name".to_owned()))
 }

@@ -99,8 +99,11 @@ fn slots_used(level: &status::Level) -> i64 {
 
 /// Returns why a limit or lock grants nothing even if slots are free, or an empty string.
 fn idle(mode: Mode, meta: &ObjectMeta) -> &'static str {
-    let annotations = meta.annotations.as_ref();
-    if annotations.is_some_and(|it| it.contains_key(names::QUARANTINE)) {
+    if meta
+        .annotations
+        .as_ref()
+        .is_some_and(|annotations| annotations.contains_key(names::QUARANTINE))
+    {
         return "is quarantined";
     }
     match mode {
@@ -117,7 +120,10 @@ fn found<A>(slots: Option<i64>, status: &LedgerStatus<A>, own_namespace: &str) -
             HolderKind::Claim => "claim",
             HolderKind::Job => "job",
         };
-        let other_namespace = lease.namespace.as_deref().filter(|it| *it != own_namespace);
+        let other_namespace = lease
+            .namespace
+            .as_deref()
+            .filter(|namespace| *namespace != own_namespace);
         let is_ours = other_namespace.is_none() && lease.kind == HolderKind::Claim;
         HeldBy {
             who: match other_namespace {

@@ -179,8 +179,8 @@ impl Cluster {
     async fn post(&self, claim: &Value, priority: Option<i32>) -> Result<SlotClaim, StoreError> {
         let path = format!("{}?fieldManager={}", self.claims, names::FIELD_MANAGER);
         let created = async {
-            let sent = apiserver::send(&self.client, Method::POST, &path, JSON, Some(claim));
-            let response = sent.await?;
+            let response =
+                apiserver::send(&self.client, Method::POST, &path, JSON, Some(claim)).await?;
             self.warnings.log(priority, response.headers());
             apiserver::read(response).await
         };
@@ -204,8 +204,8 @@ impl Cluster {
     where
         K: kube::Resource<DynamicType = ()> + Serialize + Send + Sync,
     {
-        let parsed = QualifiedKey::parse(key);
-        let parsed = parsed.map_err(|why| StoreError::Invalid(why.to_string()))?;
+        let parsed =
+            QualifiedKey::parse(key).map_err(|why| StoreError::Invalid(why.to_string()))?;
 
         let namespace = parsed.namespace.as_ref().unwrap_or(&self.namespace);
         let path = K::url_path(&(), Some(namespace));
@@ -289,8 +289,9 @@ impl Store for Cluster {
     }
 
     fn has_logged_in(&self) -> bool {
-        let credentials = self.identity.credentials();
-        credentials.is_none_or(|it| it.last().is_some())
+        self.identity
+            .credentials()
+            .is_none_or(|credentials| credentials.last().is_some())
     }
 
     async fn user(&self) -> Result<String, StoreError> {
@@ -317,8 +318,13 @@ impl Store for Cluster {
             labels[names::POD_UID] = json!(pod.uid);
         }
 
-        let annotations = self.host.as_object().into_iter().flatten();
-        let annotations: BTreeMap<_, _> = annotations.filter(|it| !it.1.is_null()).collect();
+        let annotations: BTreeMap<_, _> = self
+            .host
+            .as_object()
+            .into_iter()
+            .flatten()
+            .filter(|(_, value)| !value.is_null())
+            .collect();
         let mut body = json!({
             "apiVersion": names::API_VERSION,
             "kind": "SlotClaim",
@@ -465,8 +471,11 @@ impl Store for Cluster {
     }
 
     async fn limit_statuses(&self, wanted: &[Wanted]) -> Vec<LimitStatus> {
-        let statuses = self.limit_statuses_with_names(wanted).await;
-        statuses.into_iter().map(|(status, _)| status).collect()
+        self.limit_statuses_with_names(wanted)
+            .await
+            .into_iter()
+            .map(|(status, _)| status)
+            .collect()
     }
 
     async fn limit_statuses_with_names(&self, wanted: &[Wanted]) -> Vec<(LimitStatus, NameStatus)> {

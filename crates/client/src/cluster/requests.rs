@@ -23,8 +23,9 @@ pub(super) async fn call<B: Serialize, T: DeserializeOwned>(
     body: Option<&B>,
 ) -> Result<T, StoreError> {
     let creates = method == Method::POST;
-    let response = apiserver::call(client, method, path, content_type, body).await;
-    response.map_err(|error| store_error(&error, creates))
+    apiserver::call(client, method, path, content_type, body)
+        .await
+        .map_err(|error| store_error(&error, creates))
 }
 
 impl Retryable for kube::Error {

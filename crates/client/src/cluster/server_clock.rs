@@ -77,7 +77,7 @@ impl Reading {
 
 impl ClockState {
     fn observe(&mut self, sample: Reading) {
-        if let Some(merged) = self.reading.and_then(|it| it.merged(sample)) {
+        if let Some(merged) = self.reading.and_then(|reading| reading.merged(sample)) {
             *self = Self::accepting(merged);
             return;
         }
@@ -115,14 +115,14 @@ impl ServerClock {
     pub fn micros(&self) -> u64 {
         let state = self.state();
         let best = state.reading.or(state.other.map(|(other, _)| other));
-        best.map_or(0, |it| it.at(now()))
+        best.map_or(0, |reading| reading.at(now()))
     }
 
     /// Returns microseconds since the Unix epoch, for tokens; 0 until two consecutive responses
     /// have agreed.
     #[doc(hidden)]
     pub fn agreed_micros(&self) -> u64 {
-        self.state().reading.map_or(0, |it| it.at(now()))
+        self.state().reading.map_or(0, |reading| reading.at(now()))
     }
 
     fn state(&self) -> ClockState {
@@ -131,10 +131,11 @@ impl ServerClock {
 
     /// Records the `Date` header of a response.
     pub(crate) fn observe(&self, headers: &HeaderMap) {
-        let text = headers
+        let Some(micros) = headers
             .get(http::header::DATE)
-            .and_then(|date| date.to_str().ok());
-        let Some(micros) = text.and_then(parse) else {
+            .and_then(|date| date.to_str().ok())
+            .and_then(parse)
+        else {
             return;
         };
         self.hear_at(micros, now());
@@ -146,7 +147,7 @@ impl ServerClock {
     pub fn hear_at(&self, micros: u64, at: Instant) -> u64 {
         let mut state = locked(&self.0);
         state.observe(Reading { micros, at });
-        state.reading.map_or(0, |it| it.at(at))
+        state.reading.map_or(0, |reading| reading.at(at))
     }
 }
 

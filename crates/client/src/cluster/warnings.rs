@@ -18,7 +18,7 @@ pub(super) struct PriorityWarnings(Mutex<BTreeSet<i32>>);
 impl PriorityWarnings {
     /// Logs the warnings in the response to a claim creation, once per positive priority.
     pub(super) fn log(&self, priority: Option<i32>, response: &HeaderMap) {
-        let raised = priority.filter(|it| *it > 0 && response.contains_key(WARNING));
+        let raised = priority.filter(|priority| *priority > 0 && response.contains_key(WARNING));
         let Some(priority) = raised else { return };
 
         let mut logged = locked(&self.0);

@@ -95,8 +95,9 @@ impl ClaimWatcher {
     async fn list(&mut self) -> Result<(), String> {
         let params = ListParams::default().labels(&self.labels);
         let listed = timeout(START_TIMEOUT, self.claims.list(&params)).await;
-        let listed = listed.map_err(|_| "the list request timed out".to_owned())?;
-        let listed = listed.map_err(|error| error.to_string())?;
+        let listed = listed
+            .map_err(|_| "the list request timed out".to_owned())?
+            .map_err(|error| error.to_string())?;
         self.from = listed.metadata.resource_version;
 
         let mut missing = std::mem::take(&mut self.known);

@@ -59,7 +59,7 @@ pub fn claim_view(spec: &SlotClaimSpec, status: &SlotClaimStatus, namespace: &Na
                 Some(copies) => u32::try_from(copies).unwrap_or(0),
                 None => u32::MAX,
             },
-            comes_back: status.comes_back.and_then(|it| super::decay(it).ok()),
+            comes_back: status.comes_back.and_then(|decay| super::decay(decay).ok()),
         }),
     }
 }
@@ -79,9 +79,12 @@ pub fn extend_view(view: &mut RequestView, spec: &SlotClaimSpec, extension: &Cla
         };
         wants.mentions = wants.mentions.iter().map(take).collect();
     } else if is_taken(spec) {
-        let entries = spec.slots.iter().zip(&extension.slots);
-        let least = entries.map(|(entry, it)| it.min_slots.unwrap_or(entry.slots.unsigned_abs()));
-        claim.min_slots = least.collect();
+        claim.min_slots = spec
+            .slots
+            .iter()
+            .zip(&extension.slots)
+            .map(|(entry, extra)| extra.min_slots.unwrap_or(entry.slots.unsigned_abs()))
+            .collect();
     }
 }
 

@@ -33,8 +33,9 @@ pub fn limit_spec(spec: ConcurrencyLimitSpec) -> Result<LimitSpec, String> {
             idle: seconds("spec.perWorker.idleSeconds", per_worker.idle_seconds)?,
         })
     });
-    let share = spec.max_slots_per_namespace;
-    let share = share.map(|slots| non_negative("spec.maxSlotsPerNamespace", slots));
+    let share = spec
+        .max_slots_per_namespace
+        .map(|slots| non_negative("spec.maxSlotsPerNamespace", slots));
 
     Ok(LimitSpec {
         capacity: non_negative("spec.slots", spec.slots)?,
@@ -108,7 +109,7 @@ pub fn with_startup(spec: LimitSpec, startup: Option<Startup>) -> Result<LimitSp
         return Err(STARTUP_ALONE.message.to_owned());
     }
 
-    let timeout = startup.map(|it| it.timeout_seconds);
+    let timeout = startup.map(|startup| startup.timeout_seconds);
     Ok(LimitSpec {
         startup_timeout: seconds_if_given("spec.startup.timeoutSeconds", timeout)?,
         ..spec
@@ -126,8 +127,7 @@ fn named_slots(spec: &ConcurrencyLimitSpec) -> Result<Option<Arc<NamedSlots>>, S
     };
 
     let list = names.names().iter().map(|name| name.as_str().into());
-    let paused = spec.paused_names.iter();
-    let paused = paused.map(|(key, reason)| {
+    let paused = spec.paused_names.iter().map(|(key, reason)| {
         let key = match split_paused_key(key) {
             (Some(worker), name) => format!("{}:{name}", segment(worker)).into(),
             (None, name) => name.into(),
@@ -148,7 +148,7 @@ pub fn api_slot_names(names: Option<&[Name]>) -> Vec<String> {
 }
 
 fn seconds_if_given(field: &str, value: Option<i32>) -> Result<Option<Span>, String> {
-    value.map(|it| seconds(field, it)).transpose()
+    value.map(|value| seconds(field, value)).transpose()
 }
 
 pub fn decay(decay: ApiDecay) -> Result<Decay, String> {

@@ -91,14 +91,17 @@ impl AcquireError {
 }
 
 fn split_missing(detail: &str) -> Option<(&str, Advice)> {
-    let mut known = IF_MISSING.into_iter();
-    known.find_map(|(start, advice)| Some((detail.split_once(start)?.0, advice)))
+    IF_MISSING
+        .into_iter()
+        .find_map(|(start, advice)| Some((detail.split_once(start)?.0, advice)))
 }
 
 /// Returns the controller's message without an ending that applies only to pods.
 pub(crate) fn for_claims(message: &str) -> &str {
-    let parts = FOR_PODS.iter().find_map(|start| message.split_once(start));
-    parts.map_or(message, |(cause, _)| cause)
+    FOR_PODS
+        .iter()
+        .find_map(|start| message.split_once(start))
+        .map_or(message, |(cause, _)| cause)
 }
 
 /// Appends the fix to the API server's message of a 404 response to a create.

@@ -303,8 +303,10 @@ fn with_advice(message: &str) -> String {
 
 /// Removes the name of a lock from its explanation if the message already starts with it.
 fn without_subject<'a>(request: &str, detail: &'a str) -> &'a str {
-    let rest = detail.strip_prefix(request);
-    rest.and_then(|it| it.strip_prefix(": ")).unwrap_or(detail)
+    detail
+        .strip_prefix(request)
+        .and_then(|rest| rest.strip_prefix(": "))
+        .unwrap_or(detail)
 }
 
 /// Formats a duration as human-readable seconds.

@@ -11,7 +11,7 @@ pub(crate) fn host_name() -> Option<String> {
     );
     #[cfg(not(unix))]
     let name = std::env::var("COMPUTERNAME").ok();
-    name.filter(|it| !it.is_empty())
+    name.filter(|name| !name.is_empty())
 }
 
 #[cfg(all(test, unix))]

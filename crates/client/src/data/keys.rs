@@ -23,8 +23,11 @@ pub fn limit_entries(text: String, slots: u32) -> Vec<(String, u32)> {
 
     let parsed = needs_parsing(&text).then(|| parse(names::SLOTS, &with_segments(&text)).ok());
     let entries = parsed.flatten().and_then(|mentions| {
-        let entries = mentions.iter().zip(text.split(',')).map(entry);
-        entries.collect::<Option<Vec<_>>>()
+        mentions
+            .iter()
+            .zip(text.split(','))
+            .map(entry)
+            .collect::<Option<Vec<_>>>()
     });
     entries.unwrap_or_else(|| vec![(text, slots)])
 }
@@ -47,13 +50,16 @@ pub fn lock_entries(text: String, mode: LockMode) -> Vec<(String, LockMode)> {
 
 /// Returns the keys in a list of locks, or none if the list is invalid.
 pub(super) fn lock_references(text: &str) -> Vec<String> {
-    let mentions = parse(names::LOCKS, text).unwrap_or_default();
-    mentions.iter().map(key_of).collect()
+    parse(names::LOCKS, text)
+        .unwrap_or_default()
+        .iter()
+        .map(key_of)
+        .collect()
 }
 
 /// Returns false for a bare name, which keeps the common case free of allocations for parsing.
 fn needs_parsing(text: &str) -> bool {
-    let is_bare = |it: u8| it.is_ascii_alphanumeric() || it == b'-' || it == b'.';
+    let is_bare = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'-' || byte == b'.';
     !text.bytes().all(is_bare)
 }
 
@@ -61,7 +67,7 @@ fn needs_parsing(text: &str) -> bool {
 pub(super) fn parse(annotation: &str, text: &str) -> Result<Vec<Mention>, Problem> {
     let annotations = BTreeMap::from([(annotation.to_owned(), text.to_owned())]);
     let spec = request::parse(&annotations).map_err(|error| error.problem)?;
-    Ok(spec.map(|it| it.mentions).unwrap_or_default())
+    Ok(spec.map(|spec| spec.mentions).unwrap_or_default())
 }
 
 fn key_of(mention: &Mention) -> String {

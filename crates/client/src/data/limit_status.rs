@@ -122,8 +122,10 @@ pub struct HeldBy {
 impl std::fmt::Display for HeldBy {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         // A generated name already states the kind.
-        let name = self.who.strip_prefix("claim ");
-        let generated = name.filter(|it| it.starts_with("claim-"));
+        let generated = self
+            .who
+            .strip_prefix("claim ")
+            .filter(|name| name.starts_with("claim-"));
         f.write_str(generated.unwrap_or(&self.who))?;
 
         if self.holder.is_empty() {

@@ -97,9 +97,9 @@ pub(crate) struct Plan {
 pub(crate) fn resolved_key<'a>(key: &'a str, namespace: &str) -> &'a str {
     let rest = key
         .strip_prefix(namespace)
-        .and_then(|it| it.strip_prefix('/'));
+        .and_then(|rest| rest.strip_prefix('/'));
     // An invalid key must stay invalid.
-    rest.filter(|it| !it.contains('/')).unwrap_or(key)
+    rest.filter(|rest| !rest.contains('/')).unwrap_or(key)
 }
 
 /// Applies [`resolved_key`] to each key.
@@ -120,7 +120,7 @@ impl Draft {
 
     /// Deducts time that the request has already waited from its timeout.
     pub(crate) fn deduct(&mut self, spent: Duration) {
-        let Some(timeout) = self.timeout.filter(|it| !it.is_zero()) else {
+        let Some(timeout) = self.timeout.filter(|timeout| !timeout.is_zero()) else {
             return;
         };
         // A claim with an ID can only be resumed with the same timeout.
@@ -242,7 +242,7 @@ impl Draft {
         for (limit, slots) in &self.slots {
             let parsed = match &self.worker {
                 Some(worker) => QualifiedKey::parse(limit)
-                    .and_then(|it| it.key.child(worker))
+                    .and_then(|parsed| parsed.key.child(worker))
                     .map(drop),
                 None => QualifiedKey::check(limit),
             };
@@ -273,8 +273,9 @@ impl Draft {
     fn claim_locks(&self) -> Result<Vec<ClaimLock>, AcquireError> {
         let mut merged: BTreeMap<&str, LockMode> = BTreeMap::new();
         for (lock, mode) in &self.locks {
-            let parsed = QualifiedKey::parse(lock).and_then(|it| it.key.check_lock());
-            parsed.map_err(|why| bad_lock(lock, &why))?;
+            QualifiedKey::parse(lock)
+                .and_then(|parsed| parsed.key.check_lock())
+                .map_err(|why| bad_lock(lock, &why))?;
             let known = merged.entry(lock).or_insert(*mode);
             *known = (*known).max(*mode);
         }
@@ -291,7 +292,12 @@ fn min_slots(slots: &[ClaimSlots], least: &[(String, u32)]) -> ClaimSpecExtensio
     if least.is_empty() {
         return ClaimSpecExtension::default();
     }
-    let of = |entry: &ClaimSlots| least.iter().find(|it| it.0 == entry.limit).map(|it| it.1);
+    let of = |entry: &ClaimSlots| {
+        least
+            .iter()
+            .find(|(limit, _)| *limit == entry.limit)
+            .map(|(_, slots)| *slots)
+    };
     ClaimSpecExtension::with_min_slots(slots.iter().map(of))
 }
 
@@ -392,8 +398,12 @@ impl Plan {
     /// Returns the slots to take from each rate limit, if the request can be served from
     /// allotments.
     pub(crate) fn takes(&self) -> Option<Vec<(String, u32)>> {
-        let slots = self.spec.slots.iter().map(|it| it.slots.unsigned_abs());
-        let limits = || self.wanted().into_iter().map(|it| it.key);
+        let slots = self
+            .spec
+            .slots
+            .iter()
+            .map(|entry| entry.slots.unsigned_abs());
+        let limits = || self.wanted().into_iter().map(|wanted| wanted.key);
         let is_take = self.may_share && self.is_take();
         is_take.then(|| limits().zip(slots).collect())
     }
@@ -475,8 +485,11 @@ impl Plan {
             ("pod", spec.pod_ref != other.pod_ref),
         ];
 
-        let differing = differs.into_iter().filter(|(_, differs)| *differs);
-        let names: Vec<&str> = differing.map(|(name, _)| name).collect();
+        let names: Vec<&str> = differs
+            .into_iter()
+            .filter(|(_, differs)| *differs)
+            .map(|(name, _)| name)
+            .collect();
         (!names.is_empty()).then(|| format!("different {}", names.join(", ")))
     }
 }
@@ -519,9 +532,11 @@ fn pool(plan: &Plan) -> String {
 
 /// Formats a request, such as `gpu=2, lock deploy`.
 fn summarize(slots: &[ClaimSlots], locks: &[ClaimLock]) -> String {
-    let slots = slots.iter().map(slots_text);
-    let all = slots.chain(locks.iter().map(lock_text));
-    all.reduce(|all, next| all + ", " + &next)
+    slots
+        .iter()
+        .map(slots_text)
+        .chain(locks.iter().map(lock_text))
+        .reduce(|all, next| all + ", " + &next)
         .unwrap_or_default()
 }
 

@@ -78,7 +78,7 @@ impl Pod {
 
     fn from_variables(variable: impl Fn(&str) -> Option<String>) -> Result<Self, PodUnknown> {
         let [name, uid, container] = VARIABLES;
-        let given = |key: &'static str| variable(key).filter(|it| !it.is_empty());
+        let given = |key: &'static str| variable(key).filter(|value| !value.is_empty());
         Ok(Self {
             name: given(name).ok_or(PodUnknown(name))?,
             uid: given(uid).ok_or(PodUnknown(uid))?,
@@ -94,9 +94,10 @@ impl Pod {
     /// Returns whether this container generated the claim's name, rather than the caller or another
     /// container.
     pub(crate) fn has_named(&self, claim: &str, spec: &SlotClaimSpec) -> bool {
-        let number = claim.strip_prefix(&self.claim_name(spec));
-        let number = number.and_then(|it| it.strip_prefix('-'));
-        number.is_some_and(|it| it.parse::<u32>().is_ok())
+        claim
+            .strip_prefix(&self.claim_name(spec))
+            .and_then(|rest| rest.strip_prefix('-'))
+            .is_some_and(|number| number.parse::<u32>().is_ok())
             && spec.pod_ref.as_ref() == Some(&self.reference())
     }
 

@@ -79,15 +79,24 @@ pub struct GrantedNames(Vec<ClaimGrant>);
 
 impl<'a> FromIterator<&'a ClaimGrant> for GrantedNames {
     fn from_iter<I: IntoIterator<Item = &'a ClaimGrant>>(grants: I) -> Self {
-        let named = grants.into_iter().filter(|it| !it.slot_names.is_empty());
-        Self(named.cloned().collect())
+        Self(
+            grants
+                .into_iter()
+                .filter(|grant| !grant.slot_names.is_empty())
+                .cloned()
+                .collect(),
+        )
     }
 }
 
 impl FromIterator<ClaimGrant> for GrantedNames {
     fn from_iter<I: IntoIterator<Item = ClaimGrant>>(grants: I) -> Self {
-        let named = grants.into_iter().filter(|it| !it.slot_names.is_empty());
-        Self(named.collect())
+        Self(
+            grants
+                .into_iter()
+                .filter(|grant| !grant.slot_names.is_empty())
+                .collect(),
+        )
     }
 }
 
@@ -105,9 +114,9 @@ impl GrantedNames {
     /// Returns the names that a query selects: those of the limit with exactly that key if it has
     /// any, or else those of all limits below the key.
     pub(crate) fn find(&self, query: &NameQuery<'_>) -> Option<Vec<String>> {
-        let exact = self.grouped(&|it| query.is_exact(&it.namespace, &it.key));
+        let exact = self.grouped(&|grant| query.is_exact(&grant.namespace, &grant.key));
         let groups = if exact.is_empty() {
-            self.grouped(&|it| query.covers(&it.namespace, &it.key))
+            self.grouped(&|grant| query.covers(&grant.namespace, &grant.key))
         } else {
             exact
         };
@@ -116,8 +125,11 @@ impl GrantedNames {
     }
 
     fn grouped(&self, select: &dyn Fn(&ClaimGrant) -> bool) -> BTreeMap<String, Vec<String>> {
-        let grants = self.0.iter().filter(|it| select(it));
-        let grants = grants.map(|it| (&*it.namespace, &*it.key, &*it.slot_names));
+        let grants = self
+            .0
+            .iter()
+            .filter(|grant| select(grant))
+            .map(|grant| (&*grant.namespace, &*grant.key, &*grant.slot_names));
 
         let mut groups = BTreeMap::new();
         for (segment, names) in group_names(grants, |key| first_segment(key).to_owned()) {
@@ -145,18 +157,21 @@ impl<'a> NameQuery<'a> {
     /// Explains why the query selects no name of a grant with these tokens and skipped limits.
     pub(crate) fn error(&self, tokens: &[Token], missing: &[Wanted]) -> NameError {
         let key = self.text.to_owned();
-        let limits = tokens.iter().filter(|it| !it.lock);
+        let limits = tokens.iter().filter(|token| !token.lock);
         let is_skipped = |wanted: &Wanted| {
             let (namespace, key) = self.qualify(&wanted.key);
             !wanted.lock && self.covers(namespace, key)
         };
 
-        if limits.clone().any(|it| self.covers(&it.namespace, &it.key)) {
+        if limits
+            .clone()
+            .any(|token| self.covers(&token.namespace, &token.key))
+        {
             NameError::Unnamed { key }
         } else if missing.iter().any(is_skipped) {
             NameError::Missing { key }
         } else {
-            let held = limits.map(|it| it.key.clone()).collect();
+            let held = limits.map(|token| token.key.clone()).collect();
             NameError::NotRequested { key, held }
         }
     }
@@ -177,8 +192,8 @@ impl<'a> NameQuery<'a> {
             return false;
         }
 
-        let rest = key.strip_prefix(prefix);
-        rest.is_some_and(|rest| rest.is_empty() || rest.starts_with(':'))
+        key.strip_prefix(prefix)
+            .is_some_and(|rest| rest.is_empty() || rest.starts_with(':'))
     }
 }
 

@@ -51,8 +51,7 @@ impl InProcessStore for Embedded {
 
     fn tokens(&self, id: &InProcessId) -> Vec<Token> {
         self.shared.with(|server| {
-            let stored = server.stored(&id.0);
-            let leases = stored.map_or(&[][..], StoredClaim::leases);
+            let leases = server.stored(&id.0).map_or(&[][..], StoredClaim::leases);
             leases
                 .iter()
                 .map(|lease| Token::from(&claim_grant(lease, 1)))
@@ -62,8 +61,7 @@ impl InProcessStore for Embedded {
 
     fn slot_names(&self, id: &InProcessId) -> GrantedNames {
         self.shared.with(|server| {
-            let stored = server.stored(&id.0);
-            let leases = stored.map_or(&[][..], StoredClaim::leases);
+            let leases = server.stored(&id.0).map_or(&[][..], StoredClaim::leases);
             leases.iter().map(|lease| claim_grant(lease, 1)).collect()
         })
     }

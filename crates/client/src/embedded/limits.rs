@@ -143,8 +143,9 @@ impl<K: Into<String>> From<Vec<(K, u32)>> for Limits {
 
 impl<K: Into<String>> FromIterator<(K, u32)> for Limits {
     fn from_iter<I: IntoIterator<Item = (K, u32)>>(pairs: I) -> Self {
-        let all = pairs.into_iter();
-        all.fold(Self::new(), |limits, (key, slots)| limits.slots(key, slots))
+        pairs
+            .into_iter()
+            .fold(Self::new(), |limits, (key, slots)| limits.slots(key, slots))
     }
 }
 

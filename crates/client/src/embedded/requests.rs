@@ -46,8 +46,10 @@ fn check(spec: &SlotClaimSpec) -> Result<(), StoreError> {
         return invalid("an embedded client does not support pod-bound claims");
     }
 
-    let lease = spec.lease_duration_seconds;
-    if lease.is_some_and(|lease| lease < MIN_LEASE_DURATION_SECONDS) {
+    if spec
+        .lease_duration_seconds
+        .is_some_and(|lease| lease < MIN_LEASE_DURATION_SECONDS)
+    {
         return invalid("the lease is too short");
     }
     Ok(())
@@ -75,7 +77,9 @@ pub(super) fn new_stored_claim(
     // Ticks are whole milliseconds and the wait starts partway through one. Add one so that it
     // never times out early.
     let nonzero_timeout = wants.timeout.filter(|timeout| *timeout > Span(0));
-    wants.timeout = nonzero_timeout.map(|it| it.plus(Span(1))).or(wants.timeout);
+    wants.timeout = nonzero_timeout
+        .map(|timeout| timeout.plus(Span(1)))
+        .or(wants.timeout);
 
     // The UID breaks ties between claims that arrive in the same microsecond.
     let uid = uid_of(server.next_uid());
@@ -147,8 +151,8 @@ impl Embedded {
 
             let uid = stored.view.uid.clone();
             server.write(&uid, change);
-            let stored = server.stored(&uid);
-            stored
+            server
+                .stored(&uid)
                 .map(StoredClaim::read)
                 .ok_or_else(|| not_found(&at.name))
         })
@@ -310,8 +314,11 @@ impl Store for Embedded {
     }
 
     async fn limit_statuses(&self, wanted: &[Wanted]) -> Vec<LimitStatus> {
-        let statuses = self.limit_statuses_with_names(wanted).await;
-        statuses.into_iter().map(|(status, _)| status).collect()
+        self.limit_statuses_with_names(wanted)
+            .await
+            .into_iter()
+            .map(|(status, _)| status)
+            .collect()
     }
 
     async fn limit_statuses_with_names(&self, wanted: &[Wanted]) -> Vec<(LimitStatus, NameStatus)> {

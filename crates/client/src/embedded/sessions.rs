@@ -46,9 +46,9 @@ impl Sessions {
 
     /// Returns the claims that have changed since the last call.
     pub(super) fn take(&mut self, session: &str) -> BTreeMap<String, String> {
-        let session = self.0.get_mut(session);
-        session
-            .map(|it| std::mem::take(&mut it.changed))
+        self.0
+            .get_mut(session)
+            .map(|session| std::mem::take(&mut session.changed))
             .unwrap_or_default()
     }
 }

@@ -78,8 +78,9 @@ impl Embedded {
 
         for (key, spec) in limits.limits {
             let at = ledger_key(LimitKind::Limit, &key)?;
-            let spec = spec.map_err(|why| why.to_string());
-            let spec = spec.and_then(|spec| checked_spec(&key, spec));
+            let spec = spec
+                .map_err(|why| why.to_string())
+                .and_then(|spec| checked_spec(&key, spec));
             let spec = checked(LimitKind::Limit, &key, spec)?;
             inner.server.create_limit(at, spec);
         }
@@ -218,8 +219,11 @@ impl EmbeddedShared {
     /// Unlocks the server, waking the timer thread if the next deadline has moved earlier.
     pub(super) fn leave(&self, mut inner: MutexGuard<'_, EmbeddedState>) -> Losses {
         let losses = inner.server.take_losses();
-        let deadline = inner.server.deadline();
-        if deadline.is_some_and(|at| at < inner.sleeps_until) {
+        if inner
+            .server
+            .deadline()
+            .is_some_and(|at| at < inner.sleeps_until)
+        {
             inner.sleeps_until = Tick(0);
             self.wake.notify_one();
         }

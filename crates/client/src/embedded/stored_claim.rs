@@ -63,8 +63,10 @@ impl StoredClaim {
     }
 
     pub(super) fn phase(&self) -> ClaimPhase {
-        let claim = self.view.claim.as_ref();
-        claim.map_or(ClaimPhase::Released, |claim| claim.phase)
+        self.view
+            .claim
+            .as_ref()
+            .map_or(ClaimPhase::Released, |claim| claim.phase)
     }
 
     /// Propagates spec changes to the ledger's view.
@@ -110,8 +112,10 @@ impl StoredClaim {
 
     /// Returns the granted leases.
     pub(super) fn leases(&self) -> &[GrantedLease] {
-        let granted = self.view.granted.as_ref();
-        granted.map_or(&[], |granted| &granted.leases)
+        self.view
+            .granted
+            .as_ref()
+            .map_or(&[], |granted| &granted.leases)
     }
 
     /// Returns the claim as a client would read it.

@@ -48,8 +48,10 @@ impl SessionWatch {
         let ready = &mut self.ready;
         self.shared.with(|server| {
             for (name, uid) in server.sessions.take(session) {
-                let stored = server.stored(&Uid::from(uid.as_str()));
-                let Some(stored) = stored.filter(|stored| stored.spec.session == *session) else {
+                let Some(stored) = server
+                    .stored(&Uid::from(uid.as_str()))
+                    .filter(|stored| stored.spec.session == *session)
+                else {
                     ready.push_back(Watched::Gone { name, uid });
                     continue;
                 };

@@ -68,10 +68,17 @@ impl Engine {
     /// Returns the name of a claim of this client that requests exactly `wanted`, if any.
     pub(crate) fn claim_for(&self, wanted: &[Wanted]) -> Option<String> {
         let inner = self.inner();
-        let matches =
-            |entry: &RegistryEntry| entry.plan.as_ref().is_some_and(|it| it.wanted() == wanted);
-        let claims = inner.names.iter().filter(|(_, entry)| matches(entry));
-        let oldest = claims.min_by_key(|(_, entry)| entry.task);
+        let matches = |entry: &RegistryEntry| {
+            entry
+                .plan
+                .as_ref()
+                .is_some_and(|plan| plan.wanted() == wanted)
+        };
+        let oldest = inner
+            .names
+            .iter()
+            .filter(|(_, entry)| matches(entry))
+            .min_by_key(|(_, entry)| entry.task);
         oldest.map(|(name, _)| name.clone())
     }
 
@@ -80,8 +87,11 @@ impl Engine {
         let inner = self.inner();
         let mut entries: Vec<&RegistryEntry> = inner.names.values().collect();
         // Sort to keep simulations deterministic.
-        entries.sort_by_key(|it| it.task);
-        entries.iter().map(|it| Arc::clone(&it.updates)).collect()
+        entries.sort_by_key(|entry| entry.task);
+        entries
+            .iter()
+            .map(|entry| Arc::clone(&entry.updates))
+            .collect()
     }
 
     /// Returns the number of claims that have a task.

@@ -45,8 +45,10 @@ fn parse_host_id(session: &str) -> Option<(&str, &str)> {
 /// namespaces.
 fn local_host_id() -> Option<(String, String)> {
     let boot = std::fs::read("/proc/sys/kernel/random/boot_id").ok()?;
-    let network = std::fs::read_link("/proc/self/ns/net").ok()?;
-    let network = network.into_os_string().into_encoded_bytes();
+    let network = std::fs::read_link("/proc/self/ns/net")
+        .ok()?
+        .into_os_string()
+        .into_encoded_bytes();
     Some((short_hash(&boot), short_hash(&network)))
 }
 

@@ -75,7 +75,7 @@ impl IdleClaimsFile {
     /// Creates the handle for a session whose claims are stored at `address`. The file is created
     /// lazily.
     pub(crate) fn new(address: Option<&str>, session: &str) -> Self {
-        let path = address.map(|it| directory().join(format!("{}{session}", prefix(it))));
+        let path = address.map(|address| directory().join(format!("{}{session}", prefix(address))));
         Self {
             path,
             process: std::process::id(),
@@ -249,9 +249,11 @@ fn read(path: PathBuf, session: &str) -> Option<DeadSession> {
         .ok()?;
 
     let whole = text.rsplit_once('\n').map_or("", |(whole, _)| whole);
-    let idle = whole.lines().filter(|line| !line.starts_with(NOT_IDLE));
-    let claims = idle.filter_map(|line| line.split_once(' '));
-    let claims = claims.map(|(uid, name)| (uid.to_owned(), name.to_owned()));
+    let claims = whole
+        .lines()
+        .filter(|line| !line.starts_with(NOT_IDLE))
+        .filter_map(|line| line.split_once(' '))
+        .map(|(uid, name)| (uid.to_owned(), name.to_owned()));
     Some(DeadSession {
         session: session.to_owned(),
         claims: claims.collect(),
@@ -281,12 +283,12 @@ fn is_own(path: &Path) -> bool {
     use std::os::unix::fs::MetadataExt as _;
 
     let own = rustix::process::geteuid().as_raw();
-    fs::symlink_metadata(path).is_ok_and(|it| it.is_file() && it.uid() == own)
+    fs::symlink_metadata(path).is_ok_and(|metadata| metadata.is_file() && metadata.uid() == own)
 }
 
 #[cfg(not(unix))]
 fn is_own(path: &Path) -> bool {
-    fs::symlink_metadata(path).is_ok_and(|it| it.is_file())
+    fs::symlink_metadata(path).is_ok_and(|metadata| metadata.is_file())
 }
 
 /// Returns the directory for the files. Prefers a memory file system, because a lock on a network

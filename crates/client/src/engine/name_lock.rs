@@ -152,8 +152,8 @@ mod linux {
     /// Probes the name without binding it, even briefly.
     pub(crate) fn is_bound(prefix: &str, name: &str) -> bool {
         let address = address(prefix, name);
-        let socket = UnixDatagram::unbound().ok();
-        socket
+        UnixDatagram::unbound()
+            .ok()
             .zip(address)
             .is_some_and(|(socket, address)| socket.connect_addr(&address).is_ok())
     }

@@ -43,9 +43,9 @@ impl RegistryEntry {
     fn blocks(&self, plan: &Plan, has_same_name: bool) -> bool {
         let own = self.plan.as_ref();
         if self.is_blocked {
-            return has_same_name || own.is_some_and(|it| it.needs_no_more_than(plan));
+            return has_same_name || own.is_some_and(|own| own.needs_no_more_than(plan));
         }
-        self.is_held() && (has_same_name || own.is_some_and(|it| it.excludes(plan)))
+        self.is_held() && (has_same_name || own.is_some_and(|own| own.excludes(plan)))
     }
 }
 
@@ -169,7 +169,8 @@ impl Engine {
         let inner = self.inner();
         inner.names.get(name).is_some_and(|entry| {
             let other = entry.plan.as_ref();
-            entry.is_held() && other.is_none_or(|it| plan.difference(&it.spec, "", false).is_none())
+            entry.is_held()
+                && other.is_none_or(|other| plan.difference(&other.spec, "", false).is_none())
         })
     }
 
@@ -183,7 +184,7 @@ impl Engine {
     ) -> bool {
         let inner = self.inner();
         let was_ahead =
-            |it: &EndedBlock| it.at > since.monotonic && it.plan.needs_no_more_than(plan);
+            |block: &EndedBlock| block.at > since.monotonic && block.plan.needs_no_more_than(plan);
         inner.ended_blocks.iter().any(was_ahead)
             || inner.names.iter().any(|(name, entry)| {
                 !Arc::ptr_eq(&entry.holder_state, holder_state)
@@ -195,31 +196,36 @@ impl Engine {
     pub(crate) fn is_rate_limited(&self, key: &str) -> bool {
         let inner = self.inner();
         inner.names.values().any(|entry| {
-            let names_limit = |plan: &Arc<Plan>| plan.wanted().iter().any(|it| it.key == key);
+            let names_limit =
+                |plan: &Arc<Plan>| plan.wanted().iter().any(|wanted| wanted.key == key);
             (entry.is_blocked || entry.is_held())
                 && entry
                     .plan
                     .as_ref()
-                    .is_some_and(|it| it.is_take() && names_limit(it))
+                    .is_some_and(|plan| plan.is_take() && names_limit(plan))
         })
     }
 
     /// Returns this client's claims on the limits and locks of `plan` that are being released.
     pub(crate) fn releases_for(&self, plan: &Plan) -> Vec<Arc<HolderState>> {
         let wanted = plan.wanted();
-        let competes = |other: &Arc<Plan>| other.wanted().iter().any(|it| wanted.contains(it));
+        let competes =
+            |other: &Arc<Plan>| other.wanted().iter().any(|limit| wanted.contains(limit));
 
         let inner = self.inner();
-        let releasing = inner.names.values();
-        let releasing = releasing.filter(|entry| entry.holder_state.intent() == Intent::Release);
+        let releasing = inner
+            .names
+            .values()
+            .filter(|entry| entry.holder_state.intent() == Intent::Release);
         // A resumed claim has no plan, and may hold anything.
-        let competing = releasing.filter(|entry| entry.plan.as_ref().is_none_or(competes));
-        let mut competing: Vec<&RegistryEntry> = competing.collect();
+        let mut competing: Vec<&RegistryEntry> = releasing
+            .filter(|entry| entry.plan.as_ref().is_none_or(competes))
+            .collect();
         // Sort to keep simulations deterministic.
         competing.sort_by_key(|entry| entry.task);
         competing
             .iter()
-            .map(|it| Arc::clone(&it.holder_state))
+            .map(|entry| Arc::clone(&entry.holder_state))
             .collect()
     }
 }
@@ -244,7 +250,7 @@ impl Drop for Registration {
             && let Some(plan) = entry.plan
         {
             let blocks = &mut inner.ended_blocks;
-            blocks.retain(|it| it.plan.summary != plan.summary);
+            blocks.retain(|block| block.plan.summary != plan.summary);
             if blocks.len() == ENDED_BLOCKS_MAX {
                 blocks.remove(0);
             }

@@ -57,8 +57,10 @@ impl Engine {
         release_idle: impl FnOnce() + Send + 'static,
     ) -> DrainReport {
         let drained = drained(Arc::clone(self), within, release_idle);
-        let drained = self.handle.spawn(drained).await;
-        drained.unwrap_or_else(|_| self.unfinished_drain())
+        self.handle
+            .spawn(drained)
+            .await
+            .unwrap_or_else(|_| self.unfinished_drain())
     }
 
     /// Blocking version of [`Engine::drain`].
@@ -74,8 +76,9 @@ impl Engine {
         });
 
         let timeout = within.saturating_add(Duration::from_secs(1));
-        let report = receiver.recv_timeout(timeout);
-        report.unwrap_or_else(|_| self.unfinished_drain())
+        receiver
+            .recv_timeout(timeout)
+            .unwrap_or_else(|_| self.unfinished_drain())
     }
 
     /// Returns the report of a drain that the I/O thread did not finish.
@@ -117,10 +120,10 @@ async fn drained(
     let mut changed = engine.changed.subscribe();
     // A pooled claim is not itself an acquisition.
     let count = |tasks: &BTreeMap<u64, Arc<HolderState>>| {
-        let acquisitions = tasks
+        tasks
             .values()
-            .filter(|holder_state| !holder_state.is_pooled());
-        acquisitions.count()
+            .filter(|holder_state| !holder_state.is_pooled())
+            .count()
     };
 
     let before = {

@@ -30,7 +30,11 @@ impl<K: PartialEq, V: Clone> SingleFlight<K, V> {
         work: impl Future<Output = V> + Send + 'static,
     ) -> Option<Shared<BoxFuture<'static, V>>> {
         let mut flights = locked(&self.0);
-        flights.retain(|(_, flight)| flight.upgrade().is_some_and(|it| it.peek().is_none()));
+        flights.retain(|(_, flight)| {
+            flight
+                .upgrade()
+                .is_some_and(|flight| flight.peek().is_none())
+        });
 
         let known = flights.iter().find(|(known, _)| *known == key);
         if let Some(flight) = known.and_then(|(_, flight)| flight.upgrade()) {

@@ -42,7 +42,7 @@ impl HolderState {
     pub(crate) fn check_max_hold(&self) -> Option<Duration> {
         let continuation = self.state().continuation?;
         self.lease_state();
-        continuation.left(self.now()).filter(|it| !it.is_zero())
+        continuation.left(self.now()).filter(|left| !left.is_zero())
     }
 
     /// Returns the state of continuing work, given that of its current claim.
@@ -52,7 +52,7 @@ impl HolderState {
         lease_state: Option<LeaseState>,
         now: Stamp,
     ) -> LeaseState {
-        if continuation.left(now).is_some_and(|it| it.is_zero()) {
+        if continuation.left(now).is_some_and(|left| left.is_zero()) {
             let reason = RevokeReason::MaxHold.word();
             self.notify_lost(Loss::Revoked(format!("{reason}: it reached max_hold")));
             return LeaseState::Lost;

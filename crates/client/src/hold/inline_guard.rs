@@ -59,10 +59,10 @@ impl InlineGuard {
 
     pub(super) fn slot_names(&self) -> GrantedNames {
         match &self.backing {
-            BackingClaim::Store(id, store) => {
-                let store = store.direct();
-                store.map(|store| store.slot_names(id)).unwrap_or_default()
-            }
+            BackingClaim::Store(id, store) => store
+                .direct()
+                .map(|store| store.slot_names(id))
+                .unwrap_or_default(),
             // A claim with names has one copy, so each use gets all of its names.
             BackingClaim::Claim { holder_state, .. } => holder_state.slot_names(),
         }
@@ -70,10 +70,10 @@ impl InlineGuard {
 
     pub(super) fn tokens(&self) -> Vec<Token> {
         match &self.backing {
-            BackingClaim::Store(id, store) => {
-                let store = store.direct();
-                store.map(|store| store.tokens(id)).unwrap_or_default()
-            }
+            BackingClaim::Store(id, store) => store
+                .direct()
+                .map(|store| store.tokens(id))
+                .unwrap_or_default(),
             BackingClaim::Claim {
                 holder_state,
                 uses_left,

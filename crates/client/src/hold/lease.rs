@@ -277,8 +277,9 @@ impl ClaimLease {
 
     /// Returns the time since the lease first became valid.
     pub(crate) fn held_for(&self, now: Stamp) -> Duration {
-        let since = self.valid_since.map(|since| now.at_most_since(since));
-        since.unwrap_or_default()
+        self.valid_since
+            .map(|since| now.at_most_since(since))
+            .unwrap_or_default()
     }
 
     /// Returns whether a previous holder may still consider its lease valid. Until then, this
@@ -390,8 +391,10 @@ impl ClaimLease {
 
     /// Records the number of concurrent uses that this version of the claim allows.
     pub(crate) fn record_recall(&mut self, claim: &ClaimVersion) {
-        let allowed = claim.status.allowed_copies;
-        let allowed = allowed.and_then(|copies| u32::try_from(copies).ok());
+        let allowed = claim
+            .status
+            .allowed_copies
+            .and_then(|copies| u32::try_from(copies).ok());
         self.allowed = self.allowed.min(allowed.unwrap_or(u32::MAX));
     }
 

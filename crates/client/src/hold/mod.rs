@@ -75,10 +75,9 @@ impl<T: Clone> LazyWatch<T> {
 
     fn watch(&mut self) -> watch::Receiver<T> {
         let value = &self.value;
-        let watched = self
-            .watched
-            .get_or_insert_with(|| watch::Sender::new(value.clone()));
-        watched.subscribe()
+        self.watched
+            .get_or_insert_with(|| watch::Sender::new(value.clone()))
+            .subscribe()
     }
 }
 
@@ -339,7 +338,7 @@ impl HolderState {
     pub(crate) fn missing(&self) -> Vec<Wanted> {
         match self.backing_claim() {
             Some(claim) => claim.missing(),
-            None => self.grant(|it| it.missing.clone()),
+            None => self.grant(|grant| grant.missing.clone()),
         }
     }
 
@@ -379,7 +378,7 @@ impl HolderState {
     pub(crate) fn slot_names(&self) -> GrantedNames {
         let inline = self.state().inline.clone();
         match inline {
-            None => self.grant(|it| it.slot_names.clone()),
+            None => self.grant(|grant| grant.slot_names.clone()),
             Some(inline) => inline.slot_names(),
         }
     }
@@ -459,7 +458,7 @@ impl HolderState {
 
         let claim = self
             .backing_claim()
-            .filter(|it| it.intent() != Intent::Keep);
+            .filter(|claim| claim.intent() != Intent::Keep);
         match (result, claim) {
             (Err(error), _) => Err(error),
             (_, Some(claim)) => Box::pin(claim.finished()).await,

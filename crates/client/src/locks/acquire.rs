@@ -41,11 +41,12 @@ impl Locks {
         else {
             return Ok(false);
         };
-        if let Some(held) = guard.as_ref().filter(|it| it.check().is_ok()) {
+        if let Some(held) = guard.as_ref().filter(|held| held.check().is_ok()) {
             // Another process may just have released the lock for this holder. If the read fails,
             // trust the lease.
-            let is_same =
-                |claim: Option<ClaimVersion>| claim.is_some_and(|it| it.uid == held.claim.uid);
+            let is_same = |claim: Option<ClaimVersion>| {
+                claim.is_some_and(|claim| claim.uid == held.claim.uid)
+            };
             if self
                 .granted(key_holder, Retry::SHORT)
                 .await
@@ -126,15 +127,17 @@ impl Locks {
         started: Stamp,
         timeout: Option<Duration>,
     ) -> Result<bool, LockError> {
-        if timeout.is_none_or(|it| !self.remaining(started, it).is_zero()) {
+        if timeout.is_none_or(|timeout| !self.remaining(started, timeout).is_zero()) {
             return Ok(false);
         }
 
         let id = key_holder.id.clone();
-        let claim = self.call_store(Retry::SHORT, |store| async move { store.get(&id).await });
-        let claim = claim.await;
-        let claim = claim.map_err(|error| read_failed(key_holder.key, error))?;
-        if claim.is_some_and(|it| !it.is_held() && !it.status.reason.is_empty()) {
+        if self
+            .call_store(Retry::SHORT, |store| async move { store.get(&id).await })
+            .await
+            .map_err(|error| read_failed(key_holder.key, error))?
+            .is_some_and(|claim| !claim.is_held() && !claim.status.reason.is_empty())
+        {
             return Ok(true);
         }
 
@@ -169,8 +172,10 @@ impl Locks {
         // The key is final, so `Request::lock` must not parse it again.
         let lock = (key_holder.lock.clone(), LockMode::Exclusive);
         request.draft.locks.push(lock);
-        let template = self.template.clone();
-        let named = template.map(|it| OnDemandLock::new(key_holder.key).template(it));
+        let named = self
+            .template
+            .clone()
+            .map(|template| OnDemandLock::new(key_holder.key).template(template));
         let is_named = |lock: &OnDemandLock| lock.key().is_ok_and(|key| key == key_holder.lock);
         request.draft.on_demand.extend(named.filter(is_named));
 
@@ -217,16 +222,19 @@ impl Locks {
         let named = OnDemandLock::new(key_holder.key).template(template.clone());
         let create = |store: Arc<dyn Store>| async move {
             // A reference has no name to record, and neither has a key that exceeds a name's bounds.
-            if named.hashed_key().is_some_and(|it| it == lock) {
+            if named.hashed_key().is_some_and(|hashed| hashed == lock) {
                 create_on_demand(&named, store.as_ref(), retry).await
             } else {
                 create_lock(store.as_ref(), &lock, &template, retry).await
             }
         };
 
-        let created = self.client.engine().call_store(create).await;
-        let created = created.unwrap_or(Err(AcquireError::Closed));
-        created.map_err(|error| key_holder.failed(error))?;
+        self.client
+            .engine()
+            .call_store(create)
+            .await
+            .unwrap_or(Err(AcquireError::Closed))
+            .map_err(|error| key_holder.failed(error))?;
         Ok(true)
     }
 
@@ -248,7 +256,7 @@ impl Locks {
         let renewing = claim.clone();
         let renewed = self.call_store(retry, |_| async move { renewing.renew().await });
         match renewed.await {
-            Ok(lease) => Ok(lease.map(|it| self.guard(claim, Tenure::Shared(it), None))),
+            Ok(lease) => Ok(lease.map(|lease| self.guard(claim, Tenure::Shared(lease), None))),
             Err(StoreError::Forbidden(why)) => {
                 Err(key_holder.failed(AcquireError::Forbidden(format!(
                     "failed to renew the claim that this holder has in another process: {why}; run \

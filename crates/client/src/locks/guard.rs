@@ -99,7 +99,7 @@ impl Locks {
         let tenure = Arc::downgrade(&guard.tenure);
         let mut closing = self.client.engine().closing();
         self.client.engine().spawn(async move {
-            let closed = async move { drop(closing.wait_for(|it| *it).await) };
+            let closed = async move { drop(closing.wait_for(|is_closing| *is_closing).await) };
             let mut hold_timer = std::pin::pin!(sleep(hold));
             let is_hold_over = tokio::select! {
                 biased;
@@ -120,7 +120,7 @@ impl Locks {
 
             let entry = held
                 .upgrade()
-                .and_then(|it| locked(&it).get(&claim.name).cloned());
+                .and_then(|held| locked(&held).get(&claim.name).cloned());
             if let Some(entry) = entry {
                 let is_ours = |guard: &mut Guard| Arc::as_ptr(&guard.tenure) == tenure.as_ptr();
                 entry.lock().await.take_if(is_ours);

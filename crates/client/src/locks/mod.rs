@@ -233,12 +233,14 @@ impl Locks {
             Err(LockError::Acquire { error, .. }) => error.is_retryable(),
             other => matches!(other, Err(LockError::Unknown { .. })),
         };
-        let engine = self.client.engine();
-        let result = engine.with_login(timeout, move |_| call(), is_unavailable);
-        result.await.map_err(|error| LockError::Acquire {
-            key: key.to_owned(),
-            error,
-        })?
+        self.client
+            .engine()
+            .with_login(timeout, move |_| call(), is_unavailable)
+            .await
+            .map_err(|error| LockError::Acquire {
+                key: key.to_owned(),
+                error,
+            })?
     }
 
     /// Returns this holder's claim if it is granted.
@@ -248,11 +250,11 @@ impl Locks {
         retry: Retry,
     ) -> Result<Option<ClaimVersion>, LockError> {
         let id = key_holder.id.clone();
-        let found = self
+        Ok(self
             .call_store(retry, |store| async move { store.get(&id).await })
-            .await;
-        let found = found.map_err(|error| read_failed(key_holder.key, error))?;
-        Ok(found.filter(ClaimVersion::is_held))
+            .await
+            .map_err(|error| read_failed(key_holder.key, error))?
+            .filter(ClaimVersion::is_held))
     }
 
     /// Fails if the CRDs are missing, which the read of a claim reports only as an absent claim.
@@ -375,7 +377,7 @@ impl LockManager for Locks {
 
     async fn wait_for(&self, key: &str, timeout: Option<Duration>) -> Result<bool, LockError> {
         let started = self.client.engine().now();
-        let left = || timeout.map(|it| self.remaining(started, it));
+        let left = || timeout.map(|timeout| self.remaining(started, timeout));
         let read = || self.read_lock(key, Retry::within(left()));
         let first = self.with_login(key, timeout, read).await?;
 

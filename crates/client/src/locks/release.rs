@@ -21,7 +21,7 @@ impl Locks {
             Some(entry) => entry.try_lock().ok().and_then(|mut guard| guard.take()),
             None => None,
         };
-        let guard = guard.filter(|it| !it.is_over());
+        let guard = guard.filter(|guard| !guard.is_over());
         if let Some(Err(loss)) = guard.as_ref().map(Guard::check) {
             return Err(self.not_holder(key_holder, &describe_loss(&loss)).await);
         }
@@ -40,9 +40,9 @@ impl Locks {
         slots: Slots,
     ) -> Result<Vec<i64>, LockError> {
         let claim = self.shared_claim(key_holder, slots.uid().unwrap_or_default());
-        let holder_state = slots.holder_state();
-        let tokens =
-            holder_state.map(|holder_state| holder_state.grant(|it| it.recorded_tokens.clone()));
+        let tokens = slots
+            .holder_state()
+            .map(|holder_state| holder_state.grant(|grant| grant.recorded_tokens.clone()));
         match slots.release().await {
             Ok(())
             | Err(ReleaseError::Lost {
@@ -53,8 +53,7 @@ impl Locks {
         }
 
         // That release had no effect if another process of the holder has just renewed the claim.
-        let released = self.call_store(Retry::DEFAULT, |_| async move { claim.release().await });
-        released
+        self.call_store(Retry::DEFAULT, |_| async move { claim.release().await })
             .await
             .map_err(|error| read_failed(key_holder.key, error))?;
         Ok(tokens.unwrap_or_default())
@@ -77,9 +76,12 @@ impl Locks {
             .await;
         match released {
             // If the response to an earlier attempt was lost, the controller has deleted the claim.
-            Ok(_) | Err(StoreError::NotFound(_)) => {
-                Ok(claim.status.grants.iter().map(|it| it.token).collect())
-            }
+            Ok(_) | Err(StoreError::NotFound(_)) => Ok(claim
+                .status
+                .grants
+                .iter()
+                .map(|grant| grant.token)
+                .collect()),
             Err(error) => Err(read_failed(key_holder.key, error)),
         }
     }
@@ -108,8 +110,7 @@ impl Locks {
         key: &str,
         retry: Retry,
     ) -> Result<Option<HeldBy>, LockError> {
-        let found = self.read_lock(key, retry).await?;
-        let Some(mut held_by) = found.holders.into_iter().next() else {
+        let Some(mut held_by) = self.read_lock(key, retry).await?.holders.into_iter().next() else {
             return Ok(None);
         };
 

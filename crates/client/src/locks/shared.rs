@@ -112,8 +112,12 @@ impl SharedClaim {
     /// Releases the claim, whichever process renewed it last. A revoked claim needs that too,
     /// because the controller otherwise waits a lease for its holders to stop.
     pub(super) async fn release(&self) -> Result<(), StoreError> {
-        let claim = self.store.get(&self.name).await?;
-        let Some(claim) = claim.filter(|it| it.uid == self.uid && !it.spec.release) else {
+        let Some(claim) = self
+            .store
+            .get(&self.name)
+            .await?
+            .filter(|claim| claim.uid == self.uid && !claim.spec.release)
+        else {
             return Ok(());
         };
         match self.store.release(&claim.at()).await {
@@ -124,8 +128,11 @@ impl SharedClaim {
 
     /// Returns the claim if it is still granted.
     async fn read(&self) -> Result<Option<ClaimVersion>, StoreError> {
-        let claim = self.store.get(&self.name).await?;
-        Ok(claim.filter(|it| it.uid == self.uid && it.is_held()))
+        Ok(self
+            .store
+            .get(&self.name)
+            .await?
+            .filter(|claim| claim.uid == self.uid && claim.is_held()))
     }
 }
 

@@ -140,7 +140,7 @@ impl RateCharge {
             });
             let role = RoleGuard::acquire(client, limit, payer);
             if role.is_none() && !needs_decision {
-                let timeout = self.timeout().map(|it| it.max(FRESH_FOR));
+                let timeout = self.timeout().map(|timeout| timeout.max(FRESH_FOR));
                 let waited = tokio::select! {
                     biased;
                     () = changed => Ok(()),
@@ -222,9 +222,9 @@ impl RateCharge {
             result => result?,
         };
         // A take from allotments has no token, and is granted in full.
-        let granted = guard
-            .holder_state()
-            .and_then(|holder_state| holder_state.grant(|it| it.tokens.first().map(|it| it.slots)));
+        let granted = guard.holder_state().and_then(|holder_state| {
+            holder_state.grant(|grant| grant.tokens.first().map(|token| token.slots))
+        });
         locked(self.client().rate_debt()).pay(&self.takes[index].limit, granted.unwrap_or(slots));
         Ok(())
     }

@@ -241,7 +241,7 @@ impl<U> Allotments<U> {
     /// Records that the request for an allotment has finished, successfully or not.
     pub(super) fn ordered(&mut self, limit: &str, priority: i32, allotment: Option<Allotment<U>>) {
         if let Some(pool) = self.pools.get_mut(limit) {
-            pool.ordered.retain(|it| *it != priority);
+            pool.ordered.retain(|ordered| *ordered != priority);
             pool.allotments.extend(allotment);
         }
     }
@@ -273,7 +273,7 @@ impl<U> Allotments<U> {
         for pool in self
             .pools
             .values_mut()
-            .filter(|it| !it.allotments.is_empty())
+            .filter(|pool| !pool.allotments.is_empty())
         {
             let mut all_underused = true;
             let unwanted = pool.allotments.extract_if(.., |allotment| {
@@ -306,7 +306,9 @@ impl<U> Allotments<U> {
     fn extract(&mut self, predicate: impl Fn(&Allotment<U>) -> bool) -> Vec<U> {
         let mut taken = Vec::new();
         for pool in self.pools.values_mut() {
-            let allotments = pool.allotments.extract_if(.., |it| predicate(it));
+            let allotments = pool
+                .allotments
+                .extract_if(.., |allotment| predicate(allotment));
             taken.extend(allotments.map(|allotment| allotment.claim));
         }
         taken

@@ -45,8 +45,7 @@ impl BackOffs {
 
     /// Returns the remaining time of a limit's back-off, or zero.
     pub(crate) fn left(&self, limit: &str, now: Stamp) -> Duration {
-        let back_off = self.0.get(limit);
-        back_off.map_or(Duration::ZERO, |(since, time)| {
+        self.0.get(limit).map_or(Duration::ZERO, |(since, time)| {
             time.saturating_sub(now.at_most_since(*since))
         })
     }

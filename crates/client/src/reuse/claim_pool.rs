@@ -194,15 +194,16 @@ impl<U, W, P: Clone> ClaimPools<U, W, P> {
         let Some(pool) = self.pools.get_mut(pool) else {
             return false;
         };
-        let index = pool.waiting.binary_search_by_key(&ticket, |it| it.ticket);
-        index.is_ok_and(|index| pool.waiting.remove(index).is_some())
+        pool.waiting
+            .binary_search_by_key(&ticket, |waiter| waiter.ticket)
+            .is_ok_and(|index| pool.waiting.remove(index).is_some())
     }
 
     /// Returns whether an acquisition is waiting in this pool's queue.
     pub(super) fn has_waiters(&self, pool: &str) -> bool {
         self.pools
             .get(pool)
-            .is_some_and(|it| !it.waiting.is_empty())
+            .is_some_and(|pool| !pool.waiting.is_empty())
     }
 
     /// Records and returns the next order, if the pending orders do not cover the demand.
@@ -213,9 +214,9 @@ impl<U, W, P: Clone> ClaimPools<U, W, P> {
             return None;
         }
 
-        let contended_at = pool.contended_at;
-        let is_contended =
-            contended_at.is_some_and(|since| now.at_most_since(since) < CONTENDED_FOR);
+        let is_contended = pool
+            .contended_at
+            .is_some_and(|since| now.at_most_since(since) < CONTENDED_FOR);
         let copies = if is_contended { 1 } else { missing };
         let plan = pool.plan.clone()?;
 
@@ -264,10 +265,12 @@ impl<U, W, P: Clone> ClaimPools<U, W, P> {
         };
         pool.orders.remove(&order);
 
-        let earlier = pool.waiting.partition_point(|it| it.ticket < order);
+        let earlier = pool.waiting.partition_point(|waiter| waiter.ticket < order);
         let count = if is_final { earlier.max(1) } else { 1 };
-        let failed = pool.waiting.drain(..count.min(pool.waiting.len()));
-        failed.map(|waiter| waiter.caller).collect()
+        pool.waiting
+            .drain(..count.min(pool.waiting.len()))
+            .map(|waiter| waiter.caller)
+            .collect()
     }
 
     /// Records that an order was granted with this many copies. The caller must pass each to
@@ -358,8 +361,8 @@ impl<U, W, P: Clone> ClaimPools<U, W, P> {
 
     /// Removes the idle claims that match `predicate`.
     pub(super) fn take_idle(&mut self, mut predicate: impl FnMut(&U) -> bool) -> Vec<U> {
-        let pools = self.pools.values_mut();
-        pools
+        self.pools
+            .values_mut()
             .flat_map(|pool| pool.take_idle(|claim, _| predicate(claim)))
             .collect()
     }
@@ -367,8 +370,11 @@ impl<U, W, P: Clone> ClaimPools<U, W, P> {
     /// Removes claims that have been idle for too long, and drops unused pools.
     pub(super) fn expire(&mut self, now: Stamp) -> Vec<U> {
         let is_old = |_: &U, since: Stamp| now.at_most_since(since) >= IDLE_MAX;
-        let pools = self.pools.values_mut();
-        let old = pools.flat_map(|pool| pool.take_idle(is_old)).collect();
+        let old = self
+            .pools
+            .values_mut()
+            .flat_map(|pool| pool.take_idle(is_old))
+            .collect();
         self.pools
             .retain(|_, pool| !pool.is_cold(now) || pool.single_use_at.is_some());
         old
@@ -427,10 +433,10 @@ impl<U, W, P> ClaimPool<U, W, P> {
     }
 
     fn take_idle(&mut self, mut predicate: impl FnMut(&U, Stamp) -> bool) -> Vec<U> {
-        let taken = self
-            .idle
-            .extract_if(.., |(claim, since)| predicate(claim, *since));
-        taken.map(|(claim, _)| claim).collect()
+        self.idle
+            .extract_if(.., |(claim, since)| predicate(claim, *since))
+            .map(|(claim, _)| claim)
+            .collect()
     }
 }
 

@@ -43,7 +43,7 @@ impl ReusedClaim {
         slots: Slots,
         ignores_recalls: bool,
     ) -> Vec<Self> {
-        let copies = holder_state.grant(|it| it.copies).max(1);
+        let copies = holder_state.grant(|grant| grant.copies).max(1);
         let claim = Arc::new(SharedClaim {
             uid: holder_state.uid(),
             holder_state,
@@ -85,8 +85,10 @@ impl ReusedClaim {
         if self.claim.ignores_recalls {
             return 0;
         }
-        let copies = self.claim.copies.load(Ordering::Acquire);
-        copies.saturating_sub(self.claim.holder_state.allowed())
+        self.claim
+            .copies
+            .load(Ordering::Acquire)
+            .saturating_sub(self.claim.holder_state.allowed())
     }
 
     /// Returns whether another acquisition may use this copy.
@@ -105,7 +107,7 @@ impl ReusedClaim {
         // Leave enough uses for every copy to start one concurrently.
         let copies = self.claim.copies.load(Ordering::Acquire);
         let used = self.claim.used.load(Ordering::Acquire);
-        used.saturating_add(copies) <= holder_state.grant(|it| it.uses)
+        used.saturating_add(copies) <= holder_state.grant(|grant| grant.uses)
             && holder_state.lease_state() == Some(LeaseState::Held)
     }
 
@@ -115,7 +117,7 @@ impl ReusedClaim {
         let used = before.saturating_add(1);
         self.claim
             .holder_state
-            .grant(|it| it.uses)
+            .grant(|grant| grant.uses)
             .saturating_sub(used)
     }
 }

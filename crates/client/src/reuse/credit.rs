@@ -80,7 +80,7 @@ impl Credit {
         }
 
         let newest = self.groups.iter_mut().rev();
-        for group in newest.take_while(|it| it.refundable > self.used) {
+        for group in newest.take_while(|group| group.refundable > self.used) {
             group.refundable = self.used;
         }
     }
@@ -90,7 +90,7 @@ impl Credit {
         self.balance = self.balance.saturating_sub(discount);
         self.used = self.used.saturating_add(slots);
 
-        self.groups.pop_back_if(|it| it.unreported == 0);
+        self.groups.pop_back_if(|group| group.unreported == 0);
         self.groups.push_back(Group {
             unreported: 1,
             refundable: self.used,
@@ -111,7 +111,7 @@ impl Credit {
         let is_done = |group: &Group| {
             group.unreported == 0 || now.at_most_since(group.last_take) >= REPORTED_WITHIN
         };
-        while self.groups.len() > 1 && self.groups.pop_front_if(|it| is_done(it)).is_some() {}
+        while self.groups.len() > 1 && self.groups.pop_front_if(|group| is_done(group)).is_some() {}
 
         let Some(oldest) = self.groups.front_mut() else {
             return unused;

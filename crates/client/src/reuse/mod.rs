@@ -130,7 +130,9 @@ impl ReuseCache {
         let scope = || {
             let wanted = plan.wanted().into_iter();
             PoolScope {
-                names: wanted.map(|it| format!("{}/{}", it.lock, it.key)).collect(),
+                names: wanted
+                    .map(|wanted| format!("{}/{}", wanted.lock, wanted.key))
+                    .collect(),
                 priority: plan.spec.priority.unwrap_or(0),
             }
         };
@@ -214,7 +216,7 @@ impl ReuseCache {
         let claim = fetched.map(|slots| (slots.holder_state().cloned(), slots));
         match claim {
             Ok((Some(holder_state), slots)) => {
-                let uses = holder_state.grant(|it| it.uses);
+                let uses = holder_state.grant(|grant| grant.uses);
                 let ignores_recalls = self.engine.has_bug(SeededBug::PausedNameReused)
                     && !holder_state.slot_names().is_empty();
                 let copies = ReusedClaim::split(pool, holder_state, slots, ignores_recalls);
@@ -327,7 +329,7 @@ impl ReuseCache {
         });
         drop(recalled);
 
-        if holder_state.grant(|it| it.refill.is_some()) {
+        if holder_state.grant(|grant| grant.refill.is_some()) {
             self.release_unwanted_allotments();
         }
     }
@@ -335,8 +337,10 @@ impl ReuseCache {
     /// Releases all idle claims.
     fn release_idle(&self) -> Vec<Arc<HolderState>> {
         let idle = self.pools().take_idle(|_| true);
-        let idle = idle.iter().map(|copy| Arc::clone(copy.holder_state()));
-        idle.chain(self.release_allotments()).collect()
+        idle.iter()
+            .map(|copy| Arc::clone(copy.holder_state()))
+            .chain(self.release_allotments())
+            .collect()
     }
 
     /// Releases all idle claims when the last client handle is dropped, and waits briefly because

@@ -94,7 +94,7 @@ impl AllotmentClaim {
     /// take instead.
     fn allotment(slots: Slots, size: u32, now: Stamp) -> Option<Allotment<Self>> {
         let holder_state = Arc::clone(slots.holder_state()?);
-        let bucket = Bucket::new(size, holder_state.grant(|it| it.refill)?, now);
+        let bucket = Bucket::new(size, holder_state.grant(|grant| grant.refill)?, now);
         let claim = Self {
             holder_state,
             _slots: slots,
@@ -142,8 +142,9 @@ impl ReuseCache {
     }
 
     fn emit_taken(&self, plan: &Plan, waited: Duration) {
-        let events = self.engine.events();
-        events.emit("", None, &plan.summary, || EventKind::Acquired { waited });
+        self.engine
+            .events()
+            .emit("", None, &plan.summary, || EventKind::Acquired { waited });
     }
 
     fn wait_for_take(
@@ -170,7 +171,7 @@ impl ReuseCache {
 
                     match taken {
                         Some(Ok(grant)) => {
-                            holder_state.grant(|it| *it = grant);
+                            holder_state.grant(|current| *current = grant);
                             caller.succeed();
                         }
                         Some(Err(error)) => caller.fail(error),
@@ -208,10 +209,10 @@ impl ReuseCache {
             Submission::background(Plan::clone(plan), None),
         )?;
         let slots = own.held().await?;
-        let grant = slots
+        Ok(slots
             .holder_state()
-            .map(|holder_state| holder_state.grant(std::mem::take));
-        Ok(grant.unwrap_or_default())
+            .map(|holder_state| holder_state.grant(std::mem::take))
+            .unwrap_or_default())
     }
 
     fn enqueue(self: &Arc<Self>, take: Take, waiter: Waiter) -> Queued<'_> {
@@ -293,7 +294,7 @@ impl ReuseCache {
                 let now = self.engine.now();
                 allotment = granted
                     .ok()
-                    .and_then(|it| AllotmentClaim::allotment(it, size, now));
+                    .and_then(|slots| AllotmentClaim::allotment(slots, size, now));
                 if allotment.is_none() {
                     // Ordinary claims work with any controller, and report an error to each caller.
                     self.suspend_orders(limit);
@@ -326,8 +327,10 @@ impl ReuseCache {
         let statuses = self.engine.store().limit_statuses(&plan.wanted()).await;
         let mut sizes = Vec::new();
         for (index, (limit, slots)) in take.slots.iter().enumerate() {
-            let found = statuses.get(index).and_then(|it| it.found.as_ref());
-            let rate = found.and_then(LimitRate::of);
+            let rate = statuses
+                .get(index)
+                .and_then(|status| status.found.as_ref())
+                .and_then(LimitRate::of);
             match rate.filter(|rate| rate.allotment_size(1).is_some()) {
                 None => self.suspend_orders(limit),
                 Some(rate) => match rate.allotment_size(*slots) {
@@ -383,7 +386,7 @@ impl ReuseCache {
         let allotments = self.rate_state().allotments.remove_all();
         allotments
             .iter()
-            .map(|it| Arc::clone(&it.holder_state))
+            .map(|claim| Arc::clone(&claim.holder_state))
             .collect()
     }
 }

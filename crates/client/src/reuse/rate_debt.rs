@@ -90,7 +90,8 @@ impl RateDebt {
     /// Records that a call used this many slots more than were taken for it, or fewer if negative.
     pub(crate) fn spend(&mut self, limit: &str, slots: i64, now: Stamp) -> Spend {
         // A request that was denied also opens an account.
-        let is_unused = |it: &Account| slots > 0 && it.last_named == 0 && it.debt == 0;
+        let is_unused =
+            |account: &Account| slots > 0 && account.last_named == 0 && account.debt == 0;
         let is_new = self.0.get(limit).is_none_or(is_unused);
         let Some(account) = self.open(limit, now) else {
             return Spend::TooManyLimits;
@@ -110,15 +111,18 @@ impl RateDebt {
 
     /// Returns whether the next request for this limit has a refund to use.
     pub(crate) fn has_credit(&self, limit: &str) -> bool {
-        self.0.get(limit).is_some_and(|it| it.credit.balance() > 0)
+        self.0
+            .get(limit)
+            .is_some_and(|account| account.credit.balance() > 0)
     }
 
     /// Returns whether the limit has to be read, because there is no recent result.
     pub(crate) fn is_unread(&self, limit: &str, now: Stamp) -> bool {
         self.0.get(limit).is_none_or(|account| {
             let valid_for = account.limit.map_or(READ_RETRY_DELAY, |_| READ_TTL);
-            let read_at = account.read_at;
-            read_at.is_none_or(|at| now.at_most_since(at) >= valid_for)
+            account
+                .read_at
+                .is_none_or(|at| now.at_most_since(at) >= valid_for)
         })
     }
 
@@ -149,9 +153,10 @@ impl RateDebt {
         // A request for more than the limit has gets no discount, so that it is still denied.
         let known = account
             .limit
-            .filter(|it| it.decay.is_some() && named <= it.slots);
-        let revoked_at = account.revoked_at;
-        let backs_off = revoked_at.is_some_and(|at| now.at_most_since(at) < DISCOUNT_BACKOFF);
+            .filter(|rate| rate.decay.is_some() && named <= rate.slots);
+        let backs_off = account
+            .revoked_at
+            .is_some_and(|at| now.at_most_since(at) < DISCOUNT_BACKOFF);
         if account.debt > 0 || known.is_none() || backs_off {
             return named;
         }
@@ -197,14 +202,16 @@ impl RateDebt {
 
     /// Returns the total of payments at which the current debt is paid, or `None` without a debt.
     pub(crate) fn target(&self, limit: &str) -> Option<u64> {
-        let account = self.0.get(limit).filter(|it| it.debt > 0)?;
+        let account = self.0.get(limit).filter(|account| account.debt > 0)?;
         Some(account.paid + account.debt)
     }
 
     /// Returns the current debt, or 0 once the payments have reached `target`.
     pub(crate) fn owed(&self, limit: &str, target: u64) -> u32 {
-        let account = self.0.get(limit).filter(|it| it.paid < target);
-        account.map_or(0, |it| u32::try_from(it.debt).unwrap_or(u32::MAX))
+        self.0
+            .get(limit)
+            .filter(|account| account.paid < target)
+            .map_or(0, |account| u32::try_from(account.debt).unwrap_or(u32::MAX))
     }
 
     /// Records granted slots that no call uses.
@@ -234,7 +241,7 @@ impl RateDebt {
     pub(crate) fn unassign(&mut self, limit: &str, role: Role) {
         if let Some(account) = self.0.get_mut(limit) {
             account.has_next &= role != Role::Next;
-            account.payer.take_if(|it| Role::Payer(*it) == role);
+            account.payer.take_if(|payer| Role::Payer(*payer) == role);
         }
     }
 
@@ -251,7 +258,8 @@ impl RateDebt {
         if !self.0.contains_key(limit) {
             if self.0.len() >= LIMITS_MAX {
                 // Forgetting credit is safe. Forgetting a debt is not.
-                self.0.retain(|_, it| it.debt > 0 || it.reserved > 0);
+                self.0
+                    .retain(|_, account| account.debt > 0 || account.reserved > 0);
             }
             if self.0.len() >= LIMITS_MAX {
                 return None;
@@ -260,7 +268,7 @@ impl RateDebt {
         }
 
         let account = self.0.get_mut(limit)?;
-        if let Some(decay) = account.limit.and_then(|it| it.decay) {
+        if let Some(decay) = account.limit.and_then(|rate| rate.decay) {
             account.credit.refill(decay, now);
         }
         Some(account)

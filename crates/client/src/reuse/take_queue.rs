@@ -81,7 +81,9 @@ impl<W> TakeQueue<W> {
 
     /// Returns a waiting take and its caller.
     pub(super) fn get(&self, ticket: Ticket) -> Option<(&Take, &W)> {
-        self.waiters.get(&ticket).map(|it| (&it.take, &it.caller))
+        self.waiters
+            .get(&ticket)
+            .map(|waiter| (&waiter.take, &waiter.caller))
     }
 
     /// Removes a take, if it is still waiting.
@@ -114,13 +116,22 @@ impl<W> TakeQueue<W> {
         let mut finished = Vec::new();
         let mut shortages = Vec::new();
         let mut reserved = BTreeSet::new();
-        let heads = self.lines.values().filter_map(BTreeSet::first);
-        let mut heads: BTreeSet<Ticket> = heads.copied().collect();
+        let mut heads: BTreeSet<Ticket> = self
+            .lines
+            .values()
+            .filter_map(BTreeSet::first)
+            .copied()
+            .collect();
         while let Some(ticket) = heads.pop_first() {
             let Some(waiter) = self.waiters.get_mut(&ticket) else {
                 continue;
             };
-            if waiter.take.slots.iter().any(|it| reserved.contains(&it.0)) {
+            if waiter
+                .take
+                .slots
+                .iter()
+                .any(|(limit, _)| reserved.contains(limit))
+            {
                 continue;
             }
 
@@ -129,11 +140,15 @@ impl<W> TakeQueue<W> {
             if let TakeOutcome::Wait(short) = &outcome
                 && starved_for < FALL_BACK_AFTER
             {
-                waiter.reserved.extend(short.iter().map(|it| it.index));
-                let limits = waiter.reserved.iter();
-                let limits = limits.filter_map(|index| waiter.take.slots.get(*index));
+                waiter
+                    .reserved
+                    .extend(short.iter().map(|shortage| shortage.index));
+                let limits = waiter
+                    .reserved
+                    .iter()
+                    .filter_map(|index| waiter.take.slots.get(*index));
                 reserved.extend(limits.map(|(limit, _)| limit.clone()));
-                shortages.extend(short.iter().map(|it| (ticket, *it)));
+                shortages.extend(short.iter().map(|shortage| (ticket, *shortage)));
             } else if let Some((take, caller)) = self.remove(ticket) {
                 heads.extend(self.lines.get(&limits(&take)).and_then(BTreeSet::first));
                 finished.push((take, caller, outcome == TakeOutcome::Done));

@@ -68,7 +68,12 @@ impl OnDemandLock {
     async fn check_references(&self, store: &dyn Store, retry: Retry) -> Result<(), AcquireError> {
         let name = quoted(&self.name);
         let references = self.references();
-        let found = join_all(references.iter().map(|it| exists(store, it, retry))).await;
+        let found = join_all(
+            references
+                .iter()
+                .map(|reference| exists(store, reference, retry)),
+        )
+        .await;
 
         for (reference, found) in references.iter().zip(found) {
             match found {

@@ -67,9 +67,13 @@ impl State {
     /// Returns the limits with the end time of each hold appended to its description.
     fn displayed(&self) -> Vec<LimitStatus> {
         let mut limits = self.limits.clone();
-        let found = limits.iter_mut().filter_map(|it| it.found.as_mut());
-        for held_by in found.flat_map(|it| &mut it.holders) {
-            if let Some(end) = held_by.claim.as_ref().and_then(|it| self.hold_ends.get(it)) {
+        let found = limits.iter_mut().filter_map(|limit| limit.found.as_mut());
+        for held_by in found.flat_map(|found| &mut found.holders) {
+            if let Some(end) = held_by
+                .claim
+                .as_ref()
+                .and_then(|claim| self.hold_ends.get(claim))
+            {
                 let description = format!("{} until {end:.0}", held_by.holder);
                 description.trim_start().clone_into(&mut held_by.holder);
             }
@@ -93,13 +97,17 @@ pub(crate) async fn explain(
     };
 
     // The reason can be seconds old. A limit that has holders has finished its recount since.
-    let has_no_holders =
-        |limit: &LimitStatus| limit.found.as_ref().is_none_or(|it| it.holders.is_empty());
+    let has_no_holders = |limit: &LimitStatus| {
+        limit
+            .found
+            .as_ref()
+            .is_none_or(|found| found.holders.is_empty())
+    };
     let is_recounting = reported
         .as_ref()
-        .is_some_and(|it| it.reason == Reason::LimitNotCounted)
+        .is_some_and(|reported| reported.reason == Reason::LimitNotCounted)
         && state.limits.iter().any(has_no_holders);
-    let has_paused_names = state.names.iter().any(|it| it.paused().is_some());
+    let has_paused_names = state.names.iter().any(|names| names.paused().is_some());
 
     let obstacles = Obstacles {
         is_reported: reported.is_some(),
@@ -137,9 +145,9 @@ async fn outage(
     state: &State,
     reported: Option<&StatusMessage>,
 ) -> Option<String> {
-    let is_read = |it: &LimitStatus| it.missing || it.found.is_some();
+    let is_read = |status: &LimitStatus| status.missing || status.found.is_some();
     let mut errors = state.errors.iter().flatten();
-    let why = match errors.find(|it| it.is_transient()) {
+    let why = match errors.find(|error| error.is_transient()) {
         _ if reported.is_some() => return None,
         Some(StoreError::Unknown(why) | StoreError::Unavailable { why, .. }) => why.clone(),
         Some(error) => return Some(error.to_string()),
@@ -153,21 +161,26 @@ async fn outage(
 
 /// Explains the wait of a request whose ID is the name of a granted claim. Its limits may be free.
 pub(crate) async fn occupant(store: &dyn Store, id: &str) -> Option<String> {
-    let read = tokio::time::timeout(READ_TIMEOUT, store.get(id)).await;
-    let claim = read.ok()?.ok()??;
-    claim.is_held().then(|| {
-        format!(
-            "claim {id} is held by an earlier acquisition with this id, until that releases it \
+    tokio::time::timeout(READ_TIMEOUT, store.get(id))
+        .await
+        .ok()?
+        .ok()??
+        .is_held()
+        .then(|| {
+            format!(
+                "claim {id} is held by an earlier acquisition with this id, until that releases it \
              or stops renewing it for one lease; a timeout above the lease takes it over"
-        )
-    })
+            )
+        })
 }
 
 /// Shows each holder that has a description by that description alone. Claim names are long and
 /// random.
 fn abbreviate(statuses: &mut [LimitStatus]) {
-    let found = statuses.iter_mut().filter_map(|it| it.found.as_mut());
-    for held_by in found.flat_map(|it| &mut it.holders) {
+    let found = statuses
+        .iter_mut()
+        .filter_map(|status| status.found.as_mut());
+    for held_by in found.flat_map(|found| &mut found.holders) {
         if !held_by.holder.is_empty() {
             held_by.who = std::mem::take(&mut held_by.holder);
         }
@@ -182,14 +195,17 @@ async fn read_state(
 ) -> (State, Option<StatusMessage>) {
     let limits = read_limits(store, wanted, Retry::IMMEDIATE);
     let reads = futures::future::join(limits, status_message(store, claim));
-    let read = tokio::time::timeout(READ_TIMEOUT, reads).await;
-    read.unwrap_or_default()
+    tokio::time::timeout(READ_TIMEOUT, reads)
+        .await
+        .unwrap_or_default()
 }
 
 async fn status_message(store: &dyn Store, claim: Option<&str>) -> Option<StatusMessage> {
     let name = claim?;
-    let read = Retry::IMMEDIATE.run(|| store.get_with_position(name));
-    let (claim, ahead) = read.await.ok()??;
+    let (claim, ahead) = Retry::IMMEDIATE
+        .run(|| store.get_with_position(name))
+        .await
+        .ok()??;
     if claim.status.phase == ClaimPhase::Granted {
         // The claim was granted to another acquisition of this client.
         return None;
@@ -210,8 +226,9 @@ async fn status_message(store: &dyn Store, claim: Option<&str>) -> Option<Status
 ///
 /// This is for display only. A message that is worded differently is shown in full.
 fn without_timeout_prefix(message: &str) -> &str {
-    let parts = message.split_once("(spec.timeoutSeconds); ");
-    parts.map_or(message, |(_, cause)| cause)
+    message
+        .split_once("(spec.timeoutSeconds); ")
+        .map_or(message, |(_, cause)| cause)
 }
 
 /// Checks that the server responds by reading `claim`, which need not exist. `has_responded` is set
@@ -257,11 +274,14 @@ pub(crate) fn no_response(store: &dyn Store) -> String {
 /// Reads the state of these limits and locks, and the descriptions of their first few holders.
 pub(crate) async fn look_up(store: &dyn Store, wanted: &[Wanted]) -> Vec<Lookup> {
     let state = read_limits(store, wanted, Retry::SHORT).await;
-    let reads = state.limits.into_iter().zip(state.errors);
-    let lookups = reads.map(|(status, error)| Lookup {
-        error: error.map(|it| it.for_request(&format!("failed to read {}", status.what))),
-        status,
-    });
+    let lookups = state
+        .limits
+        .into_iter()
+        .zip(state.errors)
+        .map(|(status, error)| Lookup {
+            error: error.map(|error| error.for_request(&format!("failed to read {}", status.what))),
+            status,
+        });
     lookups.collect()
 }
 
@@ -272,7 +292,10 @@ async fn read_limits(store: &dyn Store, wanted: &[Wanted], retry: Retry) -> Stat
         .map(|wanted| retry.send(store, move || store.read_limit(wanted)));
     let reads = futures::future::join_all(reads).await;
 
-    let errors = reads.iter().map(|it| it.as_ref().err().cloned()).collect();
+    let errors = reads
+        .iter()
+        .map(|read| read.as_ref().err().cloned())
+        .collect();
     let unread = |wanted| (LimitStatus::of(wanted), NameStatus::default());
     let (mut statuses, names): (Vec<LimitStatus>, _) = reads
         .into_iter()
@@ -280,11 +303,11 @@ async fn read_limits(store: &dyn Store, wanted: &[Wanted], retry: Retry) -> Stat
         .map(|(read, wanted)| read.unwrap_or_else(|_| unread(wanted)))
         .unzip();
 
-    let found = statuses
+    let lookups = statuses
         .iter_mut()
-        .filter_map(|status| status.found.as_mut());
-    let lookups = found.flat_map(|found| found.holders.iter_mut().take(HOLDERS_LISTED_MAX));
-    let lookups = lookups.map(|held_by| load_description(store, held_by, retry));
+        .filter_map(|status| status.found.as_mut())
+        .flat_map(|found| found.holders.iter_mut().take(HOLDERS_LISTED_MAX))
+        .map(|held_by| load_description(store, held_by, retry));
     let hold_ends = futures::future::join_all(lookups).await;
 
     State {
@@ -331,16 +354,18 @@ fn detail(
     }
 
     let paused = |index| names.get(index).and_then(NameStatus::paused);
-    let parts = statuses.iter().enumerate();
-    let parts = parts.filter_map(|(index, limit)| match reported {
-        None if may_be_pending_worker(limit) => {
-            Some(format!("{} has not been created yet", limit.what))
-        }
-        _ => status(limit, paused(index)),
-    });
+    let parts = statuses
+        .iter()
+        .enumerate()
+        .filter_map(|(index, limit)| match reported {
+            None if may_be_pending_worker(limit) => {
+                Some(format!("{} has not been created yet", limit.what))
+            }
+            _ => status(limit, paused(index)),
+        });
     let mut parts: Vec<String> = parts.collect();
 
-    let has_paused_names = names.iter().any(|it| it.paused().is_some());
+    let has_paused_names = names.iter().any(|names| names.paused().is_some());
     if is_controller_absent(waited, statuses, has_paused_names) {
         parts.push(NO_CONTROLLER.to_owned());
     }
@@ -361,31 +386,40 @@ fn is_controller_absent(
     has_paused_names: bool,
 ) -> bool {
     let mut found = statuses.iter().filter_map(|status| status.found.as_ref());
-    let uncounted = found.clone().any(|it| it.waiting == 0);
-    let is_free =
-        |it: &Found| it.held == 0 && it.coming_back == 0 && it.waiting == 0 && it.idle.is_empty();
+    let uncounted = found.clone().any(|limit| limit.waiting == 0);
+    let is_free = |limit: &Found| {
+        limit.held == 0 && limit.coming_back == 0 && limit.waiting == 0 && limit.idle.is_empty()
+    };
     let free =
         !statuses.is_empty() && found.clone().count() == statuses.len() && found.all(is_free);
 
-    waited >= COUNTED_WITHIN && uncounted || waited >= GRANTED_WITHIN && free && !has_paused_names
+    (waited >= COUNTED_WITHIN && uncounted)
+        || (waited >= GRANTED_WITHIN && free && !has_paused_names)
 }
 
 /// Returns whether the statuses alone explain the reason that the controller reported.
 fn explains(statuses: &[LimitStatus], reason: Reason) -> bool {
     let stops = |status: &LimitStatus| {
-        status.missing || status.found.as_ref().is_some_and(|it| !it.idle.is_empty())
+        status.missing
+            || status
+                .found
+                .as_ref()
+                .is_some_and(|found| !found.idle.is_empty())
     };
     let is_full = |status: &LimitStatus| {
-        let used = |it: &Found| it.held.saturating_add(it.coming_back);
-        let found = status.found.as_ref();
-        found.is_some_and(|it| it.slots.map_or(it.held > 0, |slots| used(it) >= slots))
+        let used = |found: &Found| found.held.saturating_add(found.coming_back);
+        status.found.as_ref().is_some_and(|found| {
+            found
+                .slots
+                .map_or(found.held > 0, |slots| used(found) >= slots)
+        })
     };
     let is_read = |status: &LimitStatus| status.missing || status.found.is_some();
     let for_capacity = reason.is_capacity() || reason == Reason::SlotTimeout;
 
     statuses.iter().all(is_read)
         && (reason == Reason::LimitNotFound || !statuses.iter().any(may_be_pending_worker))
-        && (statuses.iter().any(stops) || for_capacity && statuses.iter().any(is_full))
+        && (statuses.iter().any(stops) || (for_capacity && statuses.iter().any(is_full)))
 }
 
 /// Returns whether a missing limit has the key of a worker. Only the controller knows why it has not
@@ -433,8 +467,12 @@ fn holders(found: &Found) -> String {
         return String::new();
     }
 
-    let named = found.holders.iter().take(HOLDERS_LISTED_MAX);
-    let named: Vec<String> = named.map(ToString::to_string).collect();
+    let named: Vec<String> = found
+        .holders
+        .iter()
+        .take(HOLDERS_LISTED_MAX)
+        .map(ToString::to_string)
+        .collect();
     let by = if found.coming_back > 0 {
         ", held by"
     } else {

@@ -333,17 +333,21 @@ pub trait Store: Debug + Send + Sync + 'static {
     /// Like [`Store::limit_statuses`], but also returns the state of each limit's slot names if the
     /// store knows it.
     async fn limit_statuses_with_names(&self, wanted: &[Wanted]) -> Vec<(LimitStatus, NameStatus)> {
-        let statuses = self.limit_statuses(wanted).await.into_iter();
-        statuses.map(|it| (it, NameStatus::default())).collect()
+        self.limit_statuses(wanted)
+            .await
+            .into_iter()
+            .map(|status| (status, NameStatus::default()))
+            .collect()
     }
 
     /// Like [`Store::limit_statuses_with_names`] for one limit or lock, but returns the error
     /// of a failed read.
     async fn read_limit(&self, wanted: &Wanted) -> Result<(LimitStatus, NameStatus), StoreError> {
-        let mut statuses = self
+        Ok(self
             .limit_statuses_with_names(std::slice::from_ref(wanted))
-            .await;
-        Ok(statuses.pop().unwrap_or_default())
+            .await
+            .pop()
+            .unwrap_or_default())
     }
 
     /// Returns the poll interval for a lock that a caller is waiting for.

@@ -47,14 +47,16 @@ impl NameStatus {
 
 fn list_paused(spec: &LimitSpec) -> Option<String> {
     let mut paused = spec.paused_names();
-    let listed = paused.by_ref().take(PAUSED_NAMES_LISTED_MAX);
-    let listed = listed.map(|(name, reason)| {
-        if reason.is_empty() {
-            name.to_string()
-        } else {
-            format!("{name} ({})", quoted(reason))
-        }
-    });
+    let listed = paused
+        .by_ref()
+        .take(PAUSED_NAMES_LISTED_MAX)
+        .map(|(name, reason)| {
+            if reason.is_empty() {
+                name.to_string()
+            } else {
+                format!("{name} ({})", quoted(reason))
+            }
+        });
 
     let listed = listed.reduce(|all, next| all + ", " + &next)?;
     Some(match paused.count() {

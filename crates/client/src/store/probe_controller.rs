@@ -51,15 +51,17 @@ impl ControllerProbe {
             },
         };
 
-        self.uid = claim.as_ref().map(|it| it.uid.clone());
-        Ok(claim.is_some_and(|it| it.status.phase != ClaimPhase::Pending))
+        self.uid = claim.as_ref().map(|claim| claim.uid.clone());
+        Ok(claim.is_some_and(|claim| claim.status.phase != ClaimPhase::Pending))
     }
 
     /// Deletes the claim. Returns the minimum delay before a retry, if the failure is temporary.
     pub(crate) async fn delete(&self, store: &dyn Store) -> Option<Duration> {
         let uid = self.uid.as_ref()?;
-        let deleted = with_timeout(store.request_timeout(), store.delete(&self.name(), uid)).await;
-        deleted.err()?.retry_after()
+        with_timeout(store.request_timeout(), store.delete(&self.name(), uid))
+            .await
+            .err()?
+            .retry_after()
     }
 
     fn new_claim(&self, user: String) -> NewClaim {

@@ -88,6 +88,8 @@ async fn wait_for_decision(
 }
 
 async fn read(store: &dyn Store, name: &str, retry: Retry) -> Result<ClaimVersion, StoreError> {
-    let claim = retry.send(store, || store.get(name)).await?;
-    claim.ok_or_else(|| StoreError::Unknown(format!("claim {name} was deleted")))
+    retry
+        .send(store, || store.get(name))
+        .await?
+        .ok_or_else(|| StoreError::Unknown(format!("claim {name} was deleted")))
 }

@@ -70,7 +70,9 @@ impl Retry {
 
     /// Returns the policy for a caller with this much of its timeout left.
     pub fn within(timeout: Option<Duration>) -> Self {
-        timeout.map_or(Self::DEFAULT, |it| Self::for_all_of(it.min(RETRY_WINDOW)))
+        timeout.map_or(Self::DEFAULT, |timeout| {
+            Self::for_all_of(timeout.min(RETRY_WINDOW))
+        })
     }
 
     /// Like [`Retry::within`], for a wait that must outlast an outage.
@@ -140,8 +142,9 @@ pub(crate) async fn with_timeout<T>(
     timeout: Duration,
     request: impl Future<Output = Result<T, StoreError>>,
 ) -> Result<T, StoreError> {
-    let response = tokio::time::timeout(timeout, request).await;
-    response.unwrap_or_else(|_| Err(StoreError::Unknown(format!("timed out after {timeout:?}"))))
+    tokio::time::timeout(timeout, request)
+        .await
+        .unwrap_or_else(|_| Err(StoreError::Unknown(format!("timed out after {timeout:?}"))))
 }
 
 #[cfg(test)]

@@ -40,8 +40,13 @@ struct Target<'a> {
 
 impl<'a> Target<'a> {
     fn of(path: &'a str) -> Self {
-        let path = path.split('?').next().unwrap_or_default();
-        let segments: Vec<&str> = path.split('/').skip(1).collect();
+        let segments: Vec<&str> = path
+            .split('?')
+            .next()
+            .unwrap_or_default()
+            .split('/')
+            .skip(1)
+            .collect();
         let (group, version, rest) = match segments.as_slice() {
             ["api", version, rest @ ..] => ("", *version, rest),
             ["apis", group, version, rest @ ..] => (*group, *version, rest),
@@ -105,14 +110,21 @@ pub(super) fn named_object(status: &Status) -> Option<&str> {
 async fn is_served(client: &Client, target: &Target<'_>) -> Option<bool> {
     let group_version = format!("{}/{}", target.group, target.version);
     if let Some(list) = discover(client, &format!("/apis/{group_version}")).await {
-        let resources = list["resources"].as_array()?;
-        return Some(resources.iter().any(|it| it["name"] == target.plural));
+        return Some(
+            list["resources"]
+                .as_array()?
+                .iter()
+                .any(|resource| resource["name"] == target.plural),
+        );
     }
 
     let list = discover(client, "/apis").await?;
-    let groups = list["groups"].as_array()?.iter();
-    let mut versions = groups.filter_map(|it| it["versions"].as_array()).flatten();
-    if versions.any(|it| it["groupVersion"] == group_version) {
+    let mut versions = list["groups"]
+        .as_array()?
+        .iter()
+        .filter_map(|group| group["versions"].as_array())
+        .flatten();
+    if versions.any(|version| version["groupVersion"] == group_version) {
         return None;
     }
     Some(false)
@@ -148,8 +160,9 @@ fn restate(error: kube::Error, path: &str, evidence: Option<Evidence>) -> kube::
     let unserved = |message: &str| {
         let mut details = empty_details();
         details.name = format!("{}.{}", target.plural, target.group);
-        let status = Status::failure(message, reason::NOT_FOUND);
-        status.with_code(404).with_details(details)
+        Status::failure(message, reason::NOT_FOUND)
+            .with_code(404)
+            .with_details(details)
     };
 
     let status = match (evidence, target.crd()) {

@@ -93,8 +93,11 @@ pub(crate) struct AuthClient {
 
 /// Recognises a list by its page size or selector.
 fn read_verb(uri: &http::Uri) -> Verb {
-    let parameters = uri.query().unwrap_or_default().split('&');
-    let mut names = parameters.filter_map(|it| it.split('=').next());
+    let mut names = uri
+        .query()
+        .unwrap_or_default()
+        .split('&')
+        .filter_map(|parameter| parameter.split('=').next());
     let is_watch = names.clone().any(|name| name == "watch");
     if !is_watch && names.any(|name| matches!(name, "limit" | "labelSelector" | "fieldSelector")) {
         return Verb::List;
@@ -110,7 +113,7 @@ impl AuthClient {
         credentials: Credentials,
         response_timeout: Option<Duration>,
     ) -> kube::Result<Arc<Self>> {
-        let material = credentials.last().map(|it| it.material.clone());
+        let material = credentials.last().map(|cached| cached.material.clone());
         let tls = Tls::new(&config)?;
         let connector: Connector = Box::new(move |config, certificate| {
             connect(config, &tls.with_certificate(certificate)?)
@@ -186,15 +189,17 @@ impl AuthClient {
         mut request: Request<Body>,
     ) -> Result<HttpResponse, BoxError> {
         if let Some(authorization) = &cached.material.authorization {
-            let headers = request.headers_mut();
-            headers.insert(AUTHORIZATION, authorization.clone());
+            request
+                .headers_mut()
+                .insert(AUTHORIZATION, authorization.clone());
         }
 
-        let sent = self.send_hedged(&cached.material, request);
-        let sent = sent.map_err(|source| {
-            let server = self.config.cluster_url.clone();
-            BoxError::from(ConnectionFailed { server, source })
-        });
+        let sent = self
+            .send_hedged(&cached.material, request)
+            .map_err(|source| {
+                let server = self.config.cluster_url.clone();
+                BoxError::from(ConnectionFailed { server, source })
+            });
 
         let Some(within) = self.response_timeout else {
             return sent.await;
@@ -215,7 +220,7 @@ impl AuthClient {
     ) -> Result<HttpResponse, BoxError> {
         let mut pool = &self.pool;
         let mut query = request.uri().query().unwrap_or_default().split('&');
-        if query.any(|it| it == "watch=true") {
+        if query.any(|parameter| parameter == "watch=true") {
             pool = &self.watch_pool;
             request
                 .headers_mut()
@@ -265,7 +270,10 @@ impl AuthClient {
         pending.since = None;
 
         // A new connection may reach a healthy server. A 500 is usually a webhook's, on any server.
-        if response.as_ref().is_ok_and(|it| it.status().as_u16() > 500) {
+        if response
+            .as_ref()
+            .is_ok_and(|response| response.status().as_u16() > 500)
+        {
             locked(pool).take_if(|(_, current)| Arc::ptr_eq(current, pooled));
         }
         response
@@ -304,7 +312,10 @@ struct Pending<'a> {
 
 impl Drop for Pending<'_> {
     fn drop(&mut self) {
-        if self.since.is_some_and(|it| it.elapsed() >= STALE_AFTER) {
+        if self
+            .since
+            .is_some_and(|since| since.elapsed() >= STALE_AFTER)
+        {
             locked(self.pool).take_if(|(_, pool)| Arc::ptr_eq(pool, self.connections));
         }
     }

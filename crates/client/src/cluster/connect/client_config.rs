@@ -25,8 +25,10 @@ const PLUGIN_VERSIONS: [&str; 2] = [
 
 /// Validates a cluster and a user, and builds their configuration.
 pub(super) fn configuration(cluster: &Cluster, user: AuthInfo) -> Result<Config, String> {
-    let server = cluster.server.as_deref();
-    let server = server.ok_or("the cluster has no server")?;
+    let server = cluster
+        .server
+        .as_deref()
+        .ok_or("the cluster has no server")?;
     // Like kubectl, default to http if the address has no scheme.
     let url = if server.contains("://") {
         server.to_owned()
@@ -105,8 +107,12 @@ fn authority(cluster: &Cluster) -> Result<Option<Vec<Vec<u8>>>, String> {
         return Err("the certificate authority contains no certificate in PEM format".to_owned());
     }
 
-    let plain = certificates.into_iter().map(|it| it.to_vec());
-    Ok(Some(plain.collect()))
+    Ok(Some(
+        certificates
+            .into_iter()
+            .map(|certificate| certificate.to_vec())
+            .collect(),
+    ))
 }
 
 /// Parses the URL of a proxy. An error names its `source` instead of the URL, which can contain a password.
@@ -139,7 +145,7 @@ fn proxy_of_environment(
 
     let host = server.host().unwrap_or_default();
     let address = host.trim_matches(['[', ']']).parse::<IpAddr>();
-    let is_local = host == "localhost" || address.is_ok_and(|it| it.is_loopback());
+    let is_local = host == "localhost" || address.is_ok_and(|address| address.is_loopback());
     if is_local {
         return Ok(None);
     }
@@ -149,13 +155,13 @@ fn proxy_of_environment(
 
     let no_proxy = lookup("NO_PROXY").unwrap_or_default();
     // The matcher applies `*` to host names only; Go applies it to IP addresses too.
-    if no_proxy.split(',').any(|it| it.trim() == "*") {
+    if no_proxy.split(',').any(|entry| entry.trim() == "*") {
         return Ok(None);
     }
 
     let no_proxy = no_proxy
         .split(',')
-        .filter_map(|it| no_proxy_entry(it.trim(), server));
+        .filter_map(|entry| no_proxy_entry(entry.trim(), server));
     let no_proxy = no_proxy.collect::<Vec<_>>().join(",");
     let rules = Matcher::builder().all(proxy.as_str()).no(no_proxy);
     if rules.build_lossy().intercept(server).is_none() {

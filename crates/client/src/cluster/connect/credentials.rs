@@ -182,7 +182,11 @@ impl Credentials {
     pub(crate) fn due_in(&self) -> Option<Duration> {
         let due = self.last()?.refresh_at?;
         let left = Duration::try_from(due.duration_since(self.now())).unwrap_or_default();
-        let failed_ago = self.state().failed.as_ref().map(|it| it.at.elapsed());
+        let failed_ago = self
+            .state()
+            .failed
+            .as_ref()
+            .map(|failure| failure.at.elapsed());
         Some(left.max(RETRY_INTERVAL.saturating_sub(failed_ago.unwrap_or(RETRY_INTERVAL))))
     }
 
@@ -191,7 +195,9 @@ impl Credentials {
         let Source::Plugin(plugin) = &self.source else {
             return None;
         };
-        let is_pending = self.valid().is_none_or(|it| it.is_rejected.load(Relaxed));
+        let is_pending = self
+            .valid()
+            .is_none_or(|cached| cached.is_rejected.load(Relaxed));
         is_pending.then(|| plugin.command())
     }
 
@@ -339,7 +345,10 @@ impl Credentials {
                     output.client_key_data,
                 )?;
                 // An expiry in the past indicates clock skew, so only the server can reject them.
-                if let Some(until) = output.expiration_timestamp.filter(|it| it.0 > self.now()) {
+                if let Some(until) = output
+                    .expiration_timestamp
+                    .filter(|until| until.0 > self.now())
+                {
                     let lifetime = until.0.duration_since(self.now()).unsigned_abs();
                     next.refresh_at = until.0.checked_sub(REFRESH_LEAD_MAX.min(lifetime / 3)).ok();
                     next.expires_at = Some(until.0);
@@ -351,14 +360,22 @@ impl Credentials {
 
     /// Notifies the listeners while the previous credentials still work, then replaces those.
     async fn store(&self, mut next: CachedCredentials) -> Arc<CachedCredentials> {
-        let was_rejected = self.last().is_some_and(|it| it.is_rejected.load(Relaxed));
+        let was_rejected = self
+            .last()
+            .is_some_and(|cached| cached.is_rejected.load(Relaxed));
         next.replaced_at = was_rejected.then(Instant::now);
         let next = Arc::new(next);
 
-        if let Some(before) = self.last().filter(|it| !was_rejected && !it.is_same(&next)) {
+        if let Some(before) = self
+            .last()
+            .filter(|before| !was_rejected && !before.is_same(&next))
+        {
             let listeners = self.state().listeners.clone();
             let alive = listeners.iter().filter_map(Weak::upgrade);
-            join_all(alive.map(|it| it.renewed(Arc::clone(&before), Arc::clone(&next)))).await;
+            join_all(
+                alive.map(|listener| listener.renewed(Arc::clone(&before), Arc::clone(&next))),
+            )
+            .await;
         }
 
         let mut state = self.state();

@@ -183,7 +183,10 @@ impl Kubeconfig {
             resolve(folder, &mut user.token_file);
             // A command without a `/` is resolved through PATH.
             if let Some(exec) = &mut user.exec
-                && exec.command.as_ref().is_some_and(|it| it.contains('/'))
+                && exec
+                    .command
+                    .as_ref()
+                    .is_some_and(|command| command.contains('/'))
             {
                 resolve(folder, &mut exec.command);
             }
@@ -283,8 +286,8 @@ fn entries<T: DeserializeOwned>(
             Some(_) => return Err(format!("{field} {name} must be a map")),
         };
 
-        let parsed = serde_json::from_value(Value::Object(normalize(field, value)));
-        let parsed = parsed.map_err(|error| format!("{field} {name}: {error}"))?;
+        let parsed = serde_json::from_value(Value::Object(normalize(field, value)))
+            .map_err(|error| format!("{field} {name}: {error}"))?;
         if found.insert(name.to_owned(), parsed).is_some() {
             return Err(format!("{list} has two entries named {name}"));
         }
@@ -300,7 +303,7 @@ fn normalize(field: &str, mut entry: Map<String, Value>) -> Map<String, Value> {
     let is_empty = |value: &Value| value.is_null() || value.as_str().is_some_and(str::is_empty);
     for (_, value) in entry.iter_mut().filter(|(name, _)| name.ends_with("-data")) {
         if let Value::String(encoded) = value {
-            encoded.retain(|it| !matches!(it, '\n' | '\r'));
+            encoded.retain(|character| !matches!(character, '\n' | '\r'));
         }
     }
 

@@ -177,13 +177,12 @@ pub(crate) async fn wait_for_credentials(
         result
     }
     .remote_handle();
-    let mut runtime = tokio::runtime::Builder::new_current_thread();
-    let runtime = runtime
+    let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
         .map_err(ConnectError::NoThread)?;
-    let thread = std::thread::Builder::new().name("sluice-login".to_owned());
-    thread
+    std::thread::Builder::new()
+        .name("sluice-login".to_owned())
         .spawn(move || runtime.block_on(login))
         .map_err(ConnectError::NoThread)?;
 

@@ -25,7 +25,9 @@ pub(super) fn wrap(client: Client) -> Client {
 
 async fn send(client: Client, request: Request<Body>) -> kube::Result<Response<Body>> {
     let uri = request.uri();
-    let is_watch = uri.query().is_some_and(|it| it.contains("watch=true"));
+    let is_watch = uri
+        .query()
+        .is_some_and(|query| query.contains("watch=true"));
     let expects_object = uri.path().starts_with("/api") && !is_watch;
 
     let response = client.send(request).await?;
@@ -36,21 +38,22 @@ async fn send(client: Client, request: Request<Body>) -> kube::Result<Response<B
     let (parts, body) = response.into_parts();
     let body = body.collect_bytes().await?;
     let document = serde_json::from_slice::<Value>(&body);
-    if document.is_ok_and(|it| it["kind"].is_string()) {
+    if document.is_ok_and(|document| document["kind"].is_string()) {
         return Ok(Response::from_parts(parts, body.into()));
     }
 
     let message = "the response is not a Kubernetes object; check that you are logged in to the \
                    proxy in front of the API server";
-    let status = Status::failure(message, "").with_code(502);
-    Err(kube::Error::Api(status.boxed()))
+    Err(kube::Error::Api(
+        Status::failure(message, "").with_code(502).boxed(),
+    ))
 }
 
 fn is_small_json(response: &Response<Body>) -> bool {
     let header = |name| response.headers().get(name)?.to_str().ok();
-    let length = header(CONTENT_LENGTH).and_then(|it| it.parse::<usize>().ok());
-    header(CONTENT_TYPE).is_some_and(|it| it.starts_with(JSON))
-        && length.is_some_and(|it| it <= CHECKED_BYTES_MAX)
+    let length = header(CONTENT_LENGTH).and_then(|length| length.parse::<usize>().ok());
+    header(CONTENT_TYPE).is_some_and(|content_type| content_type.starts_with(JSON))
+        && length.is_some_and(|length| length <= CHECKED_BYTES_MAX)
 }
 
 #[cfg(test)]

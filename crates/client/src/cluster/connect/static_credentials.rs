@@ -160,8 +160,8 @@ fn bearer(token: &str) -> Result<HeaderValue, StaticCredentialsError> {
 }
 
 fn secret(text: &str, what: &'static str) -> Result<HeaderValue, StaticCredentialsError> {
-    let value = HeaderValue::try_from(text);
-    let mut value = value.map_err(|_| StaticCredentialsError::InvalidHeader(what))?;
+    let mut value =
+        HeaderValue::try_from(text).map_err(|_| StaticCredentialsError::InvalidHeader(what))?;
     value.set_sensitive(true);
     Ok(value)
 }

@@ -52,8 +52,7 @@ impl Tls {
             .tls_server_name
             .clone()
             .map(ServerName::try_from)
-            .transpose();
-        let server_name = server_name
+            .transpose()
             .map_err(|error| kube::Error::RustlsTls(RustlsTlsError::InvalidServerName(error)))?;
         Ok(Self {
             config,
@@ -69,8 +68,8 @@ impl Tls {
                 &decode(certificate)?,
                 &decode(key)?,
                 tls.config.crypto_provider(),
-            );
-            let key = key.map_err(kube::Error::RustlsTls)?;
+            )
+            .map_err(kube::Error::RustlsTls)?;
             tls.config.client_auth_cert_resolver = Arc::new(SingleCertAndKey::from(key));
             // Some servers forget the certificate in a resumed session. A token is sent with every request.
             tls.config.resumption = Resumption::disabled();

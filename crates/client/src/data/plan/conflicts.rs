@@ -9,14 +9,17 @@ impl Plan {
     /// Returns whether `other` must wait while this request is held: for a lock, or for the refill
     /// of this allotment.
     pub(crate) fn excludes(&self, other: &Self) -> bool {
-        let conflicts = |own: &ClaimLock| {
-            let mut locks = other.spec.locks.iter();
-            locks.any(|it| it.lock == own.lock && it.mode.max(own.mode) == LockMode::Exclusive)
-        };
+        let conflicts =
+            |own: &ClaimLock| {
+                other.spec.locks.iter().any(|lock| {
+                    lock.lock == own.lock && lock.mode.max(own.mode) == LockMode::Exclusive
+                })
+            };
         let serves = |own: &ClaimSlots| other.slots_of(own).is_some();
         let serves_takes = self.is_allotment() && other.is_take();
 
-        self.spec.locks.iter().any(conflicts) || serves_takes && self.spec.slots.iter().any(serves)
+        self.spec.locks.iter().any(conflicts)
+            || (serves_takes && self.spec.slots.iter().any(serves))
     }
 
     /// Returns whether `other` is blocked whenever this request is.
@@ -27,12 +30,16 @@ impl Plan {
         }
 
         let has_lock = |own: &ClaimLock| {
-            let mut locks = other.spec.locks.iter();
-            locks.any(|it| it.lock == own.lock && it.mode >= own.mode)
+            other
+                .spec
+                .locks
+                .iter()
+                .any(|lock| lock.lock == own.lock && lock.mode >= own.mode)
         };
         let has_slots = |own: &ClaimSlots| {
-            let slots = other.slots_of(own);
-            slots.is_some_and(|slots| slots >= own.slots || self.is_allotment())
+            other
+                .slots_of(own)
+                .is_some_and(|slots| slots >= own.slots || self.is_allotment())
         };
 
         self.spec.locks.iter().all(has_lock) && self.spec.slots.iter().all(has_slots)
@@ -49,9 +56,15 @@ impl Plan {
 
     /// Returns the slots that this request needs of the limit in `entry`.
     fn slots_of(&self, entry: &ClaimSlots) -> Option<i32> {
-        let mut own = self.spec.slots.iter();
-        let found = own.find(|it| it.limit == entry.limit && it.worker == entry.worker)?;
-        Some(found.slots)
+        Some(
+            self.spec
+                .slots
+                .iter()
+                .find(|candidate| {
+                    candidate.limit == entry.limit && candidate.worker == entry.worker
+                })?
+                .slots,
+        )
     }
 }
 

@@ -60,13 +60,19 @@ impl EmbeddedServer {
             }
             Effect::WriteChild(write) => self.write_child(*write),
             Effect::ReadLimit(limit) => {
-                let found = self.limits.get(&limit).cloned();
-                let found = found.map_or(Found::Absent, |it| Found::Present(Box::new(it)));
+                let found = self
+                    .limits
+                    .get(&limit)
+                    .cloned()
+                    .map_or(Found::Absent, |object| Found::Present(Box::new(object)));
                 Command::LimitRead { limit, found }
             }
             Effect::ReadRequest { uid, .. } => {
-                let found = self.claims.get(&uid).map(|stored| stored.view.clone());
-                let found = found.map_or(Found::Absent, |it| Found::Present(Box::new(it)));
+                let found = self
+                    .claims
+                    .get(&uid)
+                    .map(|stored| stored.view.clone())
+                    .map_or(Found::Absent, |view| Found::Present(Box::new(view)));
                 Command::RequestRead { uid, found }
             }
             Effect::ListRequests { ticket } => {

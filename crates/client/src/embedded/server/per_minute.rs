@@ -187,8 +187,11 @@ impl EmbeddedServer {
         });
         let rates: Vec<_> = rates.collect();
 
-        let wait = rates.iter().map(|(.., wait)| *wait).max();
-        let wait = wait.unwrap_or(Span(0));
+        let wait = rates
+            .iter()
+            .map(|(.., wait)| *wait)
+            .max()
+            .unwrap_or(Span(0));
 
         for (limit, take, rate, _) in rates {
             let taken = Units::from(take.slots).min(rate.slots);

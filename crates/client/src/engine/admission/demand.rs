@@ -33,10 +33,17 @@ impl Demand {
         let tries_once = !plan.may_wait();
 
         // On a rate limit, a small take never overtakes a large one that is waiting, so the size makes no difference.
-        let slots = spec.slots.iter();
-        let slots = slots.map(|it| if is_take && !tries_once { 1 } else { it.slots });
-        let locks = spec.locks.iter();
-        let locks = locks.map(|it| i32::from(it.mode == LockMode::Exclusive));
+        let slots = spec.slots.iter().map(|entry| {
+            if is_take && !tries_once {
+                1
+            } else {
+                entry.slots
+            }
+        });
+        let locks = spec
+            .locks
+            .iter()
+            .map(|entry| i32::from(entry.mode == LockMode::Exclusive));
 
         // Try-once claims have separate windows, so that they never wait behind claims that may be pending for hours.
         let window = if tries_once { "try " } else { "" };
@@ -64,7 +71,7 @@ impl Demand {
     /// A try-once claim needs its own response from the controller, so no other claim can
     /// substitute for it.
     pub(super) fn is_within(&self, other: &Self) -> bool {
-        let fits = |(key, amount)| other.amounts.get(key).is_some_and(|it| it >= amount);
+        let fits = |(key, amount)| other.amounts.get(key).is_some_and(|limit| limit >= amount);
         self.terms == other.terms && !self.terms.tries_once && self.amounts.iter().all(fits)
     }
 }

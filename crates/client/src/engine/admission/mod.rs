@@ -108,8 +108,10 @@ impl Permit {
     /// Waits until the request has to withdraw its pending claim in favour of another request.
     pub(crate) async fn preempted(&self) {
         while self.status() != Some(Status::Preempted) {
-            let changed = tokio::time::timeout(ROTATE_AFTER / 4, self.changed.notified());
-            if changed.await.is_err() {
+            if tokio::time::timeout(ROTATE_AFTER / 4, self.changed.notified())
+                .await
+                .is_err()
+            {
                 self.update(AdmissionQueue::reconsider);
             }
         }

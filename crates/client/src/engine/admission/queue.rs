@@ -103,7 +103,7 @@ impl AdmissionQueue {
         };
 
         let shared = self.queued.get_key_value(&demand);
-        let demand = shared.map_or_else(|| Arc::new(demand), |(it, _)| Arc::clone(it));
+        let demand = shared.map_or_else(|| Arc::new(demand), |(existing, _)| Arc::clone(existing));
         let request = Request {
             demand: Arc::clone(&demand),
             status: Status::Queued,
@@ -115,7 +115,9 @@ impl AdmissionQueue {
         self.requests.insert(rank, request);
         self.set_queued(&demand, rank, true);
 
-        let is_head = self.windows_of(rank).all(|it| it.heads.contains(&rank));
+        let is_head = self
+            .windows_of(rank)
+            .all(|window| window.heads.contains(&rank));
         if is_head && self.is_eligible(rank) && self.has_positions(rank) {
             self.promote(rank, now);
         }
@@ -147,20 +149,31 @@ impl AdmissionQueue {
 
     /// Applies rule 5 after the controller timed out the claim of this request.
     pub(super) fn report_full(&mut self, rank: Rank) {
-        let request = self.requests.get(&rank);
-        let Some(request) = request.filter(|it| it.demand.terms.tries_once) else {
+        let Some(request) = self
+            .requests
+            .get(&rank)
+            .filter(|request| request.demand.terms.tries_once)
+        else {
             return;
         };
 
         let was_waiting = |other: &Rank| {
-            let since = self.requests.get(other).map(|it| it.waiting_since);
+            let since = self
+                .requests
+                .get(other)
+                .map(|earlier| earlier.waiting_since);
             other.ticket <= request.admitted_after
-                || since.is_some_and(|it| it < request.admitted_at.monotonic)
+                || since.is_some_and(|since| since < request.admitted_at.monotonic)
         };
 
         let demand = Arc::clone(&request.demand);
-        let queued = self.queued.get(&demand).into_iter().flatten().copied();
-        let failed = queued.filter(|it| it.priority >= rank.priority && was_waiting(it));
+        let failed = self
+            .queued
+            .get(&demand)
+            .into_iter()
+            .flatten()
+            .copied()
+            .filter(|other| other.priority >= rank.priority && was_waiting(other));
         for rank in failed.collect::<Vec<_>>() {
             self.set_queued(&demand, rank, false);
             self.set_status(rank, Status::Full);
@@ -182,7 +195,11 @@ impl AdmissionQueue {
 
     /// Applies the preemption rule to the limits of this request. Call it periodically for pending claims.
     pub(super) fn reconsider(&mut self, rank: Rank, now: Stamp) {
-        let Some(demand) = self.requests.get(&rank).map(|it| Arc::clone(&it.demand)) else {
+        let Some(demand) = self
+            .requests
+            .get(&rank)
+            .map(|request| Arc::clone(&request.demand))
+        else {
             return;
         };
         for key in demand.amounts.keys() {
@@ -212,12 +229,12 @@ impl AdmissionQueue {
 
     fn vacate(&mut self, demand: &Demand, rank: Rank, now: Stamp) {
         self.update_windows(demand, |window| {
-            window.promoted.retain(|it| *it != rank);
+            window.promoted.retain(|promoted| *promoted != rank);
             window.pending.remove(&rank)
         });
 
         for key in demand.amounts.keys() {
-            let promoted = self.windows.get(key).map(|it| it.promoted.clone());
+            let promoted = self.windows.get(key).map(|window| window.promoted.clone());
             for rank in promoted.unwrap_or_default() {
                 self.admit_if_due(rank, now);
             }
@@ -234,13 +251,20 @@ impl AdmissionQueue {
         let window = self.windows.get(key)?;
         let free = PENDING_MAX
             .checked_sub(window.pending.len())
-            .filter(|it| *it > 0)?;
-        let mut heads = window.heads.iter().copied();
-        heads.find(|head| (free == 1 || self.has_positions(*head)) && self.is_eligible(*head))
+            .filter(|free| *free > 0)?;
+        window
+            .heads
+            .iter()
+            .copied()
+            .find(|head| (free == 1 || self.has_positions(*head)) && self.is_eligible(*head))
     }
 
     fn promote(&mut self, rank: Rank, now: Stamp) {
-        let Some(demand) = self.requests.get(&rank).map(|it| Arc::clone(&it.demand)) else {
+        let Some(demand) = self
+            .requests
+            .get(&rank)
+            .map(|request| Arc::clone(&request.demand))
+        else {
             return;
         };
 
@@ -257,7 +281,11 @@ impl AdmissionQueue {
     /// Admits a promoted request if it fits into each window after those that were promoted before it.
     fn admit_if_due(&mut self, rank: Rank, now: Stamp) {
         let fits = |window: &Window| {
-            let later = window.promoted.iter().rev().take_while(|it| **it != rank);
+            let later = window
+                .promoted
+                .iter()
+                .rev()
+                .take_while(|promoted| **promoted != rank);
             window.pending.len() - later.count() <= PENDING_MAX
         };
         if !self.windows_of(rank).all(fits) {
@@ -270,7 +298,9 @@ impl AdmissionQueue {
         request.admitted_at = now;
         request.admitted_after = self.tickets;
         let demand = Arc::clone(&request.demand);
-        self.update_windows(&demand, |window| window.promoted.retain(|it| *it != rank));
+        self.update_windows(&demand, |window| {
+            window.promoted.retain(|promoted| *promoted != rank)
+        });
         self.set_status(rank, Status::Admitted);
     }
 
@@ -290,15 +320,19 @@ impl AdmissionQueue {
     fn choose_preemption(&self, key: &str, now: Stamp) -> Option<(Rank, Option<Rank>)> {
         let window = self.windows.get(key)?;
         let leaves_soon = |rank| {
-            let request = self.requests.get(rank);
-            request.is_some_and(|it| it.status == Status::Preempted || it.demand.terms.tries_once)
+            self.requests.get(rank).is_some_and(|request| {
+                request.status == Status::Preempted || request.demand.terms.tries_once
+            })
         };
         if window.pending.len() < PENDING_MAX || window.pending.iter().any(leaves_soon) {
             return None;
         }
 
-        let mut pending = window.pending.iter().copied();
-        let victim = pending.rfind(|it| self.status(*it) == Some(Status::Admitted))?;
+        let victim = window
+            .pending
+            .iter()
+            .copied()
+            .rfind(|pending| self.status(*pending) == Some(Status::Admitted))?;
         let is_outranked_by = |other: &Rank| other.priority < victim.priority;
         let is_due = now.at_most_since(self.requests.get(&victim)?.admitted_at) >= ROTATE_AFTER;
 
@@ -316,13 +350,13 @@ impl AdmissionQueue {
         }
 
         let uncovered = heads.filter(|head| is_due && !self.is_covered(*head));
-        let turns = |head: &Rank| self.requests.get(head).map(|it| it.preemptions);
+        let turns = |head: &Rank| self.requests.get(head).map(|request| request.preemptions);
         Some((victim, Some(uncovered.min_by_key(turns)?)))
     }
 
     fn has_positions(&self, rank: Rank) -> bool {
         self.windows_of(rank)
-            .all(|it| it.pending.len() < PENDING_MAX)
+            .all(|window| window.pending.len() < PENDING_MAX)
     }
 
     /// Returns whether a queued request satisfies rule 2.
@@ -349,14 +383,17 @@ impl AdmissionQueue {
                 && requests.is_some_and(|(other, own)| other.demand.is_within(&own.demand))
         };
 
-        let mut pending = self.windows_of(rank).flat_map(|window| &window.pending);
-        pending.any(covers)
+        self.windows_of(rank)
+            .flat_map(|window| &window.pending)
+            .any(covers)
     }
 
     fn windows_of(&self, rank: Rank) -> impl Iterator<Item = &Window> {
-        let request = self.requests.get(&rank).into_iter();
-        let keys = request.flat_map(|it| it.demand.amounts.keys());
-        keys.filter_map(|key| self.windows.get(key))
+        self.requests
+            .get(&rank)
+            .into_iter()
+            .flat_map(|request| request.demand.amounts.keys())
+            .filter_map(|key| self.windows.get(key))
     }
 
     /// Adds a request to the queue of its demand or removes it, and updates the heads.

@@ -287,7 +287,10 @@ async fn run_probe(
 
     let (denial, retry_after) = match result {
         Err(StoreError::Forbidden(message)) => (Some(message), Duration::ZERO),
-        result => (None, result.err().map(|it| it.pause()).unwrap_or_default()),
+        result => (
+            None,
+            result.err().map(|error| error.pause()).unwrap_or_default(),
+        ),
     };
     engine.health.probes.send_modify(|probes| {
         probes.count += 1;

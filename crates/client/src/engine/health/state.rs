@@ -163,7 +163,7 @@ impl HealthState {
     /// Returns the end of a wait of this length during which the API server responded.
     pub(super) fn responsive_part(&self, waited: Duration, now: Duration) -> Duration {
         let since_failure = self.failed_at.map(|at| now.saturating_sub(at));
-        since_failure.map_or(waited, |it| it.min(waited))
+        since_failure.map_or(waited, |elapsed| elapsed.min(waited))
     }
 }
 

@@ -50,7 +50,9 @@ impl Waiters {
 
     /// Requests a probe, unless a later call succeeds first.
     pub(super) fn require_probe(&mut self, now: Duration) {
-        let first = self.unconfirmed.map_or(now, |it| it.first);
+        let first = self
+            .unconfirmed
+            .map_or(now, |unconfirmed| unconfirmed.first);
         self.unconfirmed = Some(Unconfirmed { first, last: now });
     }
 
