@@ -118,8 +118,9 @@ impl Request {
     /// the portal of `waiter`.
     pub fn acquire_with(self, waiter: Waiter) -> Result<Slots, AcquireError> {
         let acquired = waiter.wait(call(&io_thread(), self.0.acquire()));
-        let acquired = acquired.map_err(|error| AcquireError::Unavailable(error.to_string()))?;
-        acquired.map(Slots)
+        acquired
+            .map_err(|error| AcquireError::Unavailable(error.to_string()))?
+            .map(Slots)
     }
 
     /// Like [`client::Request::run`].

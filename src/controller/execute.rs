@@ -103,7 +103,12 @@ impl Executor {
         let mut scopes = Vec::new();
         if matches!(effect, Effect::ListRequests { .. }) {
             scopes.clone_from(&self.scopes);
-            scopes.retain(|scope| scope.namespace.iter().all(|it| ledger.can_list(it)));
+            scopes.retain(|scope| {
+                scope
+                    .namespace
+                    .iter()
+                    .all(|namespace| ledger.can_list(namespace))
+            });
         }
 
         let runner = self.runner.clone();
@@ -194,8 +199,10 @@ impl EffectRunner {
     async fn write_conditions(&self, conditions: LimitConditions) -> Command {
         let at = Address::of_limit(&conditions.limit);
         let operations = translate::words_patch(&conditions);
-        let result = self.transport.patch(&at, Subresource::Status, &operations);
-        let result = result.await;
+        let result = self
+            .transport
+            .patch(&at, Subresource::Status, &operations)
+            .await;
         self.metrics.record_write("conditions", &result);
         if let Err(failure) = result {
             debug!(limit = %conditions.limit, %failure, "failed to write limit conditions");
@@ -275,8 +282,12 @@ impl EffectRunner {
     }
 
     async fn diagnose_job(&self, job: Uid, namespace: &Name) -> Command {
-        let listed = self.transport.list_job_pods(namespace, &job).await;
-        let stall = listed.ok().and_then(|pods| Stall::of_pods(pods.iter()));
+        let stall = self
+            .transport
+            .list_job_pods(namespace, &job)
+            .await
+            .ok()
+            .and_then(|pods| Stall::of_pods(pods.iter()));
         Command::JobDiagnosed { job, stall }
     }
 
@@ -307,8 +318,10 @@ impl EffectRunner {
             }
         }
 
-        let lists = futures::stream::iter(lists).buffered(LISTS_IN_FLIGHT);
-        let listed: Result<(), Failure> = lists.try_collect().await;
+        let listed: Result<(), Failure> = futures::stream::iter(lists)
+            .buffered(LISTS_IN_FLIGHT)
+            .try_collect()
+            .await;
         if let Err(failure) = &listed {
             warn!(%failure, "failed to list pods, claims and Jobs");
         }

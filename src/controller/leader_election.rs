@@ -40,13 +40,17 @@ fn lease_failure(failure: Failure) -> LeaseFailure {
 #[async_trait]
 impl LeaseStore for TransportLeaseStore {
     async fn get(&self) -> Result<Option<LeaseObject>, LeaseFailure> {
-        let result = self.transport.get_lease(&self.at).await;
-        result.map_err(lease_failure)
+        self.transport
+            .get_lease(&self.at)
+            .await
+            .map_err(lease_failure)
     }
 
     async fn create(&self, record: &Record) -> Result<LeaseObject, LeaseFailure> {
-        let result = self.transport.create_lease(&self.at, record).await;
-        result.map_err(lease_failure)
+        self.transport
+            .create_lease(&self.at, record)
+            .await
+            .map_err(lease_failure)
     }
 
     async fn replace(
@@ -54,8 +58,10 @@ impl LeaseStore for TransportLeaseStore {
         base: &LeaseObject,
         record: &Record,
     ) -> Result<LeaseObject, LeaseFailure> {
-        let result = self.transport.replace_lease(&self.at, base, record).await;
-        result.map_err(lease_failure)
+        self.transport
+            .replace_lease(&self.at, base, record)
+            .await
+            .map_err(lease_failure)
     }
 
     fn watch(&self) -> BoxStream<'static, LeaseNews> {

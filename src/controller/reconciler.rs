@@ -151,8 +151,9 @@ impl Reconciler {
 
     /// Returns whether this controller is currently allowed to write.
     fn has_mandate(&self) -> bool {
-        let mandate = self.mandate.as_ref();
-        mandate.is_none_or(|mandate| mandate.left().is_some())
+        self.mandate
+            .as_ref()
+            .is_none_or(|mandate| mandate.left().is_some())
     }
 
     fn on_message(&mut self, now: Now, message: ReconcilerMessage) {

@@ -138,7 +138,9 @@ pub async fn run_with_history(
         metrics.clone(),
     ));
 
-    let mandate = candidacy.as_ref().map(|it| it.mandate.clone());
+    let mandate = candidacy
+        .as_ref()
+        .map(|candidacy| candidacy.mandate.clone());
     let pacing = watch_pacing::pace(Arc::clone(&transport), watches, mandate.clone());
     tasks.spawn(pacing);
     let (terms, terms_rx) = mpsc::channel(TERMS_MAX);
@@ -152,7 +154,11 @@ pub async fn run_with_history(
         ));
     }
 
-    let policies: Vec<Name> = config.guards.iter().map(|it| it.as_str().into()).collect();
+    let policies: Vec<Name> = config
+        .guards
+        .iter()
+        .map(|guard| guard.as_str().into())
+        .collect();
     start_sweeps(&mut tasks, context, &scopes, policies, ready.subscribe());
     tasks.spawn(crd_check::check_periodically(
         Arc::clone(&transport),
@@ -209,12 +215,13 @@ fn serve(
     let Some(address) = address else {
         return Ok(None);
     };
-    let server = http_server::serve(endpoint, address, endpoint_state.clone());
-    server.map(Some).map_err(|source| RunError::Address {
-        what: endpoint.name(),
-        address,
-        source,
-    })
+    http_server::serve(endpoint, address, endpoint_state.clone())
+        .map(Some)
+        .map_err(|source| RunError::Address {
+            what: endpoint.name(),
+            address,
+            source,
+        })
 }
 
 /// Runs the reconciler until `stop` is true, drains in-flight requests, and then leaves the election.

@@ -34,8 +34,11 @@ pub(super) fn all(namespaces: &[String]) -> Vec<Scope> {
     if namespaces.is_empty() {
         return vec![scope(None)];
     }
-    let names = namespaces.iter().map(|it| Some(it.as_str().into()));
-    names.map(scope).collect()
+    namespaces
+        .iter()
+        .map(|name| Some(name.as_str().into()))
+        .map(scope)
+        .collect()
 }
 
 /// Returns the kinds that are watched in a scope.
@@ -141,8 +144,7 @@ impl ListedNamespace {
     /// Returns `None` if the namespace could not be read.
     async fn exists(&self) -> Option<bool> {
         let at = Address::of_namespace(&self.name);
-        let found = self.context.transport.get(&at).await.ok()?;
-        Some(found.is_some())
+        Some(self.context.transport.get(&at).await.ok()?.is_some())
     }
 
     async fn report(&mut self, access: NamespaceAccess) {

@@ -301,8 +301,8 @@ pub trait Transport: Send + Sync + 'static {
     /// Like [`Self::list`], but yields each object as it arrives. The list is complete if the stream
     /// ends without an error. Objects of an earlier, interrupted attempt may precede it.
     fn stream_list<'a>(&'a self, kind: Kind, namespace: Option<&'a Name>) -> ObjectStream<'a> {
-        let list = futures::stream::once(self.list(kind, namespace));
-        let objects = list.map_ok(|objects| futures::stream::iter(objects.into_iter().map(Ok)));
+        let objects = futures::stream::once(self.list(kind, namespace))
+            .map_ok(|objects| futures::stream::iter(objects.into_iter().map(Ok)));
         Box::pin(objects.try_flatten())
     }
 

@@ -59,8 +59,9 @@ pub fn read(rest: Value) -> Result<LeaseObject, Unreadable> {
         u32::try_from(number.unwrap_or(0)).unwrap_or(u32::MAX)
     };
     let micros = |pointer: &str| {
-        let time = text(pointer).parse::<Timestamp>();
-        time.map_or(0, Timestamp::as_microsecond)
+        text(pointer)
+            .parse::<Timestamp>()
+            .map_or(0, Timestamp::as_microsecond)
     };
     let version = text("/metadata/resourceVersion");
     let version = version

@@ -42,7 +42,9 @@ pub(super) fn merge(bundle: &str, own: &BundleEntry, now: Timestamp) -> String {
 fn prune(entries: Vec<BundleEntry>, now: Timestamp) -> Vec<BundleEntry> {
     let mut retained: Vec<BundleEntry> = Vec::new();
     for entry in entries.into_iter().rev() {
-        let same_replica = retained.iter().filter(|it| it.replica == entry.replica);
+        let same_replica = retained
+            .iter()
+            .filter(|other| other.replica == entry.replica);
         let fits = retained.len() < ENTRIES_MAX && same_replica.count() < ENTRIES_PER_REPLICA_MAX;
         if fits && entry.until > now && !retained.contains(&entry) {
             retained.push(entry);

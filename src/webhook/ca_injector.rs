@@ -151,7 +151,7 @@ impl CaInjector {
                      until this succeeds");
                 // A failed check does not remove a published certificate, and is no reason to poll a failing server faster.
                 previous
-                    .filter(|it| *it == InjectionState::Published)
+                    .filter(|state| *state == InjectionState::Published)
                     .unwrap_or(InjectionState::Unpublished)
             }
         }
@@ -162,9 +162,16 @@ impl CaInjector {
         let Some(found) = self.configuration().await? else {
             return Ok(None);
         };
-        let webhooks = found.webhooks.iter().flatten();
-        let bundles: Vec<(&str, String)> = webhooks
-            .map(|it| (it.name.as_str(), text(&it.client_config.ca_bundle)))
+        let bundles: Vec<(&str, String)> = found
+            .webhooks
+            .iter()
+            .flatten()
+            .map(|webhook| {
+                (
+                    webhook.name.as_str(),
+                    text(&webhook.client_config.ca_bundle),
+                )
+            })
             .collect();
         // The chart installs an empty configuration together with the mutating policies.
         if bundles.is_empty() {
@@ -212,6 +219,6 @@ impl CaInjector {
 }
 
 fn text(bundle: &Option<k8s_openapi::ByteString>) -> String {
-    let bytes = bundle.as_ref().map_or(&[][..], |it| &it.0);
+    let bytes = bundle.as_ref().map_or(&[][..], |bundle| &bundle.0);
     String::from_utf8_lossy(bytes).into_owned()
 }

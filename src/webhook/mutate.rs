@@ -21,10 +21,14 @@ const ATTEMPT_DIGITS_MAX: usize = 9;
 pub(super) fn gate(pod: &Value) -> Vec<PatchOperation> {
     let mut patch = remove_annotations(pod, &names::CONTROLLER_ANNOTATIONS);
     patch.extend(remove_slot_names(pod));
-    let finalizers = pod.pointer("/metadata/finalizers");
-    if let Some(finalizers) = finalizers.and_then(Value::as_array) {
-        let others = finalizers.iter().filter(|it| *it != names::FINALIZER);
-        let others: Vec<&Value> = others.collect();
+    if let Some(finalizers) = pod
+        .pointer("/metadata/finalizers")
+        .and_then(Value::as_array)
+    {
+        let others: Vec<&Value> = finalizers
+            .iter()
+            .filter(|finalizer| *finalizer != names::FINALIZER)
+            .collect();
         if others.len() < finalizers.len() {
             patch.push(add("/metadata/finalizers", json!(others)));
         }
@@ -45,20 +49,22 @@ pub(super) fn gate(pod: &Value) -> Vec<PatchOperation> {
 
 /// Returns operations that remove all annotations with slot names.
 fn remove_slot_names(pod: &Value) -> impl Iterator<Item = PatchOperation> {
-    let annotations = pod
-        .pointer("/metadata/annotations")
-        .and_then(Value::as_object);
-    let keys = annotations.into_iter().flat_map(|all| all.keys());
-    keys.filter(|key| key.starts_with(names::SLOT_NAMES_PREFIX))
+    pod.pointer("/metadata/annotations")
+        .and_then(Value::as_object)
+        .into_iter()
+        .flat_map(|all| all.keys())
+        .filter(|key| key.starts_with(names::SLOT_NAMES_PREFIX))
         .map(|key| remove(&metadata_path("annotations", key)))
 }
 
 /// Returns an operation that adds the scheduling gate, if the pod lacks it.
 fn missing_gate(pod: &Value) -> Option<PatchOperation> {
     let gate = json!({"name": names::GATE});
-    let gates = pod.pointer("/spec/schedulingGates");
-    match gates.and_then(Value::as_array) {
-        Some(gates) if gates.iter().any(|it| it["name"] == names::GATE) => None,
+    match pod
+        .pointer("/spec/schedulingGates")
+        .and_then(Value::as_array)
+    {
+        Some(gates) if gates.iter().any(|gate| gate["name"] == names::GATE) => None,
         Some(_) => Some(add("/spec/schedulingGates/-", gate)),
         None => Some(add("/spec/schedulingGates", json!([gate]))),
     }
@@ -105,7 +111,7 @@ pub(super) fn is_edited(old: &Value, new: &Value) -> bool {
 pub(super) fn raised_attempt(old: &Value, pod: &Value) -> Vec<PatchOperation> {
     let before = metadata_value(old, "annotations", names::ATTEMPT).unwrap_or("0");
     let is_raisable =
-        before.len() <= ATTEMPT_DIGITS_MAX && before.bytes().all(|it| it.is_ascii_digit());
+        before.len() <= ATTEMPT_DIGITS_MAX && before.bytes().all(|byte| byte.is_ascii_digit());
     match before.parse::<u64>() {
         Ok(number) if is_raisable => {
             let raised = number.saturating_add(1).to_string();

@@ -37,8 +37,11 @@ impl FromStr for PodRules {
 
     fn from_str(json: &str) -> Result<Self, Self::Err> {
         let rules: BTreeMap<String, Entries> = serde_json::from_str(json)?;
-        let mut keys = rules.values().flat_map(BTreeMap::keys);
-        match keys.find(|key| !names::ASKING_ANNOTATIONS.contains(&key.as_str())) {
+        match rules
+            .values()
+            .flat_map(BTreeMap::keys)
+            .find(|key| !names::ASKING_ANNOTATIONS.contains(&key.as_str()))
+        {
             Some(key) => Err(PodRulesError::Annotation(key.clone())),
             None => Ok(Self(rules)),
         }
@@ -75,7 +78,7 @@ impl PodRules {
                 changed.insert(key, entry.to_owned());
             } else if !current
                 .split(',')
-                .any(|it| identity(key, it.trim(), namespace) == wanted)
+                .any(|listed| identity(key, listed.trim(), namespace) == wanted)
             {
                 changed.insert(key, format!("{current}, {entry}"));
             }
@@ -103,7 +106,10 @@ fn identity(key: &str, entry: &str, namespace: &str) -> String {
     let (name, kind) = match key {
         names::RULES => return entry.to_owned(),
         names::LOCKS => (entry.strip_suffix(":exclusive").unwrap_or(entry), "lock/"),
-        _ => (entry.split_once('=').map_or(entry, |it| it.0), "climit/"),
+        _ => (
+            entry.split_once('=').map_or(entry, |(key, _)| key),
+            "climit/",
+        ),
     };
     match name.strip_prefix(kind) {
         None if name.contains('/') => name.to_owned(),

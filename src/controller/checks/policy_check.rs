@@ -177,8 +177,9 @@ impl PolicyCheck {
             self.admission.changed_at = Some(now);
         }
 
-        let mut policies = enforced.iter();
-        self.admission.excluded_namespaces = policies.find_map(|it| it.excluded_namespaces.clone());
+        self.admission.excluded_namespaces = enforced
+            .iter()
+            .find_map(|policy| policy.excluded_namespaces.clone());
         self.enforced = Some(enforced);
         self.failing_since = None;
     }
@@ -186,8 +187,12 @@ impl PolicyCheck {
     /// Treats a policy that was created just before this process as a change, because pods may
     /// still bypass it after the initial search.
     fn record_recent_install(&mut self, server_time: Micros, now: Instant) {
-        let mut policies = self.enforced.iter().flatten();
-        if policies.any(|it| server_time.since(it.created) < APPLIED_WITHIN) {
+        if self
+            .enforced
+            .iter()
+            .flatten()
+            .any(|policy| server_time.since(policy.created) < APPLIED_WITHIN)
+        {
             self.admission.changed_at.get_or_insert(now);
         }
     }
@@ -204,7 +209,7 @@ impl PolicyCheck {
     /// Returns the expected policies that the last successful list lacked, separated by commas.
     fn missing(&self) -> Option<String> {
         let enforced = self.enforced.as_ref()?;
-        let is_enforced = |name: &Name| enforced.iter().any(|it| it.name == *name);
+        let is_enforced = |name: &Name| enforced.iter().any(|policy| policy.name == *name);
         let missing = self.expected.iter().filter(|name| !is_enforced(name));
         Some(missing.map(Name::as_str).collect::<Vec<_>>().join(", "))
     }

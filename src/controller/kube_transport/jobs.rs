@@ -73,19 +73,20 @@ impl KubeTransport {
         let api = self.api(Kind::Job, namespace);
         let managed = Config::default().labels(&managed_selector());
         let listed = lists::list(&api, managed, Method::Streamed, bytes);
-        let jobs = skip_invalid(listed).enumerate();
-        let jobs = jobs.filter_map(move |(index, listed)| async move {
-            match listed {
-                Ok(wire) => Some(Ok(Object::Request(Box::new(self.job(wire).await)))),
-                // Without permission to list Jobs, no Job can have been granted slots. A later
-                // rejection, such as an expired continue token, leaves the list incomplete.
-                Err(Failure::Refused(why)) if index == 0 => {
-                    debug!(%why, "not serving Jobs: list was rejected");
-                    None
+        let jobs = skip_invalid(listed)
+            .enumerate()
+            .filter_map(move |(index, listed)| async move {
+                match listed {
+                    Ok(wire) => Some(Ok(Object::Request(Box::new(self.job(wire).await)))),
+                    // Without permission to list Jobs, no Job can have been granted slots. A later
+                    // rejection, such as an expired continue token, leaves the list incomplete.
+                    Err(Failure::Refused(why)) if index == 0 => {
+                        debug!(%why, "not serving Jobs: list was rejected");
+                        None
+                    }
+                    Err(failure) => Some(Err(failure)),
                 }
-                Err(failure) => Some(Err(failure)),
-            }
-        });
+            });
         jobs.boxed()
     }
 
@@ -152,10 +153,14 @@ impl Priorities {
         let mut classes = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         match listed {
             Ok(Ok(listed)) => {
-                let default = listed.iter().find(|it| it.global_default == Some(true));
-                classes.default = default.map_or(0, |it| it.value);
-                let values = listed.iter().map(|it| (it.name_any(), it.value));
-                classes.values = values.collect();
+                let default = listed
+                    .iter()
+                    .find(|class| class.global_default == Some(true));
+                classes.default = default.map_or(0, |class| class.value);
+                classes.values = listed
+                    .iter()
+                    .map(|class| (class.name_any(), class.value))
+                    .collect();
                 classes.failed = false;
             }
             failed => {
@@ -178,7 +183,9 @@ impl Priorities {
         } else {
             MISS_TTL
         };
-        let is_fresh = classes.read_at.is_some_and(|it| it.elapsed() < ttl);
+        let is_fresh = classes
+            .read_at
+            .is_some_and(|read_at| read_at.elapsed() < ttl);
         if !is_fresh {
             classes.read_at = Some(Instant::now());
         }

@@ -35,8 +35,9 @@ impl KubeTransport {
             Kind::Pod => {
                 let api = self.api(kind, namespace);
                 let pods = lists::list(&api, pod_selector(phases), Method::Streamed, bytes);
-                let pods = skip_invalid(pods).map_ok(move |wire| request(self.pod(wire)));
-                pods.boxed()
+                skip_invalid(pods)
+                    .map_ok(move |wire| request(self.pod(wire)))
+                    .boxed()
             }
             Kind::Job => self.list_jobs(namespace, bytes),
             Kind::Claim => lists::list(&self.api(kind, namespace), all, Method::Streamed, bytes)

@@ -30,18 +30,20 @@ fn api<K: Listable>(client: &Client, kind: &str) -> Api<K> {
 /// Yields when a policy or binding changes. It also yields for each watch error, so that a
 /// controller without permission to watch them falls back to polling.
 pub(super) fn changes(client: &Client) -> BoxStream<'static, ()> {
-    let kinds = [VALIDATING, MUTATING]
-        .into_iter()
-        .flat_map(|kind| [kind.to_owned(), format!("{kind}Binding")]);
-    stream::select_all(kinds.map(|kind| changes_of(client, &kind))).boxed()
+    stream::select_all(
+        [VALIDATING, MUTATING]
+            .into_iter()
+            .flat_map(|kind| [kind.to_owned(), format!("{kind}Binding")])
+            .map(|kind| changes_of(client, &kind)),
+    )
+    .boxed()
 }
 
 /// Ends if the server does not have the kind, as older ones do not have mutating policies.
 fn changes_of(client: &Client, kind: &str) -> BoxStream<'static, ()> {
     let api: Api<ParseGuard<MetaOnly>> = api(client, kind);
     let seconds = WatchSeconds::fixed(IDLE_WATCH_SECONDS);
-    let events = lists::watch_newest(api.clone(), Config::default(), seconds);
-    events
+    lists::watch_newest(api.clone(), Config::default(), seconds)
         .filter(|event| future::ready(!matches!(event, Ok(Event::Init | Event::InitApply(_)))))
         .then(move |event| is_served(api.clone(), event))
         .take_while(|is_served| future::ready(*is_served))
@@ -87,8 +89,11 @@ async fn list_enforced_of(client: &Client, kind: &str) -> kube::Result<Vec<Objec
         let Some(name) = enforced_policy(&binding.data) else {
             continue;
         };
-        let mut all = policies.iter().map(|it| &it.metadata);
-        if let Some(policy) = all.find(|it| it.name.as_deref() == Some(name)) {
+        if let Some(policy) = policies
+            .iter()
+            .map(|policy| &policy.metadata)
+            .find(|metadata| metadata.name.as_deref() == Some(name))
+        {
             enforced.push(Object::Policy(summary(name, policy, &binding.metadata)));
         }
     }
@@ -96,13 +101,16 @@ async fn list_enforced_of(client: &Client, kind: &str) -> kube::Result<Vec<Objec
 }
 
 fn summary(name: &str, policy: &ObjectMeta, binding: &ObjectMeta) -> Policy {
-    let annotations = policy.annotations.as_ref();
-    let excluded = annotations.and_then(|it| it.get(EXCLUDED_NAMESPACES));
+    let excluded = policy
+        .annotations
+        .as_ref()
+        .and_then(|annotations| annotations.get(EXCLUDED_NAMESPACES));
     Policy {
         name: name.into(),
         revision: format!("{} {}", revision(policy), revision(binding)),
         created: created(policy).max(created(binding)),
-        excluded_namespaces: excluded.map(|it| it.split_terminator(',').map(Name::from).collect()),
+        excluded_namespaces: excluded
+            .map(|list| list.split_terminator(',').map(Name::from).collect()),
     }
 }
 
@@ -113,8 +121,10 @@ fn revision(object: &ObjectMeta) -> String {
 }
 
 fn created(object: &ObjectMeta) -> Micros {
-    let time = object.creation_timestamp.as_ref();
-    let micros = time.map_or(0, |it| it.0.as_microsecond());
+    let micros = object
+        .creation_timestamp
+        .as_ref()
+        .map_or(0, |time| time.0.as_microsecond());
     Micros(u64::try_from(micros).unwrap_or_default())
 }
 
@@ -125,7 +135,7 @@ fn created(object: &ObjectMeta) -> Micros {
 fn enforced_policy(binding: &Value) -> Option<&str> {
     let at = |pointer: &str| binding.pointer(pointer);
     let actions = at("/spec/validationActions").and_then(Value::as_array);
-    let denies = actions.is_none_or(|actions| actions.iter().any(|it| it == "Deny"));
+    let denies = actions.is_none_or(|actions| actions.iter().any(|action| action == "Deny"));
     let is_unrestricted = at("/spec/matchResources").is_none() && at("/spec/paramRef").is_none();
     let policy = at("/spec/policyName").and_then(Value::as_str);
     if denies && is_unrestricted {

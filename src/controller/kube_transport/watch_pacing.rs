@@ -22,8 +22,9 @@ pub(in crate::controller) async fn pace(
 }
 
 fn leader_seconds(watches: usize) -> u32 {
-    let seconds = u32::try_from(watches).unwrap_or(u32::MAX);
-    seconds.clamp(WATCH_SECONDS_MIN, WATCH_SECONDS_MAX)
+    u32::try_from(watches)
+        .unwrap_or(u32::MAX)
+        .clamp(WATCH_SECONDS_MIN, WATCH_SECONDS_MAX)
 }
 
 #[cfg(test)]

@@ -263,8 +263,11 @@ async fn next_event<K: Listable>(
 ) -> kube::Result<Listed<K>> {
     let ended_early = || Error::ReadEvents(std::io::ErrorKind::UnexpectedEof.into());
     loop {
-        let line = lines.try_next().await.map_err(Error::ReadEvents)?;
-        let line = line.ok_or_else(ended_early)?;
+        let line = lines
+            .try_next()
+            .await
+            .map_err(Error::ReadEvents)?
+            .ok_or_else(ended_early)?;
         bytes.add(line.len() + 1);
 
         return match serde_json::from_str(&line) {

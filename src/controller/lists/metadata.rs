@@ -30,8 +30,9 @@ pub(in crate::controller) async fn page(
     params.continue_token = after;
     let mut is_exchanged = false;
     loop {
-        let request = Request::new(path).list_metadata(&params);
-        let request = request.map_err(|error| failure(kube::Error::BuildRequest(error)))?;
+        let request = Request::new(path)
+            .list_metadata(&params)
+            .map_err(|error| failure(kube::Error::BuildRequest(error)))?;
         let mut objects = Vec::new();
         let read = page::read(client, request, bytes, |object| {
             objects.push(summary(object))
@@ -68,8 +69,12 @@ fn replacement_token(error: &kube::Error) -> Option<String> {
     let kube::Error::Api(status) = error else {
         return None;
     };
-    let token = status.metadata.as_ref()?.continue_.clone();
-    token.filter(|token| status.code == 410 && !token.is_empty())
+    status
+        .metadata
+        .as_ref()?
+        .continue_
+        .clone()
+        .filter(|token| status.code == 410 && !token.is_empty())
 }
 
 #[cfg(test)]

@@ -25,8 +25,9 @@ pub(crate) async fn list<K: kube::Resource + Clone, T: DeserializeOwned>(
     params: &kube::api::ListParams,
     visit: impl FnMut(T),
 ) -> kube::Result<ListMeta> {
-    let request = kube::core::Request::new(api.resource_url()).list(params);
-    let request = request.map_err(Error::BuildRequest)?;
+    let request = kube::core::Request::new(api.resource_url())
+        .list(params)
+        .map_err(Error::BuildRequest)?;
     let client = api.clone().into_client();
     read(&client, request, &ByteCount::default(), visit).await
 }

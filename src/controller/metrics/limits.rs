@@ -77,9 +77,11 @@ impl GaugeSnapshot {
             stuck_holders: ledger.stuck_holders(),
             stuck: stuck
                 .into_iter()
-                .map(|(key, it)| (key, top_namespaces(it)))
+                .map(|(key, counts)| (key, top_namespaces(counts)))
                 .collect(),
-            held: held.map(|(key, it)| (key, top_namespaces(it))).collect(),
+            held: held
+                .map(|(key, counts)| (key, top_namespaces(counts)))
+                .collect(),
         }
     }
 
@@ -208,7 +210,7 @@ impl Collector for LimitCollector {
         scrape.gauge(
             "oldest_grant_timestamp_seconds",
             "Time at which the oldest current holder was granted its slots",
-            |limit| limit.oldest_grant.map(|it| number(it.0 / 1_000_000)),
+            |limit| limit.oldest_grant.map(|at| number(at.0 / 1_000_000)),
         )?;
         scrape.gauge(
             "waiting",
@@ -278,22 +280,25 @@ impl Scrape<'_, '_> {
 
     /// Encodes the number of stuck holders, and since when they have been stuck.
     fn stuck_holders(&mut self) -> fmt::Result {
-        let groups = self.snapshot.stuck_holders.iter();
-        let groups = groups.map(|((key, stall), group)| {
-            let [kind, namespace, name] = limit_labels(key);
-            ([kind, namespace, name, ("reason", stall.name())], group)
-        });
+        let groups = self
+            .snapshot
+            .stuck_holders
+            .iter()
+            .map(|((key, stall), group)| {
+                let [kind, namespace, name] = limit_labels(key);
+                ([kind, namespace, name, ("reason", stall.name())], group)
+            });
         self.series(
             "stuck_holders",
             "Holders that make no progress, by cause. Absent if there are none",
             groups
                 .clone()
-                .map(|(labels, it)| (labels, number(it.holders))),
+                .map(|(labels, group)| (labels, number(group.holders))),
         )?;
         self.series(
             "stuck_holder_timestamp_seconds",
             "Time at which this leader first observed one of these holders stuck",
-            groups.map(|(labels, it)| (labels, number(it.since.0 / 1_000_000))),
+            groups.map(|(labels, group)| (labels, number(group.since.0 / 1_000_000))),
         )
     }
 
@@ -327,8 +332,11 @@ impl Scrape<'_, '_> {
         help: &str,
         value: impl Fn(&LimitSummary) -> Option<i64>,
     ) -> fmt::Result {
-        let limits = self.snapshot.limits.iter();
-        let series = limits.filter_map(|limit| Some((limit_labels(&limit.key), value(limit)?)));
+        let series = self
+            .snapshot
+            .limits
+            .iter()
+            .filter_map(|limit| Some((limit_labels(&limit.key), value(limit)?)));
         self.series(name, help, series)
     }
 

@@ -89,80 +89,80 @@ const STAT_COUNTERS: [StatCounter; 15] = [
     stat_counter(
         "leases_shortened",
         "Claims granted a shorter lease than requested because of a limit's leaseDurationSeconds",
-        |it| it.leases_shortened,
+        |stats| stats.leases_shortened,
     ),
-    stat_counter("grants", "Grants", |it| it.grants),
+    stat_counter("grants", "Grants", |stats| stats.grants),
     stat_counter(
         "adoptions",
         "Running pods that were discovered and counted as holders",
-        |it| it.adoptions,
+        |stats| stats.adoptions,
     ),
     stat_counter(
         "aborts",
         "Grants that were cancelled, for example because the pod was edited",
-        |it| it.aborts,
+        |stats| stats.aborts,
     ),
     stat_counter(
         "status_conflicts",
         "Status writes that were retried because the object had changed",
-        |it| it.conflicts,
+        |stats| stats.conflicts,
     ),
     stat_counter(
         "status_invalid",
         "Status writes rejected by a validation rule",
-        |it| it.invalid,
+        |stats| stats.invalid,
     ),
     stat_counter(
         "unknown_outcomes",
         "Writes that got no response. The controller checks whether they were applied",
-        |it| it.unknown,
+        |stats| stats.unknown,
     ),
     stat_counter(
         "patches_refused",
         "Rejected pod patches, usually caused by another admission policy",
-        |it| it.reveals_refused,
+        |stats| stats.reveals_refused,
     ),
     stat_counter(
         "events_held_back",
         "Events suppressed to limit the load on the API server",
-        |it| it.events_held_back,
+        |stats| stats.events_held_back,
     ),
     stat_counter(
         "requests_beyond_bound",
         "Pods and claims waiting outside the queue because the controller's memory limit for requests was reached",
-        |it| it.requests_beyond_bound,
+        |stats| stats.requests_beyond_bound,
     ),
     stat_counter(
         "tokens_disbelieved",
         "Fencing tokens that were ignored as implausible",
-        |it| it.tokens_disbelieved,
+        |stats| stats.tokens_disbelieved,
     ),
     stat_counter(
         "recounts",
         "Limits and locks that started granting after their running pods were counted",
-        |it| it.recounts,
+        |stats| stats.recounts,
     ),
     stat_counter(
         "pasts_restored",
         "Objects that reverted to an older version on the API server, which indicates a restored backup",
-        |it| it.pasts_restored,
+        |stats| stats.pasts_restored,
     ),
     stat_counter(
         "gone_while_held",
         "Limits and locks that were deleted while pods held them",
-        |it| it.gone_while_held,
+        |stats| stats.gone_while_held,
     ),
 ];
 
 /// Values of the `kind` label of the `releases` counter, each with its accessor.
 const RELEASE_KINDS: [(&str, ReadStat); 7] = [
-    ("confirmed", |it| it.releases_confirmed),
-    ("presumed", |it| it.releases_presumed),
-    ("expired", |it| it.releases_expired),
-    ("forced", |it| it.releases_forced),
-    ("ready", |it| it.releases_ready),
-    ("timeout", |it| it.releases_timeout),
-    ("void", |it| it.releases_void),
+    ("confirmed", |stats| stats.releases_confirmed),
+    ("presumed", |stats| stats.releases_presumed),
+    ("expired", |stats| stats.releases_expired),
+    ("forced", |stats| stats.releases_forced),
+    ("ready", |stats| stats.releases_ready),
+    ("timeout", |stats| stats.releases_timeout),
+    ("void", |stats| stats.releases_void),
 ];
 
 /// The metrics of one controller.
@@ -344,8 +344,11 @@ impl Metrics {
         self.0.unguarded.set(i64::from(ledger.is_unguarded()));
         // Only the leader exports limits; otherwise sums across replicas would count each limit
         // several times.
-        let snapshot = ledger.leads().then(|| GaugeSnapshot::from_ledger(ledger));
-        let snapshot = snapshot.unwrap_or_default();
+        let snapshot = if ledger.leads() {
+            GaugeSnapshot::from_ledger(ledger)
+        } else {
+            GaugeSnapshot::default()
+        };
         self.0.timings.update_groups(snapshot.groups(ledger));
         self.0.limits.publish(snapshot);
     }

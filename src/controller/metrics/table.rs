@@ -34,7 +34,7 @@ pub(crate) fn reference() -> String {
         let name = name.strip_suffix("_sum").unwrap_or(name);
         let labels: Vec<String> = labels
             .split(',')
-            .filter_map(|it| it.split_once('='))
+            .filter_map(|pair| pair.split_once('='))
             .map(|(label, _)| format!("`{label}`"))
             .collect();
 

@@ -30,8 +30,11 @@ pub(in crate::controller) async fn run(context: &WatchContext, scope: &Scope) {
 async fn search(context: &WatchContext, target: &Target) -> Result<(), Failure> {
     let mut search = Search::new(&context.transport, target, context.searched_bytes.clone());
     while let Some(objects) = search.next_page().await? {
-        let reads = stream::iter(objects).map(|object| report(context, target, object));
-        reads.buffered(READS_IN_FLIGHT).count().await;
+        stream::iter(objects)
+            .map(|object| report(context, target, object))
+            .buffered(READS_IN_FLIGHT)
+            .count()
+            .await;
     }
     Ok(())
 }

@@ -86,8 +86,11 @@ impl Sweeper {
 
     fn readable_scopes(&self) -> Vec<Option<Name>> {
         let is_readable = |scope: &&Scope| !scope.is_unreadable.load(Ordering::Relaxed);
-        let readable = self.scopes.iter().filter(is_readable);
-        readable.map(|scope| scope.namespace.clone()).collect()
+        self.scopes
+            .iter()
+            .filter(is_readable)
+            .map(|scope| scope.namespace.clone())
+            .collect()
     }
 
     async fn sweep_all(&mut self) {
@@ -104,13 +107,18 @@ impl Sweeper {
 
     /// Sweeps the namespaces that admission excludes, and repeats the searches that failed.
     async fn sweep_unprotected(&mut self, admission: &Admission) {
-        let excluded = admission.excluded_namespaces.iter().flatten();
-        let scopes: Vec<Option<Name>> = excluded.cloned().map(Some).collect();
+        let scopes: Vec<Option<Name>> = admission
+            .excluded_namespaces
+            .iter()
+            .flatten()
+            .cloned()
+            .map(Some)
+            .collect();
         let mut targets = std::mem::take(&mut self.failed);
         targets.extend(Target::all(&scopes));
 
         let readable = self.readable_scopes();
-        targets.retain(|it| readable.contains(&None) || readable.contains(&it.scope));
+        targets.retain(|target| readable.contains(&None) || readable.contains(&target.scope));
         for target in targets {
             self.sweep(target, &ByteCount::default()).await;
         }

@@ -127,7 +127,7 @@ impl<'a> Search<'a> {
         self.is_complete = token.is_none();
         self.token = token;
 
-        objects.retain(|it| it.asks && !it.managed && !it.mirror);
+        objects.retain(|object| object.asks && !object.managed && !object.mirror);
         Ok(Some(objects))
     }
 }

@@ -95,15 +95,20 @@ pub fn claim(object: DynamicObject, priority_max: Option<i32>) -> RequestView {
 /// `renew.seq` is extracted even if the rest of `renew` is invalid, because the patch that revokes
 /// a claim tests it. So is `renew.until`, so that a hold retains its end time.
 fn parse_valid_fields(spec: &Value) -> SlotClaimSpec {
-    let fields = spec.as_object().into_iter().flatten();
-    let valid = fields.filter_map(|(name, value)| {
-        let value = match value.get("seq") {
-            Some(seq) if name == "renew" => json!({"seq": seq, "until": value["until"].as_str()}),
-            _ => value.clone(),
-        };
-        SlotClaimSpec::deserialize(json!({(name.as_str()): &value})).ok()?;
-        Some((name.clone(), value))
-    });
+    let valid = spec
+        .as_object()
+        .into_iter()
+        .flatten()
+        .filter_map(|(name, value)| {
+            let value = match value.get("seq") {
+                Some(seq) if name == "renew" => {
+                    json!({"seq": seq, "until": value["until"].as_str()})
+                }
+                _ => value.clone(),
+            };
+            SlotClaimSpec::deserialize(json!({(name.as_str()): &value})).ok()?;
+            Some((name.clone(), value))
+        });
     SlotClaimSpec::deserialize(Value::Object(valid.collect())).unwrap_or_default()
 }
 
@@ -150,7 +155,7 @@ pub(super) fn claim_operations(action: &ClaimAction) -> Vec<PatchOperation> {
             is_hold,
         } => {
             let mut operations = still_pending(*attempt);
-            let is_rate = !leases.is_empty() && leases.iter().all(|it| it.amount.is_rate());
+            let is_rate = !leases.is_empty() && leases.iter().all(|lease| lease.amount.is_rate());
             // Rate limit slots refill over time, so such a claim is never renewed and does not
             // expire.
             let terms = if is_rate { None } else { Some(terms) };
@@ -164,9 +169,9 @@ pub(super) fn claim_operations(action: &ClaimAction) -> Vec<PatchOperation> {
                 "reason": is_hold.then_some(HOLD_REASON),
                 "grants": grants.collect::<Vec<_>>(),
                 "grantedAt": time(*at),
-                "leaseDurationSeconds": terms.map(|it| whole_seconds(it.lease)),
-                "lockDelaySeconds": terms.map(|it| whole_seconds(it.lock_delay)),
-                "expiresAt": terms.map(|it| time(at.after(it.lease))),
+                "leaseDurationSeconds": terms.map(|terms| whole_seconds(terms.lease)),
+                "lockDelaySeconds": terms.map(|terms| whole_seconds(terms.lock_delay)),
+                "expiresAt": terms.map(|terms| time(at.after(terms.lease))),
                 "uses": Some(uses).filter(|uses| **uses > 1),
                 "copies": Some(copies).filter(|copies| **copies > 1),
                 "comesBack": comes_back.map(api_decay),

@@ -151,8 +151,11 @@ impl JobWire {
 
     /// Returns the other controller that suspends and resumes this Job, if any.
     pub(crate) fn external_controller(&self) -> Option<ExternalController> {
-        let mut owners = self.metadata.owner_references.iter();
-        let owner = owners.find(|it| it.controller == Some(true));
+        let owner = self
+            .metadata
+            .owner_references
+            .iter()
+            .find(|owner| owner.controller == Some(true));
         let is_cron = |owner: &k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference| {
             owner.kind == "CronJob" && owner.api_version.starts_with("batch/")
         };
@@ -252,7 +255,10 @@ pub fn job(wire: JobWire, own_priority: i32, priority_max: Option<i32>) -> Reque
             suspended: suspended && !is_left_alone,
             lacks_pods: !is_left_alone && wire.lacks_pods(),
             is_unready: wire.status.terminating > 0
-                || wire.status.ready.is_some_and(|it| it < wire.status.active),
+                || wire
+                    .status
+                    .ready
+                    .is_some_and(|ready| ready < wire.status.active),
             failing: is_gated && failing,
         }),
         ..view
@@ -261,9 +267,14 @@ pub fn job(wire: JobWire, own_priority: i32, priority_max: Option<i32>) -> Reque
 
 /// Adds the labels that only the pod template has, so that they can select a worker.
 fn inherit_labels(view: &mut RequestView, job: &JobWire) {
-    let template = job.spec.template.metadata.labels.iter();
-    let inherited = template.filter(|(key, _)| !job.metadata.labels.contains_key(*key));
-    let inherited = inherited.map(|(key, value)| (key.as_str(), value.as_str()));
+    let inherited = job
+        .spec
+        .template
+        .metadata
+        .labels
+        .iter()
+        .filter(|(key, _)| !job.metadata.labels.contains_key(*key))
+        .map(|(key, value)| (key.as_str(), value.as_str()));
     let keys: BTreeSet<_> = inherited.clone().map(|(key, _)| key.into()).collect();
 
     view.labels = Arc::new(Labels::new(inherited.chain(view.labels.iter())));

@@ -58,8 +58,8 @@ pub fn limit(kind: LimitKind, object: DynamicObject) -> LimitObject {
 /// Like [`limit`], from the wire type. An invalid spec or status is replaced by its error message.
 pub(crate) fn limit_of(kind: LimitKind, wire: LimitWire) -> LimitObject {
     let meta = wire.metadata;
-    let spec = wire.spec.as_ref().map_or("null", |it| it.get());
-    let status = wire.status.as_ref().map_or("null", |it| it.get());
+    let spec = wire.spec.as_ref().map_or("null", |raw| raw.get());
+    let status = wire.status.as_ref().map_or("null", |raw| raw.get());
     let namespace: Name = meta.namespace.as_str().into();
     let (outside, usage_error) = match outside(&meta) {
         Ok(outside) => (outside, None),
@@ -174,8 +174,9 @@ fn outside(meta: &MetaWire) -> Result<Option<ExternalUsage>, String> {
 }
 
 fn released(meta: &MetaWire) -> BTreeSet<Uid> {
-    let annotation = meta.annotations.get(names::RELEASE);
-    let uids = annotation
+    let uids = meta
+        .annotations
+        .get(names::RELEASE)
         .map(String::as_str)
         .unwrap_or_default()
         .split(',')

@@ -30,8 +30,10 @@ pub(super) fn request_tests(opening: &OpenGate) -> Vec<PatchOperation> {
         }
     });
 
-    let all = annotations.into_iter().chain(labels);
-    all.map(|(path, value)| test(&path, optional(value.as_ref())))
+    annotations
+        .into_iter()
+        .chain(labels)
+        .map(|(path, value)| test(&path, optional(value.as_ref())))
         .collect()
 }
 

@@ -28,11 +28,14 @@ pub fn pod(wire: PodWire, priority_max: Option<i32>) -> RequestView {
     let own_priority = wire.spec.priority.unwrap_or(0);
     let unknown = request::unknown_annotation(&wire.metadata.annotations);
     let node = wire.spec.node_name.as_deref();
-    let mut owners = wire.metadata.owner_references.iter();
-    let controller = owners.find(|owner| owner.controller == Some(true));
+    let controller = wire
+        .metadata
+        .owner_references
+        .iter()
+        .find(|owner| owner.controller == Some(true));
     let template_hash = wire.metadata.labels.get(owner::TEMPLATE_HASH);
     let mut view = RequestView {
-        owner: controller.map(|it| Arc::new(owner::workload(it, template_hash))),
+        owner: controller.map(|controller| Arc::new(owner::workload(controller, template_hash))),
         unknown_annotation: unknown.map(|unknown| unknown.to_string().into()),
         gates: gates(&wire.spec.scheduling_gates),
         progress: progress(&wire),
@@ -94,8 +97,12 @@ pub(super) fn from_metadata(
             .get(names::GRANTED)
             .and_then(|text| granted(text)),
         deleting: meta.deletion_timestamp.is_some(),
-        finalizer: finalizers.clone().any(|it| it == names::FINALIZER),
-        finalizers: finalizers.map(|it| Name::from(it.as_str())).collect(),
+        finalizer: finalizers
+            .clone()
+            .any(|finalizer| finalizer == names::FINALIZER),
+        finalizers: finalizers
+            .map(|finalizer| Name::from(finalizer.as_str()))
+            .collect(),
         node: None,
         progress: Progress::default(),
         namespace,
@@ -161,14 +168,16 @@ pub(super) fn worker_labels(
 
 /// Returns whether `labels` include the managed label, which makes the controller watch the object.
 pub(crate) fn is_managed(labels: &BTreeMap<String, String>) -> bool {
-    let label = labels.get(names::MANAGED);
-    label.is_some_and(|value| value == names::MANAGED_VALUE)
+    labels
+        .get(names::MANAGED)
+        .is_some_and(|value| value == names::MANAGED_VALUE)
 }
 
 /// Returns whether `annotations` request slots or locks.
 pub(crate) fn has_request(annotations: &BTreeMap<String, String>) -> bool {
-    let mut keys = names::ASKING_ANNOTATIONS.iter();
-    keys.any(|key| annotations.contains_key(*key))
+    names::ASKING_ANNOTATIONS
+        .iter()
+        .any(|key| annotations.contains_key(*key))
 }
 
 fn attempt(text: Option<&Name>) -> Option<Attempt> {
@@ -233,9 +242,11 @@ fn amount(amount: ApiAmount) -> Amount {
 fn granted(text: &str) -> Option<Granted> {
     let record = GrantedRecord::parse(text).ok()?;
     let via = record.read_via(text);
-    let leases = record.leases.iter().enumerate();
-    let leases =
-        leases.map(|(index, lease)| lease_granted(lease, via.get(index).copied().flatten()));
+    let leases = record
+        .leases
+        .iter()
+        .enumerate()
+        .map(|(index, lease)| lease_granted(lease, via.get(index).copied().flatten()));
     Some(Granted {
         attempt: Attempt::Number(record.attempt),
         leases: leases.collect::<Option<_>>()?,

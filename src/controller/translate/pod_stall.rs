@@ -53,10 +53,10 @@ pub(super) fn stall(pod: &PodWire, view: &RequestView) -> Option<(Stall, Micros)
     let has_started = status
         .container_statuses
         .iter()
-        .any(|it| it.state.running.is_some());
+        .any(|container| container.state.running.is_some());
     all_containers(status)
-        .filter(|it| !(has_started && is_native_sidecar(pod, it)))
-        .find_map(|it| container_stall(it, status))
+        .filter(|container| !(has_started && is_native_sidecar(pod, container)))
+        .find_map(|container| container_stall(container, status))
         .or_else(|| unschedulable(status))
         .or_else(|| not_started(pod))
         .or_else(|| sidecar_only(pod))
@@ -69,8 +69,10 @@ pub(super) fn parse_time(text: &str) -> Option<Micros> {
 }
 
 fn all_containers(status: &PodStatusWire) -> impl Iterator<Item = &ContainerStatusWire> {
-    let init = status.init_container_statuses.iter();
-    init.chain(&status.container_statuses)
+    status
+        .init_container_statuses
+        .iter()
+        .chain(&status.container_statuses)
 }
 
 fn unschedulable(status: &PodStatusWire) -> Option<(Stall, Micros)> {
@@ -85,12 +87,12 @@ fn unschedulable(status: &PodStatusWire) -> Option<(Stall, Micros)> {
 /// Detects a scheduled pod that runs no container, counting from its latest completed step.
 fn not_started(pod: &PodWire) -> Option<(Stall, Micros)> {
     let status = &pod.status;
-    let is_running =
-        all_containers(status).any(|it| it.state.running.is_some() && !is_native_sidecar(pod, it));
+    let is_running = all_containers(status)
+        .any(|container| container.state.running.is_some() && !is_native_sidecar(pod, container));
     let is_scheduled = status
         .conditions
         .iter()
-        .any(|it| it.is("PodScheduled", "True"));
+        .any(|condition| condition.is("PodScheduled", "True"));
     if status.phase.as_deref() != Some("Pending") || is_running || !is_scheduled {
         return None;
     }
@@ -98,14 +100,18 @@ fn not_started(pod: &PodWire) -> Option<(Stall, Micros)> {
 }
 
 fn is_native_sidecar(pod: &PodWire, container: &ContainerStatusWire) -> bool {
-    let mut specs = pod.spec.init_containers.iter();
-    specs.any(|it| it.name == container.name && it.restart_policy.as_deref() == Some("Always"))
+    pod.spec
+        .init_containers
+        .iter()
+        .any(|spec| spec.name == container.name && spec.restart_policy.as_deref() == Some("Always"))
 }
 
 /// Returns when the kubelet should have completed the pod's next step.
 fn start_deadline(status: &PodStatusWire) -> Option<Micros> {
-    let conditions = status.conditions.iter();
-    let steps = conditions.filter_map(|it| it.last_transition_time.as_deref());
+    let steps = status
+        .conditions
+        .iter()
+        .filter_map(|condition| condition.last_transition_time.as_deref());
     let exits = all_containers(status).filter_map(finished_at);
     let latest = steps.chain(exits).filter_map(parse_time).max()?;
     Some(latest.after(PROGRESS_WITHIN))
@@ -121,10 +127,10 @@ fn sidecar_only(pod: &PodWire) -> Option<(Stall, Micros)> {
         .max()?;
     let mut unfinished = statuses
         .iter()
-        .filter(|it| it.state.terminated.is_none())
+        .filter(|container| container.state.terminated.is_none())
         .peekable();
     unfinished.peek()?;
-    let is_stalled = unfinished.all(|it| SIDECARS.contains(&it.name.as_str()));
+    let is_stalled = unfinished.all(|container| SIDECARS.contains(&container.name.as_str()));
     is_stalled.then(|| (Stall::SidecarOnly, since.after(SIDECAR_EXITS_WITHIN)))
 }
 
@@ -142,7 +148,7 @@ fn is_node_lost(status: &PodStatusWire) -> bool {
         condition.is("Ready", "False") && matches!(reason, None | Some("NodeNotReady" | "NodeLost"))
     });
     status.phase.as_deref() == Some("Unknown")
-        || is_marked && conditions().any(|condition| condition.is("ContainersReady", "True"))
+        || (is_marked && conditions().any(|condition| condition.is("ContainersReady", "True")))
 }
 
 fn container_stall(
@@ -157,7 +163,7 @@ fn container_stall(
         "CrashLoopBackOff"
             if container
                 .restarts
-                .is_none_or(|it| it >= CRASH_LOOP_RESTARTS) =>
+                .is_none_or(|restarts| restarts >= CRASH_LOOP_RESTARTS) =>
         {
             Stall::CrashLoopBackOff
         }

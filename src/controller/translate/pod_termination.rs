@@ -29,7 +29,7 @@ pub(super) fn progress(pod: &PodWire) -> Progress {
             .status
             .conditions
             .iter()
-            .any(|it| it.is("Ready", "True")),
+            .any(|condition| condition.is("Ready", "True")),
         by_pod_gc,
         grace: Span::seconds(grace.map_or(0, i64::unsigned_abs)),
         ..Progress::default()
@@ -48,7 +48,7 @@ fn containers(pod: &PodWire) -> Containers {
     let torn_down = is_torn_down(pod);
     let is_terminated = |container: &ContainerStatusWire| {
         let state = &container.state;
-        state.terminated.is_some() || torn_down && state.running.is_none()
+        state.terminated.is_some() || (torn_down && state.running.is_none())
     };
     if reported == 0 && message.starts_with(REJECTED_PREFIX) {
         Containers::Refused

@@ -25,21 +25,26 @@ pub struct PodWire {
 impl PodWire {
     /// Returns the index of Sluice's scheduling gate, if the pod has it.
     pub(crate) fn gate_index(&self) -> Option<usize> {
-        let mut gates = self.spec.scheduling_gates.iter();
-        gates.position(|gate| gate.name == names::GATE)
+        self.spec
+            .scheduling_gates
+            .iter()
+            .position(|gate| gate.name == names::GATE)
     }
 
     /// Returns the reason of each container that is waiting.
     pub(crate) fn waiting_reasons(&self) -> impl Iterator<Item = &str> {
-        let containers = self.status.init_container_statuses.iter();
-        let containers = containers.chain(&self.status.container_statuses);
-        containers.filter_map(|container| container.state.waiting.as_ref()?.reason.as_deref())
+        self.status
+            .init_container_statuses
+            .iter()
+            .chain(&self.status.container_statuses)
+            .filter_map(|container| container.state.waiting.as_ref()?.reason.as_deref())
     }
 
     /// Returns the names of the scheduling gates other than Sluice's.
     pub(crate) fn other_gates(&self) -> impl Iterator<Item = &str> {
-        let gates = self.spec.scheduling_gates.iter();
-        gates
+        self.spec
+            .scheduling_gates
+            .iter()
             .map(|gate| gate.name.as_str())
             .filter(|name| *name != names::GATE)
     }

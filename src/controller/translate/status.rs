@@ -126,7 +126,7 @@ fn record<A: AmountWire>(status: LedgerStatus<A>, namespace: &Name) -> Result<Li
     let leases = |leases: Vec<ApiLease<A>>| {
         leases
             .into_iter()
-            .map(|it| lease(it, namespace))
+            .map(|entry| lease(entry, namespace))
             .collect::<Result<Vec<_>, _>>()
     };
     Ok(LimitState {
@@ -198,7 +198,7 @@ pub(super) fn attempt_number(attempt: Attempt) -> i64 {
 }
 
 fn level(level: &ApiLevel) -> Result<Level, String> {
-    let positive = |number: i64| u64::try_from(number).ok().filter(|it| *it > 0);
+    let positive = |number: i64| u64::try_from(number).ok().filter(|number| *number > 0);
     let parts = u64::try_from(level.units);
     match (parts, positive(level.units_per_slot)) {
         (Ok(parts), Some(parts_per_slot)) => Ok(Level {

@@ -27,8 +27,8 @@ pub fn child_manifest(limit: &LimitKey, family: &FamilyRef, spec: &LimitSpec) ->
     // The label lets kubectl display and select a worker by its original name.
     let name = limit
         .parent()
-        .map(|(_, it)| worker::name(it.as_str()).into_owned());
-    if let Some(name) = name.filter(|it| it.len() <= worker::MAX_LABEL_LENGTH) {
+        .map(|(_, segment)| worker::name(segment.as_str()).into_owned());
+    if let Some(name) = name.filter(|name| name.len() <= worker::MAX_LABEL_LENGTH) {
         metadata["labels"] = json!({names::WORKER: name});
     }
 
@@ -113,7 +113,7 @@ pub fn spec_json(spec: &LimitSpec) -> Value {
     let named = spec.names.as_deref();
     without_nulls(json!({
         "slots": spec.capacity,
-        "slotNames": named.map(|it| slot_names::compact(it.list().iter().map(Name::as_str))),
+        "slotNames": named.map(|named| slot_names::compact(named.list().iter().map(Name::as_str))),
         "pausedNames": named.and_then(paused_json),
         "mode": mode,
         "order": order,
@@ -131,8 +131,10 @@ pub fn spec_json(spec: &LimitSpec) -> Value {
 }
 
 fn paused_json(names: &NamedSlots) -> Option<Value> {
-    let paused = names.paused().iter();
-    let paused = paused.map(|(name, reason)| (name.as_str(), &**reason));
+    let paused = names
+        .paused()
+        .iter()
+        .map(|(name, reason)| (name.as_str(), &**reason));
     (!names.paused().is_empty()).then(|| paused.collect())
 }
 

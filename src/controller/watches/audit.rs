@@ -86,8 +86,9 @@ impl WatchAudit {
 
     /// Returns `true` if each object of `earlier` was deleted, or is at least as new in `later`.
     fn precedes(&self, earlier: &Versions, later: &Versions) -> bool {
-        let mut objects = earlier.iter();
-        objects.all(|(uid, version)| self.deleted.contains(uid) || later.get(uid) >= Some(version))
+        earlier
+            .iter()
+            .all(|(uid, version)| self.deleted.contains(uid) || later.get(uid) >= Some(version))
     }
 }
 

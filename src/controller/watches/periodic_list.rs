@@ -56,8 +56,11 @@ impl PeriodicList<'_> {
         let Some(objects) = &mut self.objects else {
             self.wait_until_due().await;
             self.bytes = ByteCount::default();
-            let transport = &self.context.transport;
-            self.objects = Some(transport.list_active(self.kind, self.scope, &self.bytes));
+            self.objects = Some(self.context.transport.list_active(
+                self.kind,
+                self.scope,
+                &self.bytes,
+            ));
             return Watched::Listing;
         };
 

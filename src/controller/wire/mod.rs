@@ -164,7 +164,8 @@ pub(in crate::controller) fn is_out_of_service(node: &Value) -> bool {
     let mut taints = list("/spec/taints").into_iter().flatten();
     let mut conditions = list("/status/conditions").into_iter().flatten();
     taints.any(|taint| taint["key"] == "node.kubernetes.io/out-of-service")
-        && !conditions.any(|it| it["type"] == "Ready" && it["status"] == "True")
+        && !conditions
+            .any(|condition| condition["type"] == "Ready" && condition["status"] == "True")
 }
 
 pub(in crate::controller) fn limit_kind(kind: Kind) -> LimitKind {
@@ -223,8 +224,9 @@ pub(in crate::controller) async fn within<T>(
     timeout: Duration,
     response: impl Future<Output = T>,
 ) -> Result<T, Failure> {
-    let response = tokio::time::timeout(timeout, response).await;
-    response.map_err(|_| Failure::Unknown(format!("timed out after {timeout:?}")))
+    tokio::time::timeout(timeout, response)
+        .await
+        .map_err(|_| Failure::Unknown(format!("timed out after {timeout:?}")))
 }
 
 /// Classifies an error by whether the request was applied.
@@ -279,7 +281,7 @@ fn is_denial(status: &Status) -> bool {
         && status
             .details
             .as_ref()
-            .is_some_and(|it| !it.kind.is_empty())
+            .is_some_and(|details| !details.kind.is_empty())
 }
 
 /// Rejects an object without a UID. Any JSON document parses as one, such as a proxy's login

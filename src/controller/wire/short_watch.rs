@@ -80,7 +80,7 @@ pub(in crate::controller) fn changes<K: Listable>(
         next_start: Instant::now(),
         unreachable_since: None,
     };
-    stream::unfold(watch, async |mut it| Some((it.next().await?, it)))
+    stream::unfold(watch, async |mut watch| Some((watch.next().await?, watch)))
 }
 
 impl<K: Listable> ShortWatch<K> {
@@ -99,11 +99,15 @@ impl<K: Listable> ShortWatch<K> {
                     Err(error) => error,
                 },
                 Some(Ok(WatchEvent::Added(object) | WatchEvent::Modified(object))) => {
-                    self.version = object.resource_version().filter(|it| !it.is_empty());
+                    self.version = object
+                        .resource_version()
+                        .filter(|version| !version.is_empty());
                     return Some(Ok(Event::Apply(object)));
                 }
                 Some(Ok(WatchEvent::Deleted(object))) => {
-                    self.version = object.resource_version().filter(|it| !it.is_empty());
+                    self.version = object
+                        .resource_version()
+                        .filter(|version| !version.is_empty());
                     return Some(Ok(Event::Delete(object)));
                 }
                 // The server sends one shortly before each timeout, so the version does not expire.

@@ -42,7 +42,7 @@ impl WatchBackoff {
     fn next_delay(&mut self, error: &Error) -> Duration {
         let status = status(error);
         if let Some(retry_delay) = status
-            .filter(|it| it.details.is_some())
+            .filter(|status| status.details.is_some())
             .and_then(retry_after)
         {
             return retry_delay;
