@@ -30,8 +30,9 @@ pub(super) fn describe(error: &kube::Error) -> String {
     };
 
     if status.code == 403 {
-        let advice = Denial::of(&message).advice();
-        return advice.map_or_else(|| message.clone(), |advice| format!("{message}; {advice}"));
+        return Denial::of(&message)
+            .advice()
+            .map_or_else(|| message.clone(), |advice| format!("{message}; {advice}"));
     }
 
     let hint = match status.code {
@@ -48,11 +49,11 @@ pub(super) fn describe(error: &kube::Error) -> String {
 /// Returns the advice for a 404, which depends on the object that it names.
 fn not_found_hint(status: &Status) -> &'static str {
     let details = status.details.as_ref();
-    if details.is_some_and(|it| it.kind == "namespaces") {
+    if details.is_some_and(|details| details.kind == "namespaces") {
         return "; check -n, and the part of a key before /, which is a namespace: within a name, use - instead";
     }
 
-    let name = details.map_or("", |it| it.name.as_str());
+    let name = details.map_or("", |details| details.name.as_str());
     if name.is_empty() {
         "; Sluice's CRDs are not installed on this cluster, or --context selects the wrong \
          cluster, or a proxy has no route to it"
@@ -67,7 +68,7 @@ fn not_found_hint(status: &Status) -> &'static str {
 /// cause needs none of them.
 fn error_chain(error: &dyn Error) -> String {
     let mut text = error.to_string();
-    let root = std::iter::successors(error.source(), |it| (*it).source()).last();
+    let root = std::iter::successors(error.source(), |cause| (*cause).source()).last();
     if root.is_some_and(|root| text.contains(&root.to_string())) {
         return text;
     }

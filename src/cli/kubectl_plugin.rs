@@ -80,11 +80,17 @@ pub(super) fn try_complete(root: impl Fn() -> Command) -> bool {
     let mut words = std::env::args_os().peekable();
     let argv0 = words.next().unwrap_or_default();
     let by_kubectl = Path::new(&argv0).file_stem() == Some(OsStr::new(candidates::NAME));
-    if !by_kubectl && words.next_if(|it| it == candidates::SUBCOMMAND).is_none() {
+    if !by_kubectl
+        && words
+            .next_if(|word| word == candidates::SUBCOMMAND)
+            .is_none()
+    {
         return false;
     }
 
-    let words: Vec<String> = words.map(|it| it.to_string_lossy().into_owned()).collect();
+    let words: Vec<String> = words
+        .map(|word| word.to_string_lossy().into_owned())
+        .collect();
     // If stdout is closed, there is no command line to complete.
     let _ = candidates::run(root(), &words);
     true
@@ -109,7 +115,7 @@ fn rewrite_examples(mut command: Command) -> Command {
 
     let names: Vec<String> = command
         .get_subcommands()
-        .map(|it| it.get_name().to_owned())
+        .map(|subcommand| subcommand.get_name().to_owned())
         .collect();
     for name in names {
         command = command.mut_subcommand(name, rewrite_examples);

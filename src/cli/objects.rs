@@ -87,8 +87,9 @@ pub(super) async fn list_as<K: Resource + Clone, T: DeserializeOwned>(
 ) -> Result<(), CliError> {
     let mut params = params.limit(PAGE_SIZE);
     loop {
-        let listed = page::list(api, &params, &mut visit).await;
-        let metadata = listed.map_err(|source| list_failed(what, source))?;
+        let metadata = page::list(api, &params, &mut visit)
+            .await
+            .map_err(|source| list_failed(what, source))?;
         match metadata.continue_.filter(|token| !token.is_empty()) {
             Some(token) => params = params.continue_token(&token),
             None => return Ok(()),

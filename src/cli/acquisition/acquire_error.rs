@@ -45,10 +45,11 @@ pub(in crate::cli) async fn to_cli_error(
             })
         }
         AcquireError::Unavailable(_) => {
-            let cause =
-                tokio::time::timeout(DIAGNOSIS_TIMEOUT, controller_warning(server, request)).await;
-            let cause = cause.ok().flatten();
-            cause.map(|cause| format!("{request} was not granted: {cause}"))
+            tokio::time::timeout(DIAGNOSIS_TIMEOUT, controller_warning(server, request))
+                .await
+                .ok()
+                .flatten()
+                .map(|cause| format!("{request} was not granted: {cause}"))
         }
         AcquireError::Missing { .. } => describe_missing(server, request).await,
         _ => None,
@@ -100,11 +101,12 @@ pub(super) async fn controller_warning(
     server: &Server,
     request: &ValidatedRequest,
 ) -> Option<String> {
-    let named = request.mentions.iter();
-    let named = named.filter_map(|it| it.namespace.as_deref());
-    let namespaces = named.chain([server.namespace.as_str()]);
-    let warnings = server.warnings(namespaces).await;
-    warnings.into_iter().next()
+    let namespaces = request
+        .mentions
+        .iter()
+        .filter_map(|mention| mention.namespace.as_deref())
+        .chain([server.namespace.as_str()]);
+    server.warnings(namespaces).await.into_iter().next()
 }
 
 /// Returns a message that names the missing limit or lock and suggests a fix.

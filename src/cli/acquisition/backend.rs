@@ -109,8 +109,10 @@ impl Backend {
     async fn connected(&self) -> Result<&Connected, CliError> {
         let connect = || async {
             // A command acquires once, and a pooled claim's lease has another token than its use.
-            let builder = Client::builder().config(self.config.clone()).own_claims();
-            let mut builder = builder.namespace(self.namespace.clone());
+            let mut builder = Client::builder()
+                .config(self.config.clone())
+                .own_claims()
+                .namespace(self.namespace.clone());
             if let Some(pod) = &self.pod {
                 builder = builder.pod(pod.clone());
             }
@@ -196,10 +198,12 @@ impl Backend {
 
         let result = match request.timeout {
             Some(Duration::ZERO) => rate.try_acquire().await,
-            Some(timeout) => {
-                let rate = rate.timeout(timeout).deduct(request.spent);
-                rate.acquire().await.map_err(Into::into)
-            }
+            Some(timeout) => rate
+                .timeout(timeout)
+                .deduct(request.spent)
+                .acquire()
+                .await
+                .map_err(Into::into),
             None => rate.acquire().await.map_err(Into::into),
         };
         match result {
@@ -235,7 +239,7 @@ impl Backend {
                 // The request proceeds immediately, so it needs no worker.
                 Ok(()) = client.wait_for_outage() => request.clone(),
             }
-        } else if let Some(timeout) = request.timeout.filter(|it| !it.is_zero()) {
+        } else if let Some(timeout) = request.timeout.filter(|timeout| !timeout.is_zero()) {
             let remaining = timeout.saturating_sub(started.elapsed());
             let allowed = remaining.max(CONNECT_TIMEOUT_MIN);
             let prepared = tokio::time::timeout(allowed, preparing).await;
@@ -360,7 +364,7 @@ impl Backend {
         let mut controller_warning = self.controller_warning.lock().await;
         if controller_warning
             .as_ref()
-            .is_none_or(|it| it.0.elapsed() >= HEALTH_CHECK_INTERVAL)
+            .is_none_or(|(checked_at, _)| checked_at.elapsed() >= HEALTH_CHECK_INTERVAL)
         {
             *controller_warning = Some((
                 Instant::now(),
@@ -401,7 +405,7 @@ impl Backend {
         let connected = self
             .connected
             .get()
-            .filter(|it| it.logged_in_at.get().is_some());
+            .filter(|connected| connected.logged_in_at.get().is_some());
         let Some(Connected { client, .. }) = connected else {
             return String::new();
         };
@@ -445,8 +449,10 @@ impl Backend {
 fn worker_key(family: &Key, name: &str) -> Result<Key, CliError> {
     let invalid =
         |reason: String| CliError::Usage(format!("--worker {}: {reason}", printable(name)));
-    let segment = worker::segment(name).map_err(|it| invalid(it.to_string()))?;
-    family.child(&segment).map_err(|it| invalid(it.to_string()))
+    let segment = worker::segment(name).map_err(|error| invalid(error.to_string()))?;
+    family
+        .child(&segment)
+        .map_err(|error| invalid(error.to_string()))
 }
 
 /// Removes a leading `lock deploy: ` from a reason, for a message that has already named the key.
@@ -481,7 +487,7 @@ fn sdk_request(client: &Client, request: &ValidatedRequest) -> Request {
         .if_missing(request.if_missing)
         .on_loss(request.outage.on_loss.into())
         .if_unavailable(request.outage.if_unavailable.into());
-    if let Some(timeout) = request.timeout.filter(|it| !it.is_zero()) {
+    if let Some(timeout) = request.timeout.filter(|timeout| !timeout.is_zero()) {
         sdk_request = sdk_request.timeout(timeout).deduct(request.spent);
     }
     if let Some(lease) = request.lease {

@@ -45,7 +45,7 @@ pub(in crate::cli) fn fail_in_shell(
 /// Handles an argument parsing error. With `--export` the output is evaluated by a shell, so this
 /// prints a command that fails.
 pub(in crate::cli) fn on_usage_error() {
-    if std::env::args_os().any(|it| it == "--export") {
+    if std::env::args_os().any(|argument| argument == "--export") {
         // If stdout is closed, no shell is reading it.
         let _ = output::print(&failing_command(exit::USAGE));
     }

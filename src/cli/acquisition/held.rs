@@ -49,9 +49,12 @@ impl Held {
 
     /// Returns the slot names of each named limit, with the same keys as [`Self::tokens`].
     pub(in crate::cli) fn slot_names(&self) -> BTreeMap<String, Vec<String>> {
-        let limits = self.slots.tokens().into_iter().filter(|it| !it.lock);
-        let keys = limits.map(|it| display_key(&it, &self.namespace));
-        keys.filter_map(|key| self.slots.names(&key).ok().map(|names| (key, names)))
+        self.slots
+            .tokens()
+            .into_iter()
+            .filter(|token| !token.lock)
+            .map(|token| display_key(&token, &self.namespace))
+            .filter_map(|key| self.slots.names(&key).ok().map(|names| (key, names)))
             .collect()
     }
 
@@ -111,9 +114,12 @@ pub(in crate::cli) fn display_key(token: &Token, own: &str) -> String {
 
 /// Formats tokens as `db=1795255800000042,licences/matlab=7`.
 pub(in crate::cli) fn format_tokens(tokens: &[Token], own: &str, locks: bool) -> String {
-    let of_kind = tokens.iter().filter(|it| it.lock == locks);
-    let entries = of_kind.map(|it| format!("{}={}", display_key(it, own), it.token));
-    entries.collect::<Vec<_>>().join(",")
+    tokens
+        .iter()
+        .filter(|token| token.lock == locks)
+        .map(|token| format!("{}={}", display_key(token, own), token.token))
+        .collect::<Vec<_>>()
+        .join(",")
 }
 
 #[cfg(test)]

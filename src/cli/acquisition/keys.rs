@@ -71,7 +71,7 @@ pub(super) fn parse(
 
     let slots: Vec<String> = slots
         .iter()
-        .map(|it| with_segments(it).into_owned())
+        .map(|entry| with_segments(entry).into_owned())
         .collect();
     let mut mentions = parse_list(names::SLOTS, slots_label, &slots)?;
 
@@ -92,8 +92,8 @@ pub(super) fn parse(
     if options.shared {
         let locks = mentions
             .iter_mut()
-            .filter(|it| it.kind() == MentionKind::Lock);
-        locks.for_each(|it| it.amount = Amount::Shared);
+            .filter(|mention| mention.kind() == MentionKind::Lock);
+        locks.for_each(|lock| lock.amount = Amount::Shared);
     }
 
     if mentions.is_empty() {
@@ -123,7 +123,7 @@ fn parse_list(annotation: &str, label: &str, entries: &[String]) -> Result<Vec<M
             problem => format!("{label}: {problem}"),
         })
     })?;
-    Ok(spec.map(|it| it.mentions).unwrap_or_default())
+    Ok(spec.map(|spec| spec.mentions).unwrap_or_default())
 }
 
 /// Returns the key of the lock that `--create` uses for `name`, which is the same in all SDKs.
@@ -131,8 +131,10 @@ fn on_demand_key(name: &str) -> Result<Key, CliError> {
     let invalid = |cause: &dyn std::fmt::Display| {
         CliError::Usage(format!("--create: lock {}: {cause}", quoted(name)))
     };
-    let key = OnDemandLock::new(name).key().map_err(|it| invalid(&it))?;
-    Key::parse(&key).map_err(|it| invalid(&it))
+    let key = OnDemandLock::new(name)
+        .key()
+        .map_err(|error| invalid(&error))?;
+    Key::parse(&key).map_err(|error| invalid(&error))
 }
 
 /// Returns a warning if a name for `--create` has a kind, a mode or the form of a list, all of
@@ -160,7 +162,8 @@ pub(super) fn literal_name_warning(name: &str) -> Option<String> {
 fn resembles_list(name: &str) -> bool {
     let is_prose = || {
         let mut later_entries = name.split(',').skip(1);
-        later_entries.all(|it| it.starts_with(' ')) && split_by_kind(name, false, false).is_err()
+        later_entries.all(|entry| entry.starts_with(' '))
+            && split_by_kind(name, false, false).is_err()
     };
     name.contains(',') && !is_prose()
 }
@@ -183,9 +186,12 @@ pub(super) fn split_by_kind(
     let mut locks = Vec::new();
     let mut rest = Some(text);
     while let Some(text) = rest {
-        let prefixed = text.trim_start().split_once('/');
-        let lock = prefixed.filter(|(prefix, _)| kind::parse(prefix) == Some(LimitKind::Lock));
-        let lock = lock.map(|(_, name)| name).or(is_lock.then_some(text));
+        let lock = text
+            .trim_start()
+            .split_once('/')
+            .filter(|(prefix, _)| kind::parse(prefix) == Some(LimitKind::Lock))
+            .map(|(_, name)| name)
+            .or(is_lock.then_some(text));
         if is_on_demand && let Some(name) = lock {
             locks.push(name.to_owned());
             break;

@@ -17,11 +17,11 @@ pub(in crate::cli) fn build(
     requested: &[Mention],
     granted: &BTreeMap<String, Vec<String>>,
 ) -> Result<NameVariables, CliError> {
-    let limits = requested
+    let mut variables: NameVariables = requested
         .iter()
-        .filter(|it| it.kind() == MentionKind::Limit);
-    let unset = limits.map(|it| (variable_name(&it.key.to_string()), None));
-    let mut variables: NameVariables = unset.collect();
+        .filter(|mention| mention.kind() == MentionKind::Limit)
+        .map(|mention| (variable_name(&mention.key.to_string()), None))
+        .collect();
 
     let mut segments = BTreeMap::new();
     for (segment, names) in granted {

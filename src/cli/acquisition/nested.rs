@@ -27,8 +27,8 @@ fn inherited_claims() -> BTreeSet<String> {
     };
 
     // Each level of nesting overwrites the variable.
-    let entries = processes::ancestors().into_iter();
-    let outer = entries
+    let outer = processes::ancestors()
+        .into_iter()
         .flat_map(processes::environment)
         .filter_map(|entry| {
             let entry = String::from_utf8(entry).ok()?;
@@ -42,7 +42,7 @@ fn inherited_claims() -> BTreeSet<String> {
 pub(super) async fn warning(server: &Server, request: &ValidatedRequest) -> Option<String> {
     let mut claims = inherited_claims();
     // Repeating `sluice hold --id` extends that claim.
-    claims.retain(|it| request.id.as_deref() != Some(it.as_str()));
+    claims.retain(|claim| request.id.as_deref() != Some(claim.as_str()));
     if claims.is_empty() {
         return None;
     }
@@ -56,17 +56,21 @@ pub(super) async fn warning(server: &Server, request: &ValidatedRequest) -> Opti
         let capacity = object.data["spec"]["slots"].as_u64().unwrap_or(0);
         let limit = translate::limit(target.kind, object);
         let mut leases: Vec<&Lease> = leases::entries(&limit).map(|(lease, _)| lease).collect();
-        leases.retain(|it| it.kind == HolderKind::Claim && claims.contains(it.name.as_str()));
+        leases.retain(|lease| {
+            lease.kind == HolderKind::Claim && claims.contains(lease.name.as_str())
+        });
 
         // A lease outlives the release of its claim for a moment.
         let keys = request::keys(leases.iter().copied());
         let holders = lookup::by_uid(&server.client, HolderKind::Claim, &keys).await;
         leases.retain(|lease| {
-            let holder = holders.get(&lease.uid).and_then(Option::as_ref);
-            holder.is_some_and(|it| it.phase == "Granted")
+            holders
+                .get(&lease.uid)
+                .and_then(Option::as_ref)
+                .is_some_and(|holder| holder.phase == "Granted")
         });
 
-        let held: Vec<Amount> = leases.iter().map(|it| it.amount).collect();
+        let held: Vec<Amount> = leases.iter().map(|lease| lease.amount).collect();
         if let Some(lease) = leases.first()
             && blocks(&held, mention.amount, capacity)
         {

@@ -84,7 +84,10 @@ impl OutageOptions {
         server: &Server,
         slots: &Slots,
     ) -> Result<Option<Grace>, CliError> {
-        let Some(period) = self.grace.map(|it| Duration::from_secs(it.into())) else {
+        let Some(period) = self
+            .grace
+            .map(|seconds| Duration::from_secs(seconds.into()))
+        else {
             return Ok(None);
         };
 
@@ -114,8 +117,10 @@ async fn shortest_lock_delay(server: &Server, slots: &Slots, lease: Duration) ->
     let read = async |key: LimitKey| {
         let object = Retry::SHORT.run(|| limits::find(server, &key)).await;
         let limit = translate::limit(key.kind, object.ok()??);
-        let mut leases = leases::entries(&limit).map(|it| it.0);
-        let linger = leases.find(|it| it.uid.as_str() == uid)?.linger?;
+        let linger = leases::entries(&limit)
+            .map(|(lease, _)| lease)
+            .find(|entry| entry.uid.as_str() == uid)?
+            .linger?;
         // The recorded time covers the lease's expiry too, and is rounded up to whole seconds.
         let expiry = lease.as_secs() + lease.as_secs().div_ceil(EXPIRY_MARGIN);
         Some(Duration::from_millis(linger.0).saturating_sub(Duration::from_secs(expiry)))

@@ -140,7 +140,9 @@ impl Drop for StatusLine {
 /// Returns the default holder description for a command: the host and program name, without
 /// arguments.
 pub(in crate::cli) fn default_holder(command: &[std::ffi::OsString]) -> String {
-    let program = command.first().and_then(|it| Path::new(it).file_name());
+    let program = command
+        .first()
+        .and_then(|program| Path::new(program).file_name());
     request_args::default_holder(&program.unwrap_or_default().to_string_lossy())
 }
 

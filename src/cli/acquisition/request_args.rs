@@ -165,8 +165,8 @@ impl RequestArgs {
         let lease = terms
             .lease
             .as_deref()
-            .map(|text| parse_time_flag("--lease", text));
-        let lease = lease.transpose()?;
+            .map(|text| parse_time_flag("--lease", text))
+            .transpose()?;
         let shortest = Duration::from_secs(u64::from(MIN_LEASE_DURATION_SECONDS.unsigned_abs()));
         if lease.is_some_and(|lease| lease < shortest || lease.subsec_nanos() != 0) {
             return Err(CliError::Usage(format!(
@@ -224,8 +224,10 @@ impl RequestArgs {
 /// Converts `text` to a slug, such as `refs-heads-fix-1` for a branch name.
 fn slugify(text: &str) -> String {
     let lower = text.to_lowercase();
-    let words = lower.split(|it: char| !it.is_ascii_alphanumeric());
-    let words: Vec<&str> = words.filter(|it| !it.is_empty()).collect();
+    let words: Vec<&str> = lower
+        .split(|character: char| !character.is_ascii_alphanumeric())
+        .filter(|word| !word.is_empty())
+        .collect();
     words.join("-")
 }
 
@@ -244,9 +246,10 @@ fn parse_time_flag(flag: &str, text: &str) -> Result<Duration, CliError> {
 /// Returns the default holder description, `host: program`. Arguments are omitted because they may
 /// contain secrets, and anyone who can read claims can read the description.
 pub(in crate::cli) fn default_holder(program: &str) -> String {
-    let host = nix::unistd::gethostname().ok();
-    let host = host.and_then(|it| it.into_string().ok());
-    let host = host.unwrap_or_else(|| "unknown-host".to_owned());
+    let host = nix::unistd::gethostname()
+        .ok()
+        .and_then(|name| name.into_string().ok())
+        .unwrap_or_else(|| "unknown-host".to_owned());
     format!("{host}: {program}")
 }
 

@@ -33,8 +33,9 @@ fn subscriber(warn: impl Fn(&str) + Send + Sync + 'static) -> impl Subscriber + 
         metadata.target() == "sluice::client" && (has("priority") || has("outage"))
     };
 
-    let filter = filter_fn(move |it| *it.level() == Level::WARN && is_forwarded(it));
-    let filter = filter.with_max_level_hint(Level::WARN);
+    let filter =
+        filter_fn(move |metadata| *metadata.level() == Level::WARN && is_forwarded(metadata))
+            .with_max_level_hint(Level::WARN);
     tracing_subscriber::registry().with(Forward(warn).with_filter(filter))
 }
 

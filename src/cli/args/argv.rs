@@ -17,7 +17,7 @@ const CONNECTION_FLAGS: [&str; 4] = ["-n", "--namespace", "--context", "--kubeco
 /// Splits `words` into the leading connection flags with their values, and the remainder.
 pub(in crate::cli) fn split_connection_flags(words: &[OsString]) -> (&[OsString], &[OsString]) {
     let mut length = 0;
-    while let Some(word) = words.get(length).map(|it| it.to_string_lossy()) {
+    while let Some(word) = words.get(length).map(|word| word.to_string_lossy()) {
         let name = word.split('=').next().unwrap_or_default();
         length += if CONNECTION_FLAGS.contains(&&*word) {
             2
@@ -38,8 +38,9 @@ pub(in crate::cli) fn flags_after_subcommand(root: &Command, words: &[OsString])
     let mut flags = Vec::new();
     while command.has_subcommands() {
         let (leading, after) = split_connection_flags(rest);
-        let next = after.split_first();
-        let next = next.and_then(|(name, tail)| Some((name, command.find_subcommand(name)?, tail)));
+        let next = after
+            .split_first()
+            .and_then(|(name, tail)| Some((name, command.find_subcommand(name)?, tail)));
         let Some((name, subcommand, tail)) = next else {
             // Without the flags, clap reports the missing subcommand or prints the help.
             return [&path, after].concat();

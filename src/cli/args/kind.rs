@@ -47,8 +47,8 @@ pub(in crate::cli) fn matches_kind(input: &str, name: &str, group: &str, short: 
     let input = input.to_lowercase();
     let name = name.to_lowercase();
     let (input, rest) = input.split_once('.').unwrap_or((input.as_str(), group));
-    let is_version = |it: &str| it.starts_with('v') && it.ends_with('.');
+    let is_version = |text: &str| text.starts_with('v') && text.ends_with('.');
     let version = rest.strip_suffix(group);
-    version.is_some_and(|it| it.is_empty() || is_version(it))
+    version.is_some_and(|version| version.is_empty() || is_version(version))
         && (input == short || input.strip_suffix('s').unwrap_or(input) == name)
 }

@@ -68,14 +68,15 @@ fn denied(plugin: &str, file: &Path, reason: &str) -> CliError {
 /// Returns the file that kubectl reads (`KUBERC`, or else `~/.kube/kuberc`) and whether `KUBERC`
 /// named it. Returns `None` if kuberc is disabled.
 fn file() -> Option<(PathBuf, bool)> {
-    let off = |name: &str, value: &str| std::env::var_os(name).is_some_and(|it| it == value);
+    let off =
+        |name: &str, value: &str| std::env::var_os(name).is_some_and(|actual| actual == value);
     if off("KUBECTL_KUBERC", "false") || off("KUBERC", "off") {
         return None;
     }
 
-    let named = std::env::var_os("KUBERC").filter(|it| !it.is_empty());
+    let named = std::env::var_os("KUBERC").filter(|path| !path.is_empty());
     named
-        .map(|it| (PathBuf::from(it), true))
+        .map(|path| (PathBuf::from(path), true))
         .or_else(|| Some((std::env::home_dir()?.join(".kube").join("kuberc"), false)))
 }
 
@@ -98,8 +99,9 @@ fn evaluate(text: &str, plugin: &str, path: &OsStr) -> Result<(), String> {
     crate::client::check_yaml_nesting(text)?;
     for document in serde_yaml::Deserializer::from_str(text) {
         let preference =
-            Option::<Preference>::deserialize(document).map_err(|it| it.to_string())?;
-        let Some(preference) = preference.filter(|it| it.kind == "Preference") else {
+            Option::<Preference>::deserialize(document).map_err(|error| error.to_string())?;
+        let Some(preference) = preference.filter(|preference| preference.kind == "Preference")
+        else {
             continue;
         };
 
@@ -109,7 +111,9 @@ fn evaluate(text: &str, plugin: &str, path: &OsStr) -> Result<(), String> {
             "Allowlist" => {
                 let mut allowed = preference.credential_plugin_allowlist.iter();
                 let wanted = resolve(plugin, path);
-                if allowed.any(|it| matches_entry(&it.command, plugin, wanted.as_deref(), path)) {
+                if allowed
+                    .any(|entry| matches_entry(&entry.command, plugin, wanted.as_deref(), path))
+                {
                     Ok(())
                 } else {
                     Err("it is not in credentialPluginAllowlist".to_owned())
@@ -125,7 +129,7 @@ fn evaluate(text: &str, plugin: &str, path: &OsStr) -> Result<(), String> {
 /// same path.
 fn matches_entry(entry: &str, plugin: &str, wanted: Option<&Path>, path: &OsStr) -> bool {
     Path::new(entry) == Path::new(plugin)
-        || wanted.is_some() && resolve(entry, path).as_deref() == wanted
+        || (wanted.is_some() && resolve(entry, path).as_deref() == wanted)
 }
 
 /// Resolves an executable: searches `path` for a bare name, and makes any other path absolute.
@@ -136,8 +140,8 @@ fn resolve(program: &str, path: &OsStr) -> Option<PathBuf> {
 
     let mut files = std::env::split_paths(path).map(|folder| folder.join(program));
     files.find(|file| {
-        let metadata = file.metadata();
-        metadata.is_ok_and(|it| it.is_file() && it.permissions().mode() & 0o111 != 0)
+        file.metadata()
+            .is_ok_and(|metadata| metadata.is_file() && metadata.permissions().mode() & 0o111 != 0)
     })
 }
 

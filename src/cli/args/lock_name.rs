@@ -75,7 +75,8 @@ async fn exists(client: &Client, key: &LimitKey) -> Result<bool, CliError> {
     let resource = kind::resource(key.kind);
     let api: Api<DynamicObject> =
         Api::namespaced_with(client.clone(), key.namespace.as_str(), &resource);
-    let found = apiserver::get_opt(&api, key.name.as_str()).await;
-    let found = found.map_err(|source| failed(format!("failed to read {key}"), source))?;
-    Ok(found.is_some())
+    Ok(apiserver::get_opt(&api, key.name.as_str())
+        .await
+        .map_err(|source| failed(format!("failed to read {key}"), source))?
+        .is_some())
 }

@@ -61,7 +61,7 @@ impl std::str::FromStr for Moment {
             part.contains(':')
                 && part
                     .bytes()
-                    .all(|it| it.is_ascii_digit() || b":.".contains(&it))
+                    .all(|byte| byte.is_ascii_digit() || b":.".contains(&byte))
         };
         let padded = |clock: &str| match clock.find(':') {
             Some(1) => format!("0{clock}"),
@@ -79,9 +79,11 @@ impl std::str::FromStr for Moment {
         } else if is_clock(text) {
             padded(text).parse().ok().map(Self::TimeOfDay)
         } else if date.contains('-') && is_clock(clock) {
-            let local = format!("{date}T{}", padded(clock)).parse().ok();
-            local.map(|local| Self::Local(local, zone))
-        } else if text.ends_with(|it: char| it.is_ascii_alphabetic()) {
+            format!("{date}T{}", padded(clock))
+                .parse()
+                .ok()
+                .map(|local| Self::Local(local, zone))
+        } else if text.ends_with(|last: char| last.is_ascii_alphabetic()) {
             parse_age(text).map(Self::Ago)
         } else {
             None
@@ -131,8 +133,9 @@ impl Moment {
             }
         };
 
-        let micros = u64::try_from(time.as_microsecond());
-        micros.map(Micros).map_err(|_| InvalidMoment::Range)
+        u64::try_from(time.as_microsecond())
+            .map(Micros)
+            .map_err(|_| InvalidMoment::Range)
     }
 }
 
@@ -152,15 +155,16 @@ fn in_zone(
 
     match abbreviation {
         Some(name) => {
-            let mut both = [earlier, later].into_iter();
-            let found = both.find(|it| it.strftime("%Z").to_string() == name);
-            let found = found.ok_or_else(|| InvalidMoment::Zone(name.to_owned()))?;
+            let found = [earlier, later]
+                .into_iter()
+                .find(|time| time.strftime("%Z").to_string() == name)
+                .ok_or_else(|| InvalidMoment::Zone(name.to_owned()))?;
             Ok(found.timestamp())
         }
         None if earlier == later => Ok(earlier.timestamp()),
         None => {
             let [earlier, later] =
-                [earlier, later].map(|it| format!("{local}{}", it.strftime("%:z")));
+                [earlier, later].map(|time| format!("{local}{}", time.strftime("%:z")));
             Err(InvalidMoment::Ambiguous(local, earlier, later))
         }
     }

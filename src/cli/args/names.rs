@@ -86,7 +86,9 @@ pub(in crate::cli) fn check_label(text: &str) -> Result<(), InvalidName> {
         None => (None, text),
     };
     check(name, LABEL_MAX, is_label_word, hint)?;
-    prefix.map_or(Ok(()), |it| check(it, SUBDOMAIN_MAX, is_subdomain, hint))
+    prefix.map_or(Ok(()), |prefix| {
+        check(prefix, SUBDOMAIN_MAX, is_subdomain, hint)
+    })
 }
 
 /// Validates a label value, which may be empty.
@@ -104,7 +106,7 @@ pub(in crate::cli) async fn namespaces_exist(
     client: &Client,
     names: &[Namespace],
 ) -> Result<(), CliError> {
-    for name in names.iter().map(|it| &**it) {
+    for name in names.iter().map(|name| &**name) {
         if is_namespace_absent(client, name).await? {
             return Err(CliError::Missing(format!(
                 "namespace {name} does not exist, so nothing was changed; run `{}` to list them",
@@ -146,20 +148,22 @@ fn check(
 }
 
 fn is_subdomain_part(text: &str) -> bool {
-    is_word(text, |it| it.is_ascii_lowercase(), "-")
+    is_word(text, |character| character.is_ascii_lowercase(), "-")
 }
 
 fn is_label_word(text: &str) -> bool {
-    is_word(text, |it| it.is_ascii_alphabetic(), "-_.")
+    is_word(text, |character| character.is_ascii_alphabetic(), "-_.")
 }
 
 /// Returns whether `text` consists of letters, digits and `others`, and starts and ends with a
 /// letter or digit.
 fn is_word(text: &str, is_letter: impl Fn(char) -> bool, others: &str) -> bool {
-    let is_plain = |it: char| it.is_ascii_digit() || is_letter(it);
+    let is_plain = |character: char| character.is_ascii_digit() || is_letter(character);
     text.starts_with(is_plain)
         && text.ends_with(&is_plain)
-        && text.chars().all(|it| is_plain(it) || others.contains(it))
+        && text
+            .chars()
+            .all(|character| is_plain(character) || others.contains(character))
 }
 
 #[cfg(test)]

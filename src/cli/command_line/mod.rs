@@ -157,8 +157,10 @@ impl CommandLine {
 
 impl fmt::Display for CommandLine {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let flags = CLUSTER_FLAGS.get().map(|flags| flags.suffix(self.program));
-        let flags = flags.unwrap_or_default();
+        let flags = CLUSTER_FLAGS
+            .get()
+            .map(|flags| flags.suffix(self.program))
+            .unwrap_or_default();
         write!(formatter, "{} {}{flags}", self.program, self.arguments)
     }
 }

@@ -231,10 +231,14 @@ impl KeeperProcess {
             .spawn()
             .map_err(failed)?;
 
-        let output = child.stdout.take();
-        let output = output.ok_or_else(|| failed(std::io::Error::other("stdout is not piped")))?;
+        let output = child
+            .stdout
+            .take()
+            .ok_or_else(|| failed(std::io::Error::other("stdout is not piped")))?;
         let (sender, receiver) = tokio::sync::mpsc::channel(CHANNEL_CAPACITY);
-        std::thread::spawn(move || messages(output).all(|it| sender.blocking_send(it).is_ok()));
+        std::thread::spawn(move || {
+            messages(output).all(|message| sender.blocking_send(message).is_ok())
+        });
         Ok(Self {
             child,
             receiver,
@@ -275,8 +279,11 @@ impl KeeperProcess {
 
     /// Instructs the keeper to keep holding the slots after this process exits.
     fn detach(mut self) -> Result<(), CliError> {
-        let input = self.child.stdin.as_mut();
-        let written = input.map(|it| it.write_all(b"keep\n").and_then(|()| it.flush()));
+        let written = self
+            .child
+            .stdin
+            .as_mut()
+            .map(|input| input.write_all(b"keep\n").and_then(|()| input.flush()));
         self.stderr.close();
         match written {
             Some(Ok(())) => Ok(()),

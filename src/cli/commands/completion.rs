@@ -35,7 +35,9 @@ pub(in crate::cli) fn run(arguments: &Arguments, command: Command) -> Result<(),
         Shell::Zsh => output::print(ZSH),
         other => {
             // clap_complete would also offer the hidden subcommands.
-            let visible = command.get_subcommands().filter(|it| !it.is_hide_set());
+            let visible = command
+                .get_subcommands()
+                .filter(|subcommand| !subcommand.is_hide_set());
             let mut root = Command::new("sluice")
                 .version(env!("CARGO_PKG_VERSION"))
                 .subcommands(visible.cloned());

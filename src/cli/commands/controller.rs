@@ -174,13 +174,15 @@ pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
     let (client, clock) = client::connect_with(server)?;
 
     let host = std::env::var("HOSTNAME").ok();
-    let webhook = arguments.webhook;
-    let webhook = webhook.start(&client, &clock, host.clone()).await?;
+    let webhook = arguments
+        .webhook
+        .start(&client, &clock, host.clone())
+        .await?;
 
     let election = arguments.leader_elect.then(|| Election {
         namespace: arguments.lease_namespace.map_or_else(
             || client.default_namespace().to_owned(),
-            |it| it.to_string(),
+            |namespace| namespace.to_string(),
         ),
         name: arguments.lease_name.to_string(),
         host,
@@ -191,7 +193,7 @@ pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
         namespaces: arguments
             .namespaces
             .iter()
-            .map(|it| it.to_string())
+            .map(|namespace| namespace.to_string())
             .collect(),
         metrics_address: arguments.metrics_addr,
         health_address: arguments.health_addr,
@@ -223,7 +225,11 @@ pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
 
 /// Returns the non-empty names.
 fn non_empty(names: &[String]) -> Vec<String> {
-    names.iter().filter(|it| !it.is_empty()).cloned().collect()
+    names
+        .iter()
+        .filter(|name| !name.is_empty())
+        .cloned()
+        .collect()
 }
 
 fn init_logging(format: LogFormat) -> Result<(), CliError> {

@@ -156,19 +156,24 @@ pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
     }
 
     let text = || {
-        let slots = created.data["spec"]["slots"].as_u64();
-        let slots = slots.map(|it| format::counted(it, "slot"));
+        let slots = created.data["spec"]["slots"]
+            .as_u64()
+            .map(|slots| format::counted(slots, "slot"));
         let with = match slots {
             Some(slots) if arguments.per_worker => format!(" with {slots} per worker"),
             Some(slots) => format!(" with {slots}"),
             None => String::new(),
         };
-        let names = arguments.names.as_ref();
-        let names = names.map(|it| format!(" (names: {})", named_slots::summary(it.names())));
-        let names = names.unwrap_or_default();
-        let refill = arguments.decay.as_ref();
-        let refill = refill.map(|rate| format!(" and a refill rate of {}", rate.trim()));
-        let refill = refill.unwrap_or_default();
+        let names = arguments
+            .names
+            .as_ref()
+            .map(|names| format!(" (names: {})", named_slots::summary(names.names())))
+            .unwrap_or_default();
+        let refill = arguments
+            .decay
+            .as_ref()
+            .map(|rate| format!(" and a refill rate of {}", rate.trim()))
+            .unwrap_or_default();
         let startup = if arguments.until_ready {
             " for starting pods"
         } else {
@@ -218,9 +223,12 @@ fn overridden_options(arguments: &Arguments) -> Vec<String> {
     for (worker, slots) in arguments
         .overrides
         .iter()
-        .filter_map(|it| it.split_once('='))
+        .filter_map(|entry| entry.split_once('='))
     {
-        if let Some(earlier) = overrides.insert(worker, slots).filter(|it| *it != slots) {
+        if let Some(earlier) = overrides
+            .insert(worker, slots)
+            .filter(|earlier| *earlier != slots)
+        {
             warnings.push(format!(
                 "--override {worker}={earlier} has no effect, because --override {worker}={slots} follows it"
             ));
@@ -332,7 +340,7 @@ fn manifest(arguments: &Arguments, target: &LimitKey) -> Result<Value, String> {
     let family = arguments.per_worker.then(|| family(arguments));
     let spec = json_object([
         ("slots", number(slots)),
-        ("slotNames", slot_names.map(|it| it.entries().into())),
+        ("slotNames", slot_names.map(|names| names.entries().into())),
         ("mode", text(&arguments.mode)),
         ("order", text(&arguments.order)),
         (
@@ -366,7 +374,7 @@ fn manifest(arguments: &Arguments, target: &LimitKey) -> Result<Value, String> {
         ("name", Some(target.name.as_str().into())),
         (
             "namespace",
-            Some(target.namespace.as_str().into()).filter(|it| it != ""),
+            Some(target.namespace.as_str().into()).filter(|namespace| namespace != ""),
         ),
     ]);
     Ok(json!({
@@ -379,9 +387,12 @@ fn manifest(arguments: &Arguments, target: &LimitKey) -> Result<Value, String> {
 
 /// Builds a JSON object from the fields that have a value.
 fn json_object<const N: usize>(fields: [(&str, Option<Value>); N]) -> Value {
-    let fields = fields.into_iter();
-    let fields = fields.filter_map(|(name, value)| Some((name.to_owned(), value?)));
-    Value::Object(fields.collect())
+    Value::Object(
+        fields
+            .into_iter()
+            .filter_map(|(name, value)| Some((name.to_owned(), value?)))
+            .collect(),
+    )
 }
 
 fn number(value: Option<i32>) -> Option<Value> {
@@ -406,8 +417,8 @@ fn family(arguments: &Arguments) -> Result<Value, String> {
 
     let mut overrides = Map::new();
     for entry in &arguments.overrides {
-        let pair = entry.split_once('=');
-        let (worker, slots) = pair
+        let (worker, slots) = entry
+            .split_once('=')
             .and_then(|(worker, slots)| Some((worker, slots.parse::<u32>().ok()?)))
             .filter(|(worker, _)| !worker.is_empty())
             .ok_or_else(|| format!("--override {entry}: expected WORKER=N, such as worker-3=4"))?;
@@ -417,8 +428,10 @@ fn family(arguments: &Arguments) -> Result<Value, String> {
     }
 
     // Server-side apply cannot take over an empty `perWorker` from client-side apply.
-    let pod_label = arguments.pod_label.as_deref();
-    let pod_label = pod_label.unwrap_or(crate::api::names::WORKER);
+    let pod_label = arguments
+        .pod_label
+        .as_deref()
+        .unwrap_or(crate::api::names::WORKER);
     Ok(json_object([
         ("podLabel", Some(pod_label.into())),
         (
@@ -432,8 +445,10 @@ fn family(arguments: &Arguments) -> Result<Value, String> {
 
 /// Parses a refill rate such as `2/1s` (two slots per second).
 fn decay(text: &str) -> Result<Value, String> {
-    let decay = text.parse::<Rate>().and_then(Rate::decay);
-    let decay = decay.map_err(|reason| format!("--decay {}: {reason}", quoted(text)))?;
+    let decay = text
+        .parse::<Rate>()
+        .and_then(Rate::decay)
+        .map_err(|reason| format!("--decay {}: {reason}", quoted(text)))?;
     Ok(json!(decay))
 }
 

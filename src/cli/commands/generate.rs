@@ -31,8 +31,10 @@ pub(in crate::cli) struct ReferenceArgs {
 
 impl ReferenceArgs {
     fn write(&self, page: &str, text: &str) -> Result<(), CliError> {
-        let file = self.output.as_deref();
-        write(file.unwrap_or_else(|| Path::new(page)), text)
+        write(
+            self.output.as_deref().unwrap_or_else(|| Path::new(page)),
+            text,
+        )
     }
 }
 

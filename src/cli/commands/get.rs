@@ -108,17 +108,19 @@ fn details(loaded: &LoadedLimit, inactive: Option<&Inactive>) -> Details {
     let spec = loaded.object.data["spec"].clone();
     let names = LockNames::of(&limit.key, &loaded.object);
     let status = limit.status.read();
-    let conditions = status.into_iter().flat_map(|it| it.conditions.iter());
+    let conditions = status
+        .into_iter()
+        .flat_map(|status| status.conditions.iter());
 
     Details {
         row: rows::named_limit(limit, &names),
         spec,
-        last_token: status.map_or(0, |it| it.last_token.0),
+        last_token: status.map_or(0, |status| status.last_token.0),
         coming_back: coming_back(limit),
         quarantine: limit.set_aside.as_ref().map(ToString::to_string),
         later: status
-            .filter(|it| it.schema > STATUS_SCHEMA)
-            .map(|it| later_format(it.schema)),
+            .filter(|status| status.schema > STATUS_SCHEMA)
+            .map(|status| later_format(status.schema)),
         released: limit.released.iter().map(ToString::to_string).collect(),
         conditions: conditions
             .map(|(kind, condition)| ConditionRow {
@@ -130,7 +132,7 @@ fn details(loaded: &LoadedLimit, inactive: Option<&Inactive>) -> Details {
             })
             .collect(),
         workers: loaded.workers.iter().map(rows::limit).collect(),
-        inactive: inactive.map(|it| it.message(&loaded.label())),
+        inactive: inactive.map(|inactive| inactive.message(&loaded.label())),
         name_table: named_slots::state_table(limit),
         name_notes: named_slots::spec_notes(limit),
     }
@@ -140,7 +142,9 @@ fn details(loaded: &LoadedLimit, inactive: Option<&Inactive>) -> Details {
 fn coming_back(limit: &LimitObject) -> Option<f64> {
     limit.spec.read()?.decay?;
     let level = limit.status.read()?.level;
-    Some(level.map_or(0.0, |it| it.parts as f64 / it.parts_per_slot.max(1) as f64))
+    Some(level.map_or(0.0, |level| {
+        level.parts as f64 / level.parts_per_slot.max(1) as f64
+    }))
 }
 
 fn text(details: &Details, target: &LimitKey) -> String {

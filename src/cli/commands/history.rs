@@ -98,10 +98,10 @@ pub(in crate::cli) struct Arguments {
 }
 
 pub(in crate::cli) async fn run(mut arguments: Arguments) -> Result<(), CliError> {
-    if let Some(file) = arguments.key.take_if(|it| is_file(it)) {
+    if let Some(file) = arguments.key.take_if(|key| is_file(key)) {
         arguments.files.insert(0, file);
     }
-    let key = arguments.key.as_ref().map(|it| it.to_string_lossy());
+    let key = arguments.key.as_ref().map(|key| key.to_string_lossy());
     let namespace = arguments.scope.explicit_namespace();
     let selection = Selection::new(key.as_deref(), arguments.lock, namespace)?;
     let zone = moment::local_zone()?;
@@ -119,10 +119,10 @@ pub(in crate::cli) async fn run(mut arguments: Arguments) -> Result<(), CliError
 
     let mut resolve = |moment: &Option<Moment>| {
         let end = history.coverage.until;
-        let time = moment
+        moment
             .as_ref()
-            .map(|it| resolve(it, &zone, end, &mut notes));
-        time.transpose()
+            .map(|moment| resolve(moment, &zone, end, &mut notes))
+            .transpose()
     };
     let since = resolve(&arguments.since)?;
     let until = resolve(&arguments.until)?;
@@ -215,7 +215,7 @@ async fn read(
             let opened = File::open(file).map_err(InputError::Io);
             (
                 file.to_string_lossy(),
-                opened.and_then(|it| read_all(it, reader)),
+                opened.and_then(|input| read_all(input, reader)),
             )
         };
         result.map_err(|error| CliError::Unfinished(format!("failed to read {name}: {error}")))?;

@@ -160,7 +160,7 @@ impl Arguments {
         let Some((kind, name)) = self.keys.split_once('/') else {
             return Ok(None);
         };
-        if request::parse_name(&format!("{kind}/name")).and_then(|it| it.0)
+        if request::parse_name(&format!("{kind}/name")).and_then(|(kind, _)| kind)
             != Some(HolderKind::Claim)
         {
             return Ok(None);

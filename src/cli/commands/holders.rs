@@ -61,9 +61,12 @@ pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
     let all = loaded.all();
 
     let holders = |kind| {
-        let entries = all.iter().flat_map(|it| leases::entries(it));
-        let entries = entries.map(|(lease, _)| lease);
-        request::keys(entries.filter(|it| it.kind == kind))
+        request::keys(
+            all.iter()
+                .flat_map(|limit| leases::entries(limit))
+                .map(|(lease, _)| lease)
+                .filter(|lease| lease.kind == kind),
+        )
     };
     let mut holder_info = HolderInfo::new();
     let mut notes = server.warnings([target.namespace.as_str()]).await;
@@ -81,7 +84,7 @@ pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
     }
 
     let now = Micros(server.clock.micros());
-    if let Some(outside) = limit.counted_outside().filter(|it| it.units > 0) {
+    if let Some(outside) = limit.counted_outside().filter(|outside| outside.units > 0) {
         notes.push(format!("{target} has {}", outside.describe(now)));
     }
     notes.extend(problems(&server, &all, now).await);
@@ -91,7 +94,7 @@ pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
         let worker = limit
             .key
             .parent()
-            .map(|(_, it)| worker::name(it.as_str()).into_owned());
+            .map(|(_, segment)| worker::name(segment.as_str()).into_owned());
         let rows = rows::holders(limit, &holder_info, now).into_iter();
         items.extend(rows.map(|row| rows::HolderRow {
             worker: worker.clone(),
@@ -162,7 +165,7 @@ fn deletion_notes(items: &[rows::HolderRow]) -> Vec<String> {
 /// Describes the holders that are stuck, or are running after a forced release.
 async fn problems(server: &Server, limits: &[&LimitObject], now: Micros) -> Vec<String> {
     let mut report = unhealthy::inspect(&server.client, limits, None, now).await;
-    report.unhealthy.retain(|it| it.stall().is_some());
+    report.unhealthy.retain(|holder| holder.stall().is_some());
     let mut notes = unhealthy::messages(&report.unhealthy);
 
     match released::running(&server.client, limits, Some(&server.namespace)).await {

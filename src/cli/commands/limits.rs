@@ -49,16 +49,16 @@ pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
         );
         found.extend(listed.await?);
     }
-    found.sort_by_key(|it| (it.key.namespace.clone(), it.key.clone()));
+    found.sort_by_key(|limit| (limit.key.namespace.clone(), limit.key.clone()));
     let items: Vec<rows::LimitRow> = found
         .iter()
-        .map(|it| rows::named_limit(it, &names))
+        .map(|limit| rows::named_limit(limit, &names))
         .collect();
 
     let controllers = Controllers::read(&server.client, &server.clock).await;
-    let mut notes = controllers.warnings(items.iter().map(|it| it.namespace.as_str()));
+    let mut notes = controllers.warnings(items.iter().map(|row| row.namespace.as_str()));
     // A family's notes cover its workers.
-    let standalone = found.iter().filter(|it| it.owner.is_none());
+    let standalone = found.iter().filter(|limit| limit.owner.is_none());
     notes.extend(standalone.flat_map(named_slots::notes));
 
     if items.is_empty() && arguments.output.is_text() {
@@ -67,7 +67,9 @@ pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
         {
             return Err(limits::no_namespace(name));
         }
-        let scope = namespace.map_or_else(String::new, |it| format!(" in namespace {it}"));
+        let scope = namespace.map_or_else(String::new, |namespace| {
+            format!(" in namespace {namespace}")
+        });
         output::print_notes(&[match selector {
             Some(selector) => format!("no limits or locks{scope} match the selector {selector}"),
             None => format!(
@@ -89,8 +91,7 @@ pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
     arguments
         .output
         .print(&list, objects, &server.namespace, || {
-            let displayed = items.iter().cloned();
-            let displayed = displayed.map(|row| {
+            let displayed = items.iter().cloned().map(|row| {
                 let health = controllers.health_of(&row.namespace);
                 row.with_health(&health)
             });

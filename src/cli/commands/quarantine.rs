@@ -126,7 +126,7 @@ async fn find(
             let resource = kind::resource(kind);
             let api = connection::api::<DynamicObject>(client, &resource, namespace);
             for object in list_all(&api, &resource.plural, |_| true).await? {
-                let text = |it: &Option<String>| it.as_deref().unwrap_or_default().into();
+                let text = |field: &Option<String>| field.as_deref().unwrap_or_default().into();
                 let meta = &object.metadata;
                 let key = LimitKey::new(kind, text(&meta.namespace), text(&meta.name));
                 found.push((key, object));
@@ -144,16 +144,21 @@ async fn find(
     let namespace = namespace.unwrap_or_else(|| client.default_namespace());
     for argument in &arguments.objects {
         let key = lock_name::resolve(client, argument, false, namespace).await?;
-        let object = limits::api(client, &key).get(key.name.as_str()).await;
-        let object = object.map_err(|source| failed(format!("failed to read {key}"), source))?;
+        let object = limits::api(client, &key)
+            .get(key.name.as_str())
+            .await
+            .map_err(|source| failed(format!("failed to read {key}"), source))?;
         found.push((key, object));
     }
     Ok(found)
 }
 
 fn is_quarantined(object: &DynamicObject) -> bool {
-    let annotations = object.metadata.annotations.as_ref();
-    annotations.is_some_and(|it| it.contains_key(names::QUARANTINE))
+    object
+        .metadata
+        .annotations
+        .as_ref()
+        .is_some_and(|annotations| annotations.contains_key(names::QUARANTINE))
 }
 
 /// Returns `true` if a controller has observed the quarantine: the status has the condition and is
@@ -187,8 +192,9 @@ async fn quarantine(
 async fn end(client: &Client, key: &LimitKey, deadline: Instant) -> Result<bool, String> {
     let api = limits::api(client, key);
     let observed = poll::poll_until(deadline, async || {
-        let found = apiserver::get_opt(&api, key.name.as_str()).await;
-        let found = found.map_err(|error| api_error::describe(&error))?;
+        let found = apiserver::get_opt(&api, key.name.as_str())
+            .await
+            .map_err(|error| api_error::describe(&error))?;
         Ok::<_, String>(match found.filter(is_quarantined) {
             Some(object) => is_observed(&object).then_some(Some(object)),
             None => Some(None),

@@ -118,8 +118,8 @@ pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
     let waiters = snapshot.ledger.waiters(&key);
     let overdue: Vec<_> = waiters
         .iter()
-        .filter(|it| it.kind != HolderKind::Claim && is_overdue(&snapshot, it))
-        .map(|it| (it.uid.clone(), it.namespace.clone()))
+        .filter(|waiter| waiter.kind != HolderKind::Claim && is_overdue(&snapshot, waiter))
+        .map(|waiter| (waiter.uid.clone(), waiter.namespace.clone()))
         .collect();
     snapshot.load_events(&server, overdue).await;
 
@@ -177,8 +177,10 @@ pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
 
 /// Returns the message for a queue in which no request is visible.
 fn empty_message(snapshot: &Snapshot, key: &LimitKey, label: &str) -> String {
-    let limit = snapshot.limits.get(key);
-    let waiting = limit.map_or(0, |it| rows::limit(it).waiting);
+    let waiting = snapshot
+        .limits
+        .get(key)
+        .map_or(0, |limit| rows::limit(limit).waiting);
     if waiting > 0 && snapshot.is_partly_read(key) {
         let requests = format::counted(waiting, "request");
         format!("{requests} waiting for {label}; you do not have permission to read the queue")
@@ -225,9 +227,9 @@ fn row(snapshot: &Snapshot, waiter: &Waiter, status: RequestStatus) -> QueueRow 
         name: waiter.name.to_string(),
         uid: waiter.uid.to_string(),
         key: waiter.limit.short(),
-        holder: request.and_then(|it| it.holder.clone()),
-        user: holds::user_and_end(request.map(|it| &**it), snapshot.now).0,
-        owner: request.and_then(|it| it.owner.clone()),
+        holder: request.and_then(|request| request.holder.clone()),
+        user: holds::user_and_end(request.map(|request| &**request), snapshot.now).0,
+        owner: request.and_then(|request| request.owner.clone()),
         slots,
         mode,
         priority: waiter.priority,
@@ -256,16 +258,17 @@ fn table(now: Micros, key: &LimitKey, items: &[QueueRow], waiters: &[Waiter]) ->
     let short_key = key.short();
     let has_other_namespaces = items
         .iter()
-        .any(|it| it.namespace != key.namespace.as_str());
-    let has_other_keys = items.iter().any(|it| it.key != short_key);
+        .any(|item| item.namespace != key.namespace.as_str());
+    let has_other_keys = items.iter().any(|item| item.key != short_key);
     let has_overtakable = items
         .iter()
-        .any(|it| it.overtakable != Overtakable::default());
+        .any(|item| item.overtakable != Overtakable::default());
 
     let rows: Vec<_> = items.iter().zip(waiters).collect();
     Columns::new(&rows)
         .column("POSITION", |(item, _)| {
-            item.position.map_or("-".to_owned(), |it| it.to_string())
+            item.position
+                .map_or("-".to_owned(), |position| position.to_string())
         })
         .column_if(has_other_namespaces, "NAMESPACE", |(item, _)| {
             &item.namespace

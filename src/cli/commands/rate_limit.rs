@@ -84,7 +84,7 @@ fn validate(arguments: &Arguments) -> Result<ValidatedRequest, CliError> {
     if let Some(lock) = request
         .mentions
         .iter()
-        .find(|it| it.kind() == MentionKind::Lock)
+        .find(|mention| mention.kind() == MentionKind::Lock)
     {
         let message = format!("{} is a lock; only limits can have a rate", lock.key);
         return Err(CliError::Usage(message));

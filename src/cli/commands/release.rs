@@ -190,8 +190,8 @@ impl Arguments {
 /// Parses a claim name, with or without the kind prefix.
 fn parse_claim_name(input: &str) -> Result<ObjectName, CliError> {
     let name = request::parse_name(input).map_or(input, |(_, name)| name);
-    let name = name.parse::<ObjectName>();
-    name.map_err(|reason| CliError::Usage(format!("invalid claim name {input:?}: {reason}")))
+    name.parse::<ObjectName>()
+        .map_err(|reason| CliError::Usage(format!("invalid claim name {input:?}: {reason}")))
 }
 
 impl std::fmt::Display for ReleaseTarget {
@@ -230,12 +230,16 @@ fn holding_worker<'a>(
         return Ok(None);
     }
 
-    let workers = loaded.workers.iter().filter(|it| lists_holder(it));
-    let keys: Vec<&LimitKey> = workers.map(|it| &it.key).collect();
+    let keys: Vec<&LimitKey> = loaded
+        .workers
+        .iter()
+        .filter(|worker| lists_holder(worker))
+        .map(|worker| &worker.key)
+        .collect();
     if keys.len() <= 1 {
         return Ok(keys.first().copied());
     }
-    let names: Vec<String> = keys.iter().map(|it| it.short()).collect();
+    let names: Vec<String> = keys.iter().map(|key| key.short()).collect();
     Err(CliError::Usage(format!(
         "{input} is a holder of several workers of {}: {}; specify one of them as the key",
         loaded.limit.key,
@@ -400,7 +404,7 @@ async fn clean_up_annotation(
             match apiserver::get_opt(&api, name).await {
                 Err(_) => Some("could not be read"),
                 Ok(found) => found
-                    .is_some_and(|it| may_be_recounted(holder.kind, &it, &holder.uid))
+                    .is_some_and(|request| may_be_recounted(holder.kind, &request, &holder.uid))
                     .then_some("has not terminated"),
             }
         }

@@ -160,8 +160,10 @@ async fn report(
     let object = limits::get(server, target).await?;
     let holders = holders::read(server, &translate::limit(target.kind, object.clone())).await?;
 
-    let all = uses.iter().map(|it| it.number);
-    let all = all.fold(0, Units::saturating_add);
+    let all = uses
+        .iter()
+        .map(|usage| usage.number)
+        .fold(0, Units::saturating_add);
     let by_holders = uses::used_by_holders(&uses, &holders);
     let outside = all.saturating_sub(by_holders);
 
@@ -198,8 +200,11 @@ fn ensure_reportable(target: &LimitKey, object: &DynamicObject) -> Result<(), Cl
 /// Returns `true` if the annotation is missing, stale or has a different count. Commands such as
 /// `kubectl replace` drop the annotation.
 fn is_due(object: &DynamicObject, outside: Units, now: Timestamp) -> bool {
-    let annotations = object.metadata.annotations.as_ref();
-    let current = annotations.and_then(|it| it.get(names::OUTSIDE)?.split_once(' '));
+    let current = object
+        .metadata
+        .annotations
+        .as_ref()
+        .and_then(|annotations| annotations.get(names::OUTSIDE)?.split_once(' '));
     let Some((number, at)) = current else {
         return true;
     };

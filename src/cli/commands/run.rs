@@ -128,8 +128,11 @@ async fn run_with_slots(
 ) -> Result<u8, CliError> {
     let mut request = request_args.validate(&progress::default_holder(&command_args.command))?;
     request.outage = command_args.outage;
-    let pod = command_args.pod.then(Pod::from_env).transpose();
-    let pod = pod.map_err(|reason| CliError::Usage(format!("--pod: {reason}")))?;
+    let pod = command_args
+        .pod
+        .then(Pod::from_env)
+        .transpose()
+        .map_err(|reason| CliError::Usage(format!("--pod: {reason}")))?;
 
     processes::reap_zombies();
     let mut signals = Signals::listen()?;

@@ -60,7 +60,10 @@ struct SetSlotsArgs {
 
 /// Parses the new slot count. A sign is rejected, because `+5` could mean five more.
 fn parse_slots(text: &str) -> Result<i32, String> {
-    let number = text.parse().ok().filter(|it| (0..=SLOTS_MAX).contains(it));
+    let number = text
+        .parse()
+        .ok()
+        .filter(|number| (0..=SLOTS_MAX).contains(number));
     if text.starts_with(['+', '-']) {
         return Err("expected the new total number of slots, without a sign".to_owned());
     }
@@ -152,8 +155,8 @@ async fn worker_slots(
         limits::merge(server, target, own, patch).await?;
     }
 
-    let held = own.as_ref().map_or(0, |it| {
-        leases::held(&translate::limit(target.kind, it.clone()))
+    let held = own.as_ref().map_or(0, |object| {
+        leases::held(&translate::limit(target.kind, object.clone()))
     });
     output::print_line(&format!(
         "worker {worker} of {} now has {} (spec.perWorker.overrides, was {before}){}; to restore it, run `{restore}`",
@@ -222,7 +225,11 @@ fn is_scaled(worker: &DynamicObject) -> bool {
 fn describe_change(loaded: &LoadedLimit, before: Option<i64>, slots: i32) -> String {
     let was = before.map_or_else(String::new, |before| format!(" (was {before})"));
     let mut text = format!("{} now has {}{was}", loaded.limit.key, counted(slots));
-    let family = loaded.limit.spec.read().and_then(|it| it.family.as_ref());
+    let family = loaded
+        .limit
+        .spec
+        .read()
+        .and_then(|spec| spec.family.as_ref());
     let Some(family) = family else {
         return text + &excess_clause(loaded.held(), slots);
     };
@@ -230,12 +237,14 @@ fn describe_change(loaded: &LoadedLimit, before: Option<i64>, slots: i32) -> Str
 
     let mut exceeding = Vec::new();
     for worker in &loaded.workers {
-        let parent = worker.key.parent();
-        let is_overridden = parent.is_some_and(|(_, name)| family.overrides.contains_key(&name));
+        let is_overridden = worker
+            .key
+            .parent()
+            .is_some_and(|(_, name)| family.overrides.contains_key(&name));
         let is_scaled = worker
             .owner
             .as_ref()
-            .is_some_and(|it| it.manual_units.is_some());
+            .is_some_and(|owner| owner.manual_units.is_some());
         let held = leases::held(worker);
         if !is_overridden && !is_scaled && exceeds(held, slots) {
             exceeding.push(format!(

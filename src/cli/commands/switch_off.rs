@@ -53,7 +53,7 @@ pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
         verify_switched_off(&client, &releases).await?;
     }
 
-    let names: BTreeSet<String> = found.iter().map(|it| it.name_any()).collect();
+    let names: BTreeSet<String> = found.iter().map(|binding| binding.name_any()).collect();
     if let Some(tool) = found.iter().find_map(gitops_tool) {
         output::print_stderr(format_args!(
             "{tool} manages Sluice, and can restore what this command deletes; suspend its automatic sync first"
@@ -71,7 +71,7 @@ pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
     if names.is_empty() {
         output::print_line("nothing gates new pods")?;
     }
-    let names: Vec<ObjectName> = names.iter().filter_map(|it| it.parse().ok()).collect();
+    let names: Vec<ObjectName> = names.iter().filter_map(|name| name.parse().ok()).collect();
     let started = ungate_all::start_all(&client, &names, &[], Finalizers::Retain).await;
 
     output::print_line(&still_blocked(&client).await)?;
@@ -99,10 +99,13 @@ pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
 /// Fails if a new pod would still be gated or denied.
 async fn verify_switched_off(client: &Client, releases: &[Release]) -> Result<(), CliError> {
     for _ in 0..VERIFY_RETRIES {
-        let releases = releases.iter().map(Some).chain([None]);
-        let dry_runs = releases.map(|release| blocks_new_pods(client, release));
+        let dry_runs = releases
+            .iter()
+            .map(Some)
+            .chain([None])
+            .map(|release| blocks_new_pods(client, release));
         let results = futures::future::join_all(dry_runs).await;
-        if results.iter().any(|it| matches!(it, Ok(true))) {
+        if results.iter().any(|result| matches!(result, Ok(true))) {
             tokio::time::sleep(VERIFY_INTERVAL).await;
             continue;
         }
@@ -128,7 +131,7 @@ fn gitops_tool(object: &DynamicObject) -> Option<&'static str> {
     let managers = object
         .managed_fields()
         .iter()
-        .filter_map(|it| it.manager.as_ref());
+        .filter_map(|entry| entry.manager.as_ref());
     let mut marks = object
         .labels()
         .keys()
@@ -145,7 +148,10 @@ fn gitops_tool(object: &DynamicObject) -> Option<&'static str> {
 async fn still_blocked(client: &Client) -> String {
     let waiting = match claims::list_relevant(client, None, None).await {
         Ok(claims) => {
-            let waiting = claims.iter().filter(|it| !it.view.is_gate_open()).count();
+            let waiting = claims
+                .iter()
+                .filter(|claim| !claim.view.is_gate_open())
+                .count();
             format!("{} waiting", format::counted(waiting, "claim"))
         }
         Err(error) => printable(&error.to_string()),

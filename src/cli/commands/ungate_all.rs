@@ -200,7 +200,7 @@ where
         [] => vec![Api::all(client.clone())],
         some => some
             .iter()
-            .map(|it| Api::namespaced(client.clone(), it))
+            .map(|namespace| Api::namespaced(client.clone(), namespace))
             .collect(),
     }
 }

@@ -34,11 +34,14 @@ impl UnsupportedArgs {
     /// Returns the last value of an option.
     fn option(&self, name: &str) -> Option<&str> {
         let is_short = !name.starts_with("--");
-        let mut words = self.more.iter().enumerate().rev();
-        words.find_map(|(index, word)| match word.strip_prefix(name)? {
-            "" => self.more.get(index + 1).map(String::as_str),
-            rest => rest.strip_prefix('=').or(is_short.then_some(rest)),
-        })
+        self.more
+            .iter()
+            .enumerate()
+            .rev()
+            .find_map(|(index, word)| match word.strip_prefix(name)? {
+                "" => self.more.get(index + 1).map(String::as_str),
+                rest => rest.strip_prefix('=').or(is_short.then_some(rest)),
+            })
     }
 }
 

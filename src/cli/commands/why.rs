@@ -54,7 +54,7 @@ pub(in crate::cli) struct Arguments {
 }
 
 pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
-    let prefix = arguments.subject.split_once('/').map(|it| it.0);
+    let prefix = arguments.subject.split_once('/').map(|(prefix, _)| prefix);
     if prefix.and_then(kind::parse).is_some() {
         let server = arguments.scope.open().await?;
         let client = &server.client;
@@ -113,10 +113,14 @@ fn relevant_namespaces(request: &RequestInfo, current: &str) -> BTreeSet<String>
     let mut namespaces = BTreeSet::from([current.to_owned()]);
     if let Ask::Wants(wants) = &request.view.ask {
         let all = wants.mentions.iter();
-        namespaces.extend(all.map(|it| it.limit.namespace.to_string()));
+        namespaces.extend(all.map(|mention| mention.limit.namespace.to_string()));
     }
-    let granted = request.view.granted.iter().flat_map(|it| it.leases.iter());
-    namespaces.extend(granted.map(|it| it.limit.namespace.to_string()));
+    let granted = request
+        .view
+        .granted
+        .iter()
+        .flat_map(|granted| granted.leases.iter());
+    namespaces.extend(granted.map(|lease| lease.limit.namespace.to_string()));
     namespaces
 }
 
@@ -155,7 +159,7 @@ fn text(explanation: &Explanation, snapshot: &Snapshot, request: &RequestInfo) -
 /// Renders the limits and locks of a request.
 fn limit_table(explanation: &Explanation) -> String {
     let limits = &explanation.limits;
-    let has_names = limits.iter().any(|it| !it.slot_names.is_empty());
+    let has_names = limits.iter().any(|row| !row.slot_names.is_empty());
 
     Columns::new(limits)
         .column("NAMESPACE", |row| row.namespace.as_str())
@@ -169,13 +173,15 @@ fn limit_table(explanation: &Explanation) -> String {
         .column("HELD", |row| if row.held { "yes" } else { "no" })
         .column_if(has_names, "SLOT", |row| format::slot_names(&row.slot_names))
         .column("IN-USE", |row| {
-            row.in_use.map_or("?".to_owned(), |it| it.to_string())
+            row.in_use
+                .map_or("?".to_owned(), |in_use| in_use.to_string())
         })
         .column("OF", |row| {
-            row.of.map_or("-".to_owned(), |it| it.to_string())
+            row.of.map_or("-".to_owned(), |slots| slots.to_string())
         })
         .column("POSITION", |row| {
-            row.position.map_or("-".to_owned(), |it| it.to_string())
+            row.position
+                .map_or("-".to_owned(), |position| position.to_string())
         })
         .render()
 }

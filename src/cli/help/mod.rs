@@ -65,8 +65,12 @@ pub(super) fn lay_out(root: Command, width: usize) -> Command {
 fn groups(root: &Command, width: usize) -> String {
     let header = root.get_styles().get_header();
     let literal = root.get_styles().get_literal();
-    let names = GROUPS.iter().flat_map(|(_, names)| *names);
-    let name_width = names.map(|it| it.len()).max().unwrap_or_default();
+    let name_width = GROUPS
+        .iter()
+        .flat_map(|(_, names)| *names)
+        .map(|name| name.len())
+        .max()
+        .unwrap_or_default();
     let indent = " ".repeat(name_width + 4);
 
     let mut out = String::new();
@@ -74,8 +78,11 @@ fn groups(root: &Command, width: usize) -> String {
         // Writing to a String cannot fail.
         let _ = writeln!(out, "{header}{heading}:{header:#}");
         for name in names {
-            let about = root.find_subcommand(name).and_then(Command::get_about);
-            let about = about.map(ToString::to_string).unwrap_or_default();
+            let about = root
+                .find_subcommand(name)
+                .and_then(Command::get_about)
+                .map(ToString::to_string)
+                .unwrap_or_default();
             let about = reflow::paragraph(&about, &indent, &indent, width);
             let about = about.trim_start();
             let _ = writeln!(out, "  {literal}{name:name_width$}{literal:#}  {about}");

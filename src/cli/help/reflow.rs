@@ -68,7 +68,7 @@ fn block(line: &str) -> Block<'_> {
     }
     match line.strip_prefix(INDENT) {
         None => Block::Prose(line.to_owned()),
-        Some(row) if row.starts_with(|it: char| it.is_ascii_digit()) => Block::ExitCode(line),
+        Some(row) if row.starts_with(|first: char| first.is_ascii_digit()) => Block::ExitCode(line),
         Some(_) => Block::Examples(vec![line]),
     }
 }

@@ -27,8 +27,11 @@ const ADVANCED: [&str; 16] = [
 /// Moves all but the first examples, and the first sentence about each option, to `--help`.
 pub(super) fn shorten(mut command: Command) -> Command {
     if let Some(text) = command.get_after_help().map(ToString::to_string) {
-        let examples = text.lines().take_while(|line| !line.is_empty());
-        let examples: Vec<&str> = examples.take(1 + EXAMPLES_MAX).collect();
+        let examples: Vec<&str> = text
+            .lines()
+            .take_while(|line| !line.is_empty())
+            .take(1 + EXAMPLES_MAX)
+            .collect();
         command = command
             .after_help(examples.join("\n"))
             .after_long_help(text);

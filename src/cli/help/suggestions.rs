@@ -88,8 +88,8 @@ fn remove_hidden_flag(error: &mut Error, command: &Command) {
     let Some(ContextValue::String(flag)) = error.get(ContextKind::SuggestedArg) else {
         return;
     };
-    let mut hidden = command.get_arguments().filter(|it| it.is_hide_set());
-    if hidden.any(|it| it.get_long() == Some(flag.trim_start_matches('-'))) {
+    let mut hidden = command.get_arguments().filter(|arg| arg.is_hide_set());
+    if hidden.any(|arg| arg.get_long() == Some(flag.trim_start_matches('-'))) {
         error.remove(ContextKind::SuggestedArg);
     }
 }

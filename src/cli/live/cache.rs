@@ -73,8 +73,11 @@ impl ObjectCache {
 
     /// Returns all limits and locks, with rate limits refilled up to `now`.
     pub(super) fn limits_at(&self, now: Micros) -> Vec<LimitObject> {
-        let all = self.limits.values().chain(self.locks.values());
-        all.map(|it| it.as_of(now)).collect()
+        self.limits
+            .values()
+            .chain(self.locks.values())
+            .map(|limit| limit.as_of(now))
+            .collect()
     }
 
     /// Returns the names of all hashed locks.
@@ -116,9 +119,10 @@ pub(super) struct DetailCache {
 impl DetailCache {
     /// Returns the unmanaged pods that were read recently.
     pub(super) fn unmanaged(&self) -> impl Iterator<Item = &Arc<RequestInfo>> {
-        let recent = self.unmanaged.values();
-        let recent = recent.filter(|it| it.0.elapsed() < UNMANAGED_TTL);
-        recent.map(|it| &it.1)
+        self.unmanaged
+            .values()
+            .filter(|(read_at, _)| read_at.elapsed() < UNMANAGED_TTL)
+            .map(|(_, request)| request)
     }
 
     /// Stores the latest events. Returns whether any of them changed.

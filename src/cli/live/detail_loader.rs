@@ -116,7 +116,7 @@ impl Live {
             Advice::for_waiting(&server, &request, &snapshot.cluster),
         );
 
-        let advice = Some(advice).filter(|it| !it.clauses.is_empty());
+        let advice = Some(advice).filter(|advice| !advice.clauses.is_empty());
         self.update_cache(|cache| {
             let is_new = cache.details.advice.get(uid) != advice.as_ref();
             match advice {
@@ -131,10 +131,13 @@ impl Live {
     async fn load_rejections(&self) {
         let waiting: BTreeMap<Uid, Name> = {
             let cache = self.cache.lock();
-            let requests = cache.pods.values().chain(cache.jobs.values());
-            let waiting = requests.filter(|it| !it.view.is_gate_open());
+            let waiting = cache
+                .pods
+                .values()
+                .chain(cache.jobs.values())
+                .filter(|request| !request.view.is_gate_open());
             waiting
-                .map(|it| (it.view.uid.clone(), it.view.namespace.clone()))
+                .map(|request| (request.view.uid.clone(), request.view.namespace.clone()))
                 .collect()
         };
         if waiting.is_empty() {
@@ -143,15 +146,16 @@ impl Live {
 
         let mut latest = match events::rejected(&self.client, None).await {
             Some(latest) => latest,
-            None => {
-                let own = events::rejected(&self.client, Some(&self.namespace)).await;
-                own.unwrap_or_default()
-            }
+            None => events::rejected(&self.client, Some(&self.namespace))
+                .await
+                .unwrap_or_default(),
         };
         latest.retain(|uid, _| waiting.contains_key(uid));
 
         // A newer event may show that the rejection is over and the pod is waiting for slots again.
-        let rejected = waiting.into_iter().filter(|it| latest.contains_key(&it.0));
+        let rejected = waiting
+            .into_iter()
+            .filter(|(uid, _)| latest.contains_key(uid));
         let last = events::last(&self.client, rejected).await;
         latest.extend(last);
         self.update_cache(|cache| cache.details.update_events(latest));
@@ -163,12 +167,17 @@ impl Live {
     async fn load_stuck_holders(&self, snapshot: &LiveSnapshot) {
         let cluster = &snapshot.cluster;
         let mut limits: Vec<&LimitObject> = cluster.limits.values().collect();
-        limits.retain(|it| snapshot.waits.contains_key(&it.key) || unhealthy::requires_proof(it));
+        limits.retain(|limit| {
+            snapshot.waits.contains_key(&limit.key) || unhealthy::requires_proof(limit)
+        });
 
         let holders_of = |is_selected: &dyn Fn(&LimitObject) -> bool| -> BTreeSet<&Uid> {
-            let selected = limits.iter().filter(|limit| is_selected(limit));
-            let entries = selected.flat_map(|limit| leases::entries(limit));
-            entries.map(|(lease, _)| &lease.uid).collect()
+            limits
+                .iter()
+                .filter(|limit| is_selected(limit))
+                .flat_map(|limit| leases::entries(limit))
+                .map(|(lease, _)| &lease.uid)
+                .collect()
         };
         let needing_proof = holders_of(&unhealthy::requires_proof);
         let blocking = holders_of(&|limit| snapshot.waits.contains_key(&limit.key));
@@ -178,8 +187,9 @@ impl Live {
             if lease.kind == HolderKind::Pod || !blocking.contains(&lease.uid) {
                 return is_complete && holder.is_none() && needing_proof.contains(&lease.uid);
             }
-            let claim = holder.and_then(|it| it.view.claim.as_ref());
-            claim.is_none_or(|it| it.pod.is_some())
+            holder
+                .and_then(|holder| holder.view.claim.as_ref())
+                .is_none_or(|claim| claim.pod.is_some())
         };
 
         let report = unhealthy::inspect_where(&self.client, &limits, &needs_reads, self.now());

@@ -53,23 +53,31 @@ impl History {
 
     /// Returns the samples of one limit, oldest first.
     pub(in crate::cli) fn get(&self, limit: &LimitKey) -> Vec<Sample> {
-        let samples = self.0.get(limit).into_iter().flatten();
-        samples.copied().collect()
+        self.0.get(limit).into_iter().flatten().copied().collect()
     }
 }
 
 /// Samples every limit. A family's sample is the sum over its workers.
 fn samples(limits: &[LimitObject], now: Micros) -> BTreeMap<LimitKey, Sample> {
-    let all = limits.iter().map(|it| (it.key.clone(), sample(it, now)));
-    let mut samples: BTreeMap<LimitKey, Sample> = all.collect();
-    let families = limits.iter().filter(|it| is_family(it));
-    let families: BTreeSet<&LimitKey> = families.map(|it| &it.key).collect();
+    let mut samples: BTreeMap<LimitKey, Sample> = limits
+        .iter()
+        .map(|limit| (limit.key.clone(), sample(limit, now)))
+        .collect();
+    let families: BTreeSet<&LimitKey> = limits
+        .iter()
+        .filter(|limit| is_family(limit))
+        .map(|limit| &limit.key)
+        .collect();
 
     let mut waiting: BTreeMap<LimitKey, u64> = BTreeMap::new();
     for worker in limits {
-        let family = worker.key.parent().map(|it| it.0);
-        let family = family.filter(|it| families.contains(it));
-        let Some((sum, family)) = family.and_then(|it| Some((samples.get_mut(&it)?, it))) else {
+        let Some((sum, family)) = worker
+            .key
+            .parent()
+            .map(|(family, _)| family)
+            .filter(|family| families.contains(family))
+            .and_then(|family| Some((samples.get_mut(&family)?, family)))
+        else {
             continue;
         };
 
@@ -85,8 +93,7 @@ fn samples(limits: &[LimitObject], now: Micros) -> BTreeMap<LimitKey, Sample> {
 }
 
 fn is_family(limit: &LimitObject) -> bool {
-    let spec = limit.spec.read();
-    spec.is_some_and(|spec| spec.family.is_some())
+    limit.spec.read().is_some_and(|spec| spec.family.is_some())
 }
 
 /// Samples the status of one limit. A family counts as having no slots.

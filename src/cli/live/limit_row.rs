@@ -47,8 +47,10 @@ pub(in crate::cli) struct LiveLimitRow {
 impl LiveLimitRow {
     /// Returns the name of a hashed lock or worker, or else the key.
     pub(in crate::cli) fn displayed_key(&self) -> &str {
-        let name = self.lock_name.as_ref().or(self.worker_key.as_ref());
-        name.unwrap_or(&self.key)
+        self.lock_name
+            .as_ref()
+            .or(self.worker_key.as_ref())
+            .unwrap_or(&self.key)
     }
 }
 
@@ -78,10 +80,13 @@ pub(super) fn limit_rows(
     filter: impl Fn(&LimitKey) -> bool,
 ) -> Vec<LiveLimitRow> {
     let workers = workers(snapshot);
-    let objects = snapshot.cluster.limits.values();
-    let visible = objects.filter(|it| filter(&it.key) && family_of(snapshot, it).is_none());
+    let visible = snapshot
+        .cluster
+        .limits
+        .values()
+        .filter(|limit| filter(&limit.key) && family_of(snapshot, limit).is_none());
     visible
-        .map(|it| limit_row(snapshot, it, &workers))
+        .map(|limit| limit_row(snapshot, limit, &workers))
         .collect()
 }
 
@@ -91,8 +96,10 @@ pub(super) fn limit_row(
     object: &LimitObject,
     workers: &Workers<'_>,
 ) -> LiveLimitRow {
-    let workers = workers.get(&object.key).map(Vec::as_slice);
-    let workers = workers.unwrap_or_default();
+    let workers = workers
+        .get(&object.key)
+        .map(Vec::as_slice)
+        .unwrap_or_default();
     let health = snapshot
         .cluster
         .controllers
@@ -103,31 +110,36 @@ pub(super) fn limit_row(
     let mut slots = row.slots;
     let mut in_use = unavailable(object);
     if row.per_worker {
-        let each = workers.iter().filter_map(|it| rows::limit(it).slots);
+        let each = workers
+            .iter()
+            .filter_map(|worker| rows::limit(worker).slots);
         slots = Some(each.sum());
-        in_use = workers.iter().map(|it| unavailable(it)).sum();
+        in_use = workers.iter().map(|worker| unavailable(worker)).sum();
         if state.is_empty() {
             state = format::counted(workers.len(), "worker");
         }
     }
 
-    let keys = workers.iter().map(|it| &it.key).chain([&object.key]);
+    let keys = workers
+        .iter()
+        .map(|worker| &worker.key)
+        .chain([&object.key]);
     let waits: Vec<_> = keys.filter_map(|key| snapshot.waits.get(key)).collect();
     LiveLimitRow {
         kind: row.kind,
         namespace: row.namespace,
-        worker_key: Some(worker::with_names(&row.key)).filter(|it| *it != row.key),
+        worker_key: Some(worker::with_names(&row.key)).filter(|key| *key != row.key),
         key: row.key,
         lock_name: snapshot
             .cluster
             .lock_names
             .get(&object.key)
-            .map(|it| printable(&it)),
+            .map(|name| printable(&name)),
         slots,
         in_use,
         rate: row.rate,
-        blocked: waits.iter().map(|it| it.requests).sum(),
-        since: waits.iter().map(|it| it.since).min().map(Time),
+        blocked: waits.iter().map(|wait| wait.requests).sum(),
+        since: waits.iter().map(|wait| wait.since).min().map(Time),
         disabled: row.mode == Some("Disabled"),
         state,
         tone: match tone {

@@ -125,8 +125,9 @@ async fn publish(live: Arc<Live>, latest: watch::Sender<Option<Arc<LiveSnapshot>
 /// Returns the CPU time of the current thread. Unlike wall time, it is not inflated on a busy
 /// machine.
 fn cpu_time() -> Duration {
-    let time = clock_gettime(ClockId::CLOCK_THREAD_CPUTIME_ID);
-    time.map(Duration::from).unwrap_or_default()
+    clock_gettime(ClockId::CLOCK_THREAD_CPUTIME_ID)
+        .map(Duration::from)
+        .unwrap_or_default()
 }
 
 impl LiveSnapshot {
@@ -150,9 +151,11 @@ impl LiveSnapshot {
 
         let limits = cache.limits_at(now);
         let lock_names = cache.lock_names();
-        let labels = cache.labels.iter();
-        let labels = labels.map(|((_, name), labels)| (name.clone(), labels.clone()));
-        let labels = labels.collect();
+        let labels = cache
+            .labels
+            .iter()
+            .map(|((_, name), labels)| (name.clone(), labels.clone()))
+            .collect();
         let requests = requests(&cache);
         let history = cache.history.clone();
         let events = cache.details.events.clone();
@@ -171,13 +174,19 @@ impl LiveSnapshot {
         }
 
         // A finished holder counts by its lease, until the controller has removed that.
-        let statuses = limits.iter().filter_map(|limit| limit.status.read());
-        let leases = statuses.flat_map(|status| status.entries());
+        let leases = limits
+            .iter()
+            .filter_map(|limit| limit.status.read())
+            .flat_map(|status| status.entries());
         let counted: BTreeSet<&Uid> = leases.map(|lease| &lease.uid).collect();
-        let matters =
-            |it: &&Arc<RequestInfo>| affects_order(&it.view) || !counted.contains(&it.view.uid);
-        let views = requests.values().filter(matters);
-        let views = views.map(|it| it.view.clone()).collect();
+        let matters = |request: &&Arc<RequestInfo>| {
+            affects_order(&request.view) || !counted.contains(&request.view.uid)
+        };
+        let views = requests
+            .values()
+            .filter(matters)
+            .map(|request| request.view.clone())
+            .collect();
 
         let cluster = Snapshot {
             lock_names,
@@ -219,11 +228,15 @@ impl LiveSnapshot {
         }
 
         let limits = self.cluster.limits.keys();
-        let requests = self.cluster.requests.values().map(|it| &it.view);
-        let waiting = requests.filter(|it| !it.is_gate_open());
-        let namespaces = limits.map(|it| it.namespace.as_str());
-        namespaces
-            .chain(waiting.map(|it| it.namespace.as_str()))
+        let waiting = self
+            .cluster
+            .requests
+            .values()
+            .map(|request| &request.view)
+            .filter(|request| !request.is_gate_open());
+        limits
+            .map(|key| key.namespace.as_str())
+            .chain(waiting.map(|view| view.namespace.as_str()))
             .collect()
     }
 
@@ -252,9 +265,12 @@ fn staleness(cache: &ObjectCache) -> Option<Staleness> {
 
 fn requests(cache: &ObjectCache) -> BTreeMap<Uid, Arc<RequestInfo>> {
     // Watched pods come after individually read ones, so that their newer versions win.
-    let all = cache.details.unmanaged().chain(cache.pods.values());
-    let all = all.chain(cache.claims.values());
-    let all = all.chain(cache.jobs.values());
-    all.map(|it| (it.view.uid.clone(), Arc::clone(it)))
+    cache
+        .details
+        .unmanaged()
+        .chain(cache.pods.values())
+        .chain(cache.claims.values())
+        .chain(cache.jobs.values())
+        .map(|request| (request.view.uid.clone(), Arc::clone(request)))
         .collect()
 }

@@ -74,32 +74,39 @@ pub(in crate::cli) fn problems(
     unhealthy: &[Unhealthy],
     namespace: Option<&str>,
 ) -> Vec<ProblemRow> {
-    let is_selected = |other: &Name| namespace.is_none_or(|it| it == other.as_str());
+    let is_selected = |other: &Name| namespace.is_none_or(|namespace| namespace == other.as_str());
     let mut problems = Vec::from_iter(unresponsive_controller(snapshot, namespace));
     problems.extend(pauses(snapshot, &is_selected));
 
     let mut blocked = snapshot.cluster.ledger.troubles();
     blocked.extend(rejected(snapshot));
     blocked.extend(blocked_by_paused_names(snapshot));
-    blocked.retain(|it| is_selected(&it.namespace));
-    blocked.sort_by_key(|it| it.since);
+    blocked.retain(|group| is_selected(&group.namespace));
+    blocked.sort_by_key(|group| group.since);
     let groups = blocked.iter().take(ROWS_MAX);
-    problems.extend(groups.filter_map(|it| request_problem(snapshot, it)));
+    problems.extend(groups.filter_map(|group| request_problem(snapshot, group)));
 
     let holders = unhealthy
         .iter()
-        .filter(|it| is_selected(&it.limit.namespace));
-    problems.extend(holders.filter_map(|it| stuck_holder(snapshot, it)));
+        .filter(|holder| is_selected(&holder.limit.namespace));
+    problems.extend(holders.filter_map(|holder| stuck_holder(snapshot, holder)));
     problems.extend(rollouts(snapshot, &is_selected));
     problems.extend(services(snapshot, &is_selected));
 
-    let limits = snapshot.cluster.limits.values();
-    let limits = limits.filter(|it| is_selected(&it.key.namespace));
+    let limits = snapshot
+        .cluster
+        .limits
+        .values()
+        .filter(|limit| is_selected(&limit.key.namespace));
     problems.extend(limits.clone().find_map(unguarded));
     // If requests are blocked by a quarantined limit, their row already suggests the fix.
-    let is_reported = |key: &LimitKey| blocked.iter().any(|it| it.limit.as_ref() == Some(key));
-    let unreported = limits.filter(|it| !is_reported(&it.key));
-    problems.extend(unreported.filter_map(|it| limit(snapshot, it)));
+    let is_reported = |key: &LimitKey| {
+        blocked
+            .iter()
+            .any(|group| group.limit.as_ref() == Some(key))
+    };
+    let unreported = limits.filter(|object| !is_reported(&object.key));
+    problems.extend(unreported.filter_map(|object| limit(snapshot, object)));
     problems
 }
 
@@ -113,9 +120,10 @@ pub(super) fn watched_holders(snapshot: &LiveSnapshot) -> Vec<Unhealthy> {
         }
 
         let holders = leases::entries(object).filter_map(|(lease, _)| {
-            let mut inspected = snapshot.stuck.iter();
-            let inspected =
-                inspected.find(|it| it.limit == object.key && it.lease.uid == lease.uid);
+            let inspected = snapshot
+                .stuck
+                .iter()
+                .find(|holder| holder.limit == object.key && holder.lease.uid == lease.uid);
             if inspected.is_some() {
                 return inspected.cloned();
             }
@@ -126,7 +134,7 @@ pub(super) fn watched_holders(snapshot: &LiveSnapshot) -> Vec<Unhealthy> {
         });
         found.extend(
             holders
-                .filter(|it| it.stall().is_some())
+                .filter(|holder| holder.stall().is_some())
                 .take(DESCRIBED_MAX),
         );
     }
@@ -171,7 +179,7 @@ fn pauses(snapshot: &LiveSnapshot, is_selected: &dyn Fn(&Name) -> bool) -> Vec<P
             command: pause.command().to_string(),
         });
     }
-    problems.sort_by_key(|it| it.first.since);
+    problems.sort_by_key(|problem| problem.first.since);
     problems
 }
 
@@ -182,17 +190,17 @@ fn blocked_by_paused_names(snapshot: &LiveSnapshot) -> impl Iterator<Item = Bloc
     for (view, key) in cluster.ledger.waiting_requests() {
         let Some(key) = key else { continue };
         let names = cluster.limits.get(&key).and_then(named_slots::of);
-        if names.is_none_or(|it| it.paused().is_empty()) {
+        if names.is_none_or(|names| names.paused().is_empty()) {
             continue;
         }
 
         if let Some(RequestState::Waiting(Some(cause))) = cluster.ledger.request_state(&view.uid)
             && cause.code() == Reason::NamesPaused
         {
-            let group = groups.entry((&view.namespace, key.clone()));
-            let group =
-                group.or_insert_with(|| BlockedRequests::of(view, cause.reason(), Some(key)));
-            group.add(view);
+            groups
+                .entry((&view.namespace, key.clone()))
+                .or_insert_with(|| BlockedRequests::of(view, cause.reason(), Some(key)))
+                .add(view);
         }
     }
     groups.into_values()
@@ -237,7 +245,7 @@ fn services(snapshot: &LiveSnapshot, is_selected: &dyn Fn(&Name) -> bool) -> Vec
     }
 
     let problems = groups.into_iter().filter_map(|(workloads, views)| {
-        let oldest = views.iter().min_by_key(|it| it.arrival)?;
+        let oldest = views.iter().min_by_key(|view| view.arrival)?;
         let first = request_row::found(snapshot, cluster.requests.get(&oldest.uid)?);
         let mut who = format!("{} {}/{}", first.kind, first.namespace, first.name);
         if views.len() > 1 {
@@ -262,15 +270,20 @@ fn services(snapshot: &LiveSnapshot, is_selected: &dyn Fn(&Name) -> bool) -> Vec
 /// Groups the requests for which the API server rejects a write. The ledger cannot detect these.
 fn rejected(snapshot: &LiveSnapshot) -> impl Iterator<Item = BlockedRequests> {
     let mut groups: BTreeMap<(&Name, Reason), BlockedRequests> = BTreeMap::new();
-    let requests = snapshot.cluster.requests.values().map(|it| &it.view);
-    for view in requests.filter(|it| !it.is_gate_open()) {
+    let requests = snapshot
+        .cluster
+        .requests
+        .values()
+        .map(|request| &request.view);
+    for view in requests.filter(|view| !view.is_gate_open()) {
         let Some(reason) = rejection(&snapshot.cluster, &view.uid) else {
             continue;
         };
 
-        let group = groups.entry((&view.namespace, reason));
-        let group = group.or_insert_with(|| BlockedRequests::of(view, reason.as_str(), None));
-        group.add(view);
+        groups
+            .entry((&view.namespace, reason))
+            .or_insert_with(|| BlockedRequests::of(view, reason.as_str(), None))
+            .add(view);
     }
     groups.into_values()
 }
@@ -320,8 +333,9 @@ fn stuck_holder(snapshot: &LiveSnapshot, unhealthy: &Unhealthy) -> Option<Proble
         .cluster
         .limits
         .get(key)
-        .and_then(|it| it.status.read());
-    let has_queue = snapshot.waits.contains_key(key) || status.is_some_and(|it| it.waiting > 0);
+        .and_then(|limit| limit.status.read());
+    let has_queue =
+        snapshot.waits.contains_key(key) || status.is_some_and(|status| status.waiting > 0);
     if !has_queue && !unhealthy.needs_proof {
         return None;
     }
@@ -372,7 +386,7 @@ fn unguarded(object: &LimitObject) -> Option<ProblemRow> {
 /// Returns the condition of type `kind`, if its status is true.
 fn condition<'a>(limit: &'a LimitObject, kind: &str) -> Option<&'a Condition> {
     let conditions = &limit.status.read()?.conditions;
-    conditions.get(kind).filter(|it| it.holds)
+    conditions.get(kind).filter(|condition| condition.holds)
 }
 
 fn of_limit(
@@ -429,8 +443,8 @@ fn request_problem(snapshot: &LiveSnapshot, group: &BlockedRequests) -> Option<P
         1 => format!("{} {}/{}", row.kind, row.namespace, row.name),
         many => format!("{many} pods and claims in {}", group.namespace),
     };
-    let suggestion = suggest::command(status.reason(), &group.first, &snapshot.cluster);
-    let command = suggestion.unwrap_or_else(|| why(&row));
+    let command = suggest::command(status.reason(), &group.first, &snapshot.cluster)
+        .unwrap_or_else(|| why(&row));
     let kind = match status.reason() {
         Reason::NamesPaused => ProblemKind::Pause,
         _ => ProblemKind::Requests,
@@ -457,7 +471,7 @@ fn unresponsive_controller(live: &LiveSnapshot, namespace: Option<&str>) -> Opti
     let waiting = cluster.requests.values().filter(|request| {
         let request_namespace = request.view.namespace.as_str();
         !request.view.is_gate_open()
-            && namespace.is_none_or(|it| it == request_namespace)
+            && namespace.is_none_or(|namespace| namespace == request_namespace)
             && cluster.controllers.health_of(request_namespace) == ControllerHealth::Unknown
     });
 

@@ -47,8 +47,7 @@ impl RequestDetail {
 pub(super) fn request_detail(snapshot: &LiveSnapshot, request: &RequestInfo) -> RequestDetail {
     let mut answer = explain::explain(request, &snapshot.cluster);
     let (how, _) = explain::describe_state(&answer, snapshot.cluster.now, request);
-    let shortfall = shortfall(snapshot, request, answer.reason());
-    let (brief, holders) = shortfall.unwrap_or_default();
+    let (brief, holders) = shortfall(snapshot, request, answer.reason()).unwrap_or_default();
 
     let advice = if answer.state == State::Waiting {
         snapshot.advice.get(&request.view.uid)
@@ -60,9 +59,11 @@ pub(super) fn request_detail(snapshot: &LiveSnapshot, request: &RequestInfo) -> 
     }
 
     let overtaking = snapshot.cluster.ledger.overtaking(&request.view.uid);
-    let omitted = overtaking.iter().map(ToString::to_string);
-    let omitted = omitted.chain(request.unknown_annotation.clone());
-    let omitted = omitted.chain(advice.into_iter().flat_map(|it| it.clauses.clone()));
+    let omitted = overtaking
+        .iter()
+        .map(ToString::to_string)
+        .chain(request.unknown_annotation.clone())
+        .chain(advice.into_iter().flat_map(|advice| advice.clauses.clone()));
 
     RequestDetail {
         how,
@@ -91,10 +92,16 @@ fn shortfall(
     let key = status.limit?;
     let limit = snapshot.cluster.limits.get(&key)?;
     let spec = limit.spec.read().filter(|spec| spec.decay.is_none())?;
-    let (_, amount) = ledger.demand(uid).into_iter().find(|it| it.0 == key)?;
+    let (_, amount) = ledger
+        .demand(uid)
+        .into_iter()
+        .find(|(limit, _)| *limit == key)?;
 
-    let name = snapshot.cluster.lock_names.get(&key);
-    let name = name.map_or_else(|| worker::with_names(&key.text()), |it| quoted(&it));
+    let name = snapshot
+        .cluster
+        .lock_names
+        .get(&key)
+        .map_or_else(|| worker::with_names(&key.text()), |name| quoted(&name));
     let name = if key.namespace == request.view.namespace {
         name
     } else {
@@ -132,7 +139,9 @@ fn queue_position(
     }
 
     let waiters = snapshot.cluster.ledger.waiters(limit);
-    let own = waiters.iter().find(|it| it.uid == request.view.uid)?;
+    let own = waiters
+        .iter()
+        .find(|waiter| waiter.uid == request.view.uid)?;
     Some(match own.position?.saturating_sub(1) {
         0 => "next in the queue".to_owned(),
         1 => "1 request is ahead in the queue".to_owned(),

@@ -146,7 +146,8 @@ pub(super) fn holders(snapshot: &LiveSnapshot, limit: &LimitObject) -> Vec<Reque
             break;
         }
 
-        let (user, until) = holds::user_and_end(request.map(|it| &**it), snapshot.cluster.now);
+        let (user, until) =
+            holds::user_and_end(request.map(|request| &**request), snapshot.cluster.now);
         let row = RequestRow {
             kind: lease.kind.word(),
             namespace: lease.namespace.to_string(),
@@ -215,7 +216,7 @@ pub(super) fn queue(snapshot: &LiveSnapshot, limit: &LimitKey) -> Vec<RequestRow
         let row = RequestRow {
             slots,
             mode,
-            place: position.map(|it| it.to_string()),
+            place: position.map(|position| position.to_string()),
             note: note(waiter, limit, overtakable.cell(snapshot.cluster.now)),
             message: has_other_cause.then_some(status.message),
             ..RequestRow::of(request, snapshot.cluster.now)
@@ -265,8 +266,9 @@ pub(super) fn found(snapshot: &LiveSnapshot, request: &RequestInfo) -> RequestRo
     let state = if request.view.is_gate_open() {
         request.phase.clone()
     } else {
-        let status = request_status(&snapshot.cluster, &request.view.uid);
-        status.unwrap_or_else(RequestStatus::unevaluated).brief
+        request_status(&snapshot.cluster, &request.view.uid)
+            .unwrap_or_else(RequestStatus::unevaluated)
+            .brief
     };
 
     RequestRow {

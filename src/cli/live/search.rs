@@ -24,19 +24,26 @@ pub(in crate::cli) struct Matches {
 pub(super) fn search(snapshot: &LiveSnapshot, text: &str, namespace: Option<&str>) -> Matches {
     let wanted = query_forms(text);
     let has = |names: &[String]| {
-        let mut names = names.iter().map(|it| it.to_lowercase());
-        names.any(|name| wanted.iter().any(|it| name.contains(it)))
+        names
+            .iter()
+            .map(|name| name.to_lowercase())
+            .any(|name| wanted.iter().any(|query| name.contains(query)))
     };
-    let in_scope = |of: &Name| namespace.is_none_or(|it| it == of.as_str());
+    let in_scope = |of: &Name| namespace.is_none_or(|namespace| namespace == of.as_str());
 
-    let limits = snapshot.cluster.limits.values();
-    let mut limits: Vec<&LimitObject> = limits
-        .filter(|it| in_scope(&it.key.namespace) && has(&names_of_limit(snapshot, it)))
+    let mut limits: Vec<&LimitObject> = snapshot
+        .cluster
+        .limits
+        .values()
+        .filter(|limit| in_scope(&limit.key.namespace) && has(&names_of_limit(snapshot, limit)))
         .collect();
 
-    let requests = snapshot.cluster.requests.values().map(|it| &**it);
-    let mut requests: Vec<&RequestInfo> = requests
-        .filter(|it| in_scope(&it.view.namespace) && has(&names(it)))
+    let mut requests: Vec<&RequestInfo> = snapshot
+        .cluster
+        .requests
+        .values()
+        .map(|request| &**request)
+        .filter(|request| in_scope(&request.view.namespace) && has(&names(request)))
         .collect();
     requests.sort_by_key(|request| {
         let view = &request.view;
@@ -50,10 +57,10 @@ pub(super) fn search(snapshot: &LiveSnapshot, text: &str, namespace: Option<&str
     let workers = workers(snapshot);
     let limits = limits
         .into_iter()
-        .map(|it| limit_row(snapshot, it, &workers));
+        .map(|limit| limit_row(snapshot, limit, &workers));
     let requests = requests
         .into_iter()
-        .map(|it| request_row::found(snapshot, it));
+        .map(|request| request_row::found(snapshot, request));
     Matches {
         limits: limits.collect(),
         requests: requests.collect(),
@@ -73,19 +80,23 @@ fn query_forms(text: &str) -> Vec<String> {
         Some(format!("{}/{name}", kind::parse(kind)?.word()))
     };
 
-    let workload = Workload::parse(text).map(|it| it.short());
+    let workload = Workload::parse(text).map(|workload| workload.short());
     let other = workload.or_else(request).or_else(limit);
-    let all = std::iter::once(text.to_owned()).chain(other);
-    all.map(|it| it.to_lowercase()).collect()
+    std::iter::once(text.to_owned())
+        .chain(other)
+        .map(|form| form.to_lowercase())
+        .collect()
 }
 
 fn names_of_limit(snapshot: &LiveSnapshot, limit: &LimitObject) -> Vec<String> {
     let key = &limit.key;
-    let names = [worker::with_names(&key.text()), key.text()].into_iter();
-    let names = names.chain(snapshot.cluster.lock_names.get(key));
+    let names = [worker::with_names(&key.text()), key.text()]
+        .into_iter()
+        .chain(snapshot.cluster.lock_names.get(key));
     let prefixes = [key.namespace.as_str(), key.kind.word()];
-    let prefixed = names.flat_map(|name| prefixes.map(|prefix| format!("{prefix}/{name}")));
-    prefixed.collect()
+    names
+        .flat_map(|name| prefixes.map(|prefix| format!("{prefix}/{name}")))
+        .collect()
 }
 
 /// Returns the searchable names of a request and its owner.
@@ -97,6 +108,8 @@ fn names(request: &RequestInfo) -> Vec<String> {
     ];
     names.extend(request.owner.iter().chain(&request.holder).cloned());
     names.extend(request.workload.as_ref().map(Workload::short));
-    names.extend(Workload::labelled(|label| view.labels.get(label)).map(|it| it.short()));
+    names.extend(
+        Workload::labelled(|label| view.labels.get(label)).map(|workload| workload.short()),
+    );
     names
 }

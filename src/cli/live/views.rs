@@ -165,7 +165,7 @@ fn gone(object: &str) -> View {
 }
 
 fn all(snapshot: &LiveSnapshot, namespace: Option<&str>) -> All {
-    let is_selected = |other: &Name| namespace.is_none_or(|it| it == other.as_str());
+    let is_selected = |other: &Name| namespace.is_none_or(|namespace| namespace == other.as_str());
     let mut limits = limit_rows(snapshot, |key| is_selected(&key.namespace));
     // Limits without a queue come last, sorted by name.
     limits.sort_by_cached_key(|row| {
@@ -175,11 +175,15 @@ fn all(snapshot: &LiveSnapshot, namespace: Option<&str>) -> All {
     let more = limits.len().saturating_sub(ROWS_MAX);
     limits.truncate(ROWS_MAX);
 
-    let requests = snapshot.cluster.ledger.waiting_requests();
-    let arrivals: Vec<_> = requests
+    let arrivals: Vec<_> = snapshot
+        .cluster
+        .ledger
+        .waiting_requests()
         .filter(|(request, limit)| {
             is_selected(&request.namespace)
-                || limit.as_ref().is_some_and(|it| is_selected(&it.namespace))
+                || limit
+                    .as_ref()
+                    .is_some_and(|limit| is_selected(&limit.namespace))
         })
         .map(|(request, _)| request.arrival)
         .collect();
@@ -204,8 +208,10 @@ fn limit(snapshot: &LiveSnapshot, object: &LimitObject) -> Limit {
     let row = rows::limit(object);
 
     let mut holders = request_row::holders(snapshot, object);
-    let own = workers.get(&object.key).map(Vec::as_slice);
-    let own = own.unwrap_or_default();
+    let own = workers
+        .get(&object.key)
+        .map(Vec::as_slice)
+        .unwrap_or_default();
     for worker in own {
         let mut worker_holders = request_row::holders(snapshot, worker);
         for holder in &mut worker_holders {
@@ -233,7 +239,7 @@ fn limit(snapshot: &LiveSnapshot, object: &LimitObject) -> Limit {
 
     let inactive = Inactive::in_snapshot(&snapshot.cluster, &object.key);
     let message = match row.ready {
-        Some(true) => inactive.map(|it| it.message(&format!("this {}", row.kind))),
+        Some(true) => inactive.map(|inactive| inactive.message(&format!("this {}", row.kind))),
         Some(false) | None => Some(row.message),
     };
 
@@ -264,7 +270,7 @@ fn change_commands(
 
     if let (LimitKind::Limit, Some(spec)) = (key.kind, object.spec.read()) {
         let names = spec.names.as_deref();
-        if names.is_none_or(|it| it.in_service(spec.capacity).len() < it.list().len()) {
+        if names.is_none_or(|names| names.in_service(spec.capacity).len() < names.list().len()) {
             let effect = match spec.family {
                 Some(_) => "Add a slot to each worker without an override",
                 None => "Add slots",

@@ -193,9 +193,11 @@ impl Live {
 
         let of = |list_scope: ListScope| {
             let requests = [&PODS, &CLAIMS, &JOBS].into_iter().zip(requests);
-            let all = std::iter::once((&LIMITS, Some(limits))).chain(requests);
-            let names = all.filter(|it| it.1 == Some(list_scope)).map(|it| it.0.0);
-            names.collect::<Vec<_>>()
+            std::iter::once((&LIMITS, Some(limits)))
+                .chain(requests)
+                .filter(|(_, scope)| *scope == Some(list_scope))
+                .map(|(source, _)| source.0)
+                .collect::<Vec<_>>()
         };
         let only_own = of(ListScope::Namespace);
         let none = of(ListScope::Nothing);
@@ -240,8 +242,14 @@ impl Live {
         let limits = read(LimitKind::Limit);
         let locks = read(LimitKind::Lock);
         let all = Config::default;
-        self.spawn_watch(&LIMITS, list_scope, all(), |it| &mut it.limits, limits);
-        self.spawn_watch(&LOCKS, list_scope, all(), |it| &mut it.locks, locks);
+        self.spawn_watch(
+            &LIMITS,
+            list_scope,
+            all(),
+            |cache| &mut cache.limits,
+            limits,
+        );
+        self.spawn_watch(&LOCKS, list_scope, all(), |cache| &mut cache.locks, locks);
     }
 
     fn watch_pods(&mut self, list_scope: ListScope, priority_max: Option<i32>) {
@@ -254,7 +262,7 @@ impl Live {
             let pod = pods::read_wire(wire.read().ok()?, priority_max);
             Some(Arc::new(pod))
         };
-        self.spawn_watch(&PODS, list_scope, ours, |it| &mut it.pods, read);
+        self.spawn_watch(&PODS, list_scope, ours, |cache| &mut cache.pods, read);
     }
 
     fn watch_claims(&mut self, list_scope: ListScope, priority_max: Option<i32>) {
@@ -263,7 +271,7 @@ impl Live {
             &CLAIMS,
             list_scope,
             Config::default(),
-            |it| &mut it.claims,
+            |cache| &mut cache.claims,
             read,
         );
     }
@@ -284,7 +292,7 @@ impl Live {
                 .map(Arc::new)
         };
         let ours = Config::default().labels(&ours);
-        self.spawn_watch(&JOBS, list_scope, ours, |it| &mut it.jobs, read);
+        self.spawn_watch(&JOBS, list_scope, ours, |cache| &mut cache.jobs, read);
     }
 
     fn watch_labels(&mut self, can_list: bool) {
@@ -292,7 +300,13 @@ impl Live {
         if can_list {
             let read = |object: DynamicObject| Some(label_map(object.metadata.labels));
             let all = Config::default();
-            self.spawn_watch(&NAMESPACES, ListScope::All, all, |it| &mut it.labels, read);
+            self.spawn_watch(
+                &NAMESPACES,
+                ListScope::All,
+                all,
+                |cache| &mut cache.labels,
+                read,
+            );
         }
     }
 

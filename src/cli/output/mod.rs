@@ -86,7 +86,7 @@ impl Output {
 /// Returns `true` if the terminal supports redrawing a line. Editor shells and serial consoles set
 /// `TERM=dumb` to indicate that they do not support escape sequences.
 pub(super) fn can_redraw() -> bool {
-    std::env::var_os("TERM").is_some_and(|it| !it.is_empty() && it != "dumb")
+    std::env::var_os("TERM").is_some_and(|term| !term.is_empty() && term != "dumb")
 }
 
 /// Width assumed for a terminal that does not report one.
@@ -95,11 +95,14 @@ const DEFAULT_COLUMNS: u16 = 80;
 /// Truncates a line so that it can be redrawn in place. The last column stays empty, because
 /// writing to it makes terminals wrap.
 pub(super) fn fit_to_terminal(line: &str) -> String {
-    let size = ratatui::crossterm::terminal::size();
-    let columns = size.map_or(DEFAULT_COLUMNS, |(columns, _)| match columns {
-        0 => DEFAULT_COLUMNS,
-        columns => columns,
-    });
+    let columns =
+        ratatui::crossterm::terminal::size().map_or(
+            DEFAULT_COLUMNS,
+            |(columns, _)| match columns {
+                0 => DEFAULT_COLUMNS,
+                columns => columns,
+            },
+        );
     truncate(line, usize::from(columns.saturating_sub(1)))
 }
 

@@ -26,11 +26,11 @@ fn write(value: &Value, indent: usize, text: &mut String) -> Result<(), Error> {
             for (index, (key, value)) in entries.iter().enumerate() {
                 text.extend([margin(index), scalar(key)?, ":".to_owned()]);
                 let inner = match value {
-                    Value::Mapping(it) if !it.is_empty() => Some(indent + 2),
-                    Value::Sequence(it) if !it.is_empty() => Some(indent),
+                    Value::Mapping(mapping) if !mapping.is_empty() => Some(indent + 2),
+                    Value::Sequence(sequence) if !sequence.is_empty() => Some(indent),
                     _ => None,
                 };
-                text.push_str(&inner.map_or(" ".to_owned(), |it| format!("\n{:it$}", "")));
+                text.push_str(&inner.map_or(" ".to_owned(), |width| format!("\n{:width$}", "")));
                 write(value, inner.unwrap_or(indent), text)?;
             }
         }
@@ -59,12 +59,13 @@ fn scalar(value: &Value) -> Result<String, Error> {
 
 /// Returns `true` if YAML 1.1 may read the unquoted text as a boolean, a number or a time.
 fn is_ambiguous(text: &str) -> bool {
-    let is_numeric = text.starts_with(|it: char| it.is_ascii_digit() || "+-.".contains(it))
+    let is_numeric = text
+        .starts_with(|first: char| first.is_ascii_digit() || "+-.".contains(first))
         && text
             .chars()
-            .all(|it| it.is_ascii_hexdigit() || "xXoO_.:+- TZ".contains(it))
+            .all(|character| character.is_ascii_hexdigit() || "xXoO_.:+- TZ".contains(character))
         && !text.contains("..");
-    is_numeric || RESERVED.iter().any(|it| it.eq_ignore_ascii_case(text))
+    is_numeric || RESERVED.iter().any(|word| word.eq_ignore_ascii_case(text))
 }
 
 #[cfg(test)]

@@ -133,10 +133,10 @@ impl DeadlineTracker {
     pub(in crate::cli) fn due(&mut self, now: Moment) -> DeadlineAction {
         let checked_at = self.checked_at.replace(now);
         // Treat the first check as a stall: the guardian may have been stopped during startup.
-        if checked_at.is_none_or(|it| now.saturating_since(it) > STALL_THRESHOLD) {
+        if checked_at.is_none_or(|checked_at| now.saturating_since(checked_at) > STALL_THRESHOLD) {
             self.catch_up_until = Some(now.after(CATCH_UP_PERIOD));
         }
-        if !self.terminating && self.catch_up_until.is_some_and(|it| now < it) {
+        if !self.terminating && self.catch_up_until.is_some_and(|until| now < until) {
             return DeadlineAction::Wait;
         }
 
@@ -157,7 +157,7 @@ impl DeadlineTracker {
             self.deadlines.kill_at
         } else {
             let next = self.deadlines.term_at.min(self.deadlines.kill_at);
-            self.catch_up_until.map_or(next, |it| it.max(next))
+            self.catch_up_until.map_or(next, |until| until.max(next))
         };
         next.saturating_since(now).min(POLL_INTERVAL)
     }

@@ -23,12 +23,15 @@ static INHERITED: Mutex<Vec<RawFd>> = Mutex::new(Vec::new());
 pub(in crate::cli) fn record_inherited(own: &[RawFd]) {
     let listed = std::fs::read_dir("/dev/fd").into_iter().flatten().flatten();
     let mut open: Vec<RawFd> = listed
-        .filter_map(|it| it.file_name().to_str()?.parse().ok())
+        .filter_map(|entry| entry.file_name().to_str()?.parse().ok())
         .collect();
 
     // The list includes the descriptor used to read `/dev/fd`, which is closed by now.
-    let is_open = |it: &RawFd| std::fs::symlink_metadata(format!("/dev/fd/{it}")).is_ok();
-    open.retain(|it| *it > STANDARD_ERROR && !own.contains(it) && is_open(it));
+    let is_open =
+        |descriptor: &RawFd| std::fs::symlink_metadata(format!("/dev/fd/{descriptor}")).is_ok();
+    open.retain(|descriptor| {
+        *descriptor > STANDARD_ERROR && !own.contains(descriptor) && is_open(descriptor)
+    });
     *INHERITED.lock().unwrap_or_else(PoisonError::into_inner) = open;
 }
 

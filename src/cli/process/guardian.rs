@@ -51,7 +51,9 @@ impl Guardian {
 
         input.write_all(&encode(request))?;
         let (sender, events) = mpsc::channel(CHANNEL_CAPACITY);
-        std::thread::spawn(move || messages(output).try_for_each(|it| sender.blocking_send(it)));
+        std::thread::spawn(move || {
+            messages(output).try_for_each(|message| sender.blocking_send(message))
+        });
         Ok(Self {
             child,
             input,
@@ -72,8 +74,9 @@ impl Guardian {
 
     /// Returns `true` if the guardian has been stopped by a signal.
     pub(in crate::cli) fn is_stopped(&self) -> bool {
-        let process = self.pid().and_then(Process::of);
-        process.is_some_and(|it| it.is_stopped())
+        self.pid()
+            .and_then(Process::of)
+            .is_some_and(|process| process.is_stopped())
     }
 
     /// Waits for the guardian to exit, which it does after the command, or kills it first if `kill`

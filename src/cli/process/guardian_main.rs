@@ -184,7 +184,7 @@ fn spawn_command(command: &[OsString]) -> io::Result<Pid> {
 }
 
 fn read_control(input: BufReader<File>, sender: &SyncSender<GuardianEvent>) {
-    let _ = messages(input).try_for_each(|it| sender.send(GuardianEvent::Control(it)));
+    let _ = messages(input).try_for_each(|message| sender.send(GuardianEvent::Control(message)));
     let _ = sender.send(GuardianEvent::ParentExited);
 }
 
@@ -239,7 +239,7 @@ impl GuardianLoop {
             timeout = self
                 .signal_log
                 .next_timeout(now)
-                .map_or(timeout, |it| it.min(timeout));
+                .map_or(timeout, |due_in| due_in.min(timeout));
 
             match receiver.recv_timeout(timeout.max(Duration::from_millis(1))) {
                 Ok(GuardianEvent::Control(ControlMessage::Until(deadlines))) => {
@@ -338,7 +338,7 @@ impl GuardianLoop {
             || self
                 .remaining()
                 .iter()
-                .all(|it| self.signal_access.unsignallable.contains(it))
+                .all(|pid| self.signal_access.unsignallable.contains(pid))
     }
 
     /// Records the processes that cannot be signalled, and reports the first one.
@@ -350,9 +350,9 @@ impl GuardianLoop {
 
     /// Returns the command and those of its descendants that are still running.
     fn remaining(&mut self) -> Vec<Pid> {
-        let witness = self.witness.as_ref().map(|it| it.id());
+        let witness = self.witness.as_ref().map(|witness| witness.id());
         let mut remaining = self.descendants.running();
-        remaining.retain(|it| u32::try_from(it.as_raw()).ok() != witness);
+        remaining.retain(|pid| u32::try_from(pid.as_raw()).ok() != witness);
         if self.exit_status.is_none() && !remaining.contains(&self.command) {
             remaining.push(self.command);
         }
@@ -380,7 +380,7 @@ impl GuardianLoop {
 
     /// Resumes `sluice` after the command was continued, since both may have been stopped together.
     fn resume_parent(&mut self) {
-        if Process::of(self.sluice).is_some_and(|it| it.is_stopped()) {
+        if Process::of(self.sluice).is_some_and(|process| process.is_stopped()) {
             // Don't forward this signal to the command.
             self.signal_log
                 .record(Recipient::Witness, Signal::SIGCONT, clock::now());
@@ -391,14 +391,22 @@ impl GuardianLoop {
     /// Forwards the signals that did not reach the command.
     fn forward_signals(&mut self) {
         let now = clock::now();
-        for signal in self.handlers.pending().filter_map(|it| it.try_into().ok()) {
+        for signal in self
+            .handlers
+            .pending()
+            .filter_map(|number| number.try_into().ok())
+        {
             self.signal_log.record(Recipient::Guardian, signal, now);
         }
         if !self.signal_log.is_due(now) {
             return;
         }
 
-        for signal in self.witness.iter_mut().flat_map(|it| it.take_signals()) {
+        for signal in self
+            .witness
+            .iter_mut()
+            .flat_map(|witness| witness.take_signals())
+        {
             self.signal_log.record(Recipient::Witness, signal, now);
         }
 

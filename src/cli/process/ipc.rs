@@ -82,7 +82,7 @@ pub(in crate::cli) fn messages<T: DeserializeOwned>(input: impl Read) -> impl It
 
 /// Reads the next message. Returns `None` if it is truncated because the sender exited.
 pub(super) fn next<T: DeserializeOwned>(input: &mut impl BufRead) -> Option<T> {
-    let bytes = next_line(input, LINE_BYTES_MAX).filter(|it| it.ends_with(b"\n"))?;
+    let bytes = next_line(input, LINE_BYTES_MAX).filter(|line| line.ends_with(b"\n"))?;
     serde_json::from_slice(&bytes).ok()
 }
 

@@ -34,7 +34,10 @@ pub(super) fn output(program: &str, arguments: &[&str]) -> Option<(Pid, String)>
         .ok()?;
 
     let mut bytes = Vec::new();
-    let read = child.stdout.take().map(|mut it| it.read_to_end(&mut bytes));
+    let read = child
+        .stdout
+        .take()
+        .map(|mut stdout| stdout.read_to_end(&mut bytes));
     // The guardian's reaper thread may collect this child first. `Command::output` would then fail
     // and discard the output.
     let _ = child.wait();

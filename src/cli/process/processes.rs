@@ -66,7 +66,8 @@ impl Identity {
 
     /// Returns `true` if the process exists and is not a zombie.
     pub(in crate::cli) fn is_running(self) -> bool {
-        Process::of(self.pid()).is_some_and(|it| it.identity() == self && !it.has_exited())
+        Process::of(self.pid())
+            .is_some_and(|process| process.identity() == self && !process.has_exited())
     }
 }
 
@@ -83,8 +84,9 @@ impl Process {
 
     /// Returns a human-readable description: the process ID and, if readable, the program name.
     pub(in crate::cli) fn describe(pid: i32) -> String {
-        let name = table().name(Pid::from_raw(pid));
-        let name = name.map_or_else(String::new, |it| format!(" ({it})"));
+        let name = table()
+            .name(Pid::from_raw(pid))
+            .map_or_else(String::new, |name| format!(" ({name})"));
         format!("process {pid}{name}")
     }
 
@@ -111,7 +113,7 @@ pub(in crate::cli) fn descendants_of(all: &[Process], roots: &[Pid]) -> Vec<Pid>
     let mut next = 0;
     while let Some(parent) = found.get(next).copied() {
         next = next.saturating_add(1);
-        for child in all.iter().filter(|it| it.parent == parent) {
+        for child in all.iter().filter(|process| process.parent == parent) {
             // The table is not an atomic snapshot, so it may contain a cycle.
             if !found.contains(&child.pid) {
                 found.push(child.pid);
@@ -129,9 +131,11 @@ pub(in crate::cli) fn in_session(session: Pid) -> Vec<Process> {
     }
 
     // `getsid` is much cheaper than reading the status of every process.
-    let members = procfs::pids().filter(|it| getsid(Some(*it)) == Ok(session));
-    let members = members.filter_map(Process::of);
-    members.filter(|it| !it.has_exited()).collect()
+    procfs::pids()
+        .filter(|pid| getsid(Some(*pid)) == Ok(session))
+        .filter_map(Process::of)
+        .filter(|process| !process.has_exited())
+        .collect()
 }
 
 /// Returns the command line of a process. Empty if it cannot be read.
@@ -148,7 +152,7 @@ pub(in crate::cli) fn environment(pid: Pid) -> Vec<Vec<u8>> {
 pub(in crate::cli) fn ancestors() -> Vec<Pid> {
     let all = table().processes();
     let mut found = vec![Pid::this()];
-    let parent_of = |pid: Pid| Some(all.iter().find(|it| it.pid == pid)?.parent);
+    let parent_of = |pid: Pid| Some(all.iter().find(|process| process.pid == pid)?.parent);
     while let Some(parent) = found.last().copied().and_then(parent_of) {
         // The table is not an atomic snapshot, so it may contain a cycle.
         if found.contains(&parent) {
@@ -214,8 +218,8 @@ pub(in crate::cli) fn reap_zombies() {
         loop {
             std::thread::sleep(REAP_INTERVAL);
             let mut zombies = table().processes();
-            zombies.retain(|it| it.parent == Pid::this() && it.has_exited());
-            for zombie in zombies.iter().filter(|it| before.contains(*it)) {
+            zombies.retain(|process| process.parent == Pid::this() && process.has_exited());
+            for zombie in zombies.iter().filter(|process| before.contains(*process)) {
                 let _ = waitpid(zombie.pid, Some(WaitPidFlag::WNOHANG));
             }
             before = zombies;

@@ -46,7 +46,7 @@ pub(super) struct SignalLog(Vec<ReceivedSignal>);
 impl SignalLog {
     pub(super) fn record(&mut self, recipient: Recipient, signal: Signal, at: Moment) {
         self.0
-            .retain(|it| !it.settled || at.saturating_since(it.at) < RETENTION);
+            .retain(|entry| !entry.settled || at.saturating_since(entry.at) < RETENTION);
         if self.0.len() >= ENTRIES_MAX {
             self.0.remove(0);
         }
@@ -61,15 +61,15 @@ impl SignalLog {
 
     /// Returns `true` if it is time to query the witness.
     pub(super) fn is_due(&self, now: Moment) -> bool {
-        let mut waiting = self.0.iter().filter(|it| !it.settled);
-        waiting.any(|it| it.at.after(SETTLE_TIME) <= now)
+        let mut waiting = self.0.iter().filter(|entry| !entry.settled);
+        waiting.any(|entry| entry.at.after(SETTLE_TIME) <= now)
     }
 
     /// Returns the time until the witness must be queried.
     pub(super) fn next_timeout(&self, now: Moment) -> Option<Duration> {
-        let waiting = self.0.iter().filter(|it| !it.settled);
+        let waiting = self.0.iter().filter(|entry| !entry.settled);
         waiting
-            .map(|it| it.at.after(SETTLE_TIME).saturating_since(now))
+            .map(|entry| entry.at.after(SETTLE_TIME).saturating_since(now))
             .min()
     }
 
@@ -80,7 +80,7 @@ impl SignalLog {
         let was_received_by = |recipient: Recipient, signal| {
             received
                 .iter()
-                .any(|it| it.recipient == recipient && it.signal == signal)
+                .any(|entry| entry.recipient == recipient && entry.signal == signal)
         };
 
         let mut missed = Vec::new();

@@ -65,7 +65,10 @@ impl Signals {
         let (sender, receiver) = mpsc::channel(CHANNEL_CAPACITY);
         let ignored = ignored();
         let mut streams = Vec::new();
-        for handled in HANDLED.into_iter().filter(|it| !is_in(ignored, *it)) {
+        for handled in HANDLED
+            .into_iter()
+            .filter(|signal| !is_in(ignored, *signal))
+        {
             let kind = SignalKind::from_raw(handled as i32);
             streams.push((handled, signal(kind).map_err(CliError::Signal)?));
         }
@@ -224,7 +227,7 @@ pub(super) fn unblock_all() {
 
 fn forwarded_set() -> SigSet {
     let ignored = ignored();
-    let forwarded_set = HANDLED.into_iter().filter(|it| is_in(ignored, *it));
+    let forwarded_set = HANDLED.into_iter().filter(|signal| is_in(ignored, *signal));
     forwarded_set.chain([Signal::SIGTSTP]).collect()
 }
 
@@ -247,8 +250,8 @@ pub(in crate::cli) fn stop(signal: Signal) {
 pub(super) fn install_handlers() -> io::Result<signal_hook::iterator::Signals> {
     let ignored = ignored();
     let wanted = HANDLED.into_iter().chain([Signal::SIGTSTP]);
-    let wanted = wanted.filter(|it| !is_in(ignored, *it));
-    signal_hook::iterator::Signals::new(wanted.map(|it| it as i32))
+    let wanted = wanted.filter(|signal| !is_in(ignored, *signal));
+    signal_hook::iterator::Signals::new(wanted.map(|signal| signal as i32))
 }
 
 /// Records all handled and stop signals, even ignored ones, in the returned bitmask. The terminal
@@ -295,9 +298,13 @@ fn ignored() -> u64 {
 /// signals, and a POSIX shell cannot trap a signal that was ignored on entry. Tests launch the
 /// shell through `wrapper`.
 fn probe_ignored(wrapper: &[&str]) -> u64 {
-    let probed = HANDLED.into_iter();
-    let probed = probed.filter(|it| !matches!(it, Signal::SIGCONT | Signal::SIGWINCH));
-    let numbers: Vec<String> = probed.clone().map(|it| (it as i32).to_string()).collect();
+    let probed = HANDLED
+        .into_iter()
+        .filter(|signal| !matches!(signal, Signal::SIGCONT | Signal::SIGWINCH));
+    let numbers: Vec<String> = probed
+        .clone()
+        .map(|signal| (signal as i32).to_string())
+        .collect();
     let script = format!(
         r#"for s in {}; do trap "echo $s" $s; kill -$s $$; done; echo done"#,
         numbers.join(" ")
@@ -307,13 +314,17 @@ fn probe_ignored(wrapper: &[&str]) -> u64 {
     let output = command
         .split_first()
         .and_then(|(program, rest)| platform::output(program, rest));
-    let Some((_, trapped)) = output.filter(|it| it.1.lines().any(|it| it == "done")) else {
+    let Some((_, trapped)) = output.filter(|(_, text)| text.lines().any(|line| line == "done"))
+    else {
         return 0;
     };
 
-    let ignored =
-        probed.filter(|signal| !trapped.lines().any(|it| it.parse() == Ok(*signal as i32)));
-    ignored.fold(0, |mask, it| mask | bit(it))
+    let ignored = probed.filter(|signal| {
+        !trapped
+            .lines()
+            .any(|line| line.parse() == Ok(*signal as i32))
+    });
+    ignored.fold(0, |mask, signal| mask | bit(signal))
 }
 
 /// Returns whether a process has a handler for `signal`, or `None` if unknown.
@@ -332,7 +343,7 @@ pub(super) fn wait_for_delivery(pid: nix::unistd::Pid, signal: Signal) {
     let pid = pid.to_string();
     for _ in 0..DELIVERY_POLLS_MAX {
         std::thread::sleep(DELIVERY_POLL_INTERVAL);
-        let has = |name| mask(&pid, name).is_some_and(|it| is_in(it, signal));
+        let has = |name| mask(&pid, name).is_some_and(|bits| is_in(bits, signal));
         if !has("ShdPnd:") || has("SigBlk:") {
             return;
         }
@@ -345,7 +356,7 @@ fn mask(process: &str, name: &str) -> Option<u64> {
     }
 
     let status = std::fs::read_to_string(format!("/proc/{process}/status")).ok()?;
-    let line = status.lines().find_map(|it| it.strip_prefix(name))?;
+    let line = status.lines().find_map(|line| line.strip_prefix(name))?;
     u64::from_str_radix(line.trim(), 16).ok()
 }
 

@@ -30,9 +30,10 @@ impl Survivors {
 
     /// Returns a survivor among the remaining processes of the command.
     pub(super) fn find(&mut self, remaining: &[Pid]) -> Option<Pid> {
-        let mut remaining = remaining.iter().copied();
-        let found =
-            remaining.find(|pid| getsid(Some(*pid)).is_ok_and(|it| Some(it) == self.session))?;
+        let found = remaining
+            .iter()
+            .copied()
+            .find(|pid| getsid(Some(*pid)).is_ok_and(|session| Some(session) == self.session))?;
         self.since.get_or_insert_with(clock::now);
         Some(found)
     }
@@ -41,7 +42,7 @@ impl Survivors {
     pub(super) fn take_report(&mut self) -> bool {
         let is_long = self
             .since
-            .is_some_and(|it| clock::now() >= it.after(SIGNAL_GRACE));
+            .is_some_and(|since| clock::now() >= since.after(SIGNAL_GRACE));
         is_long && !std::mem::replace(&mut self.is_reported, true)
     }
 

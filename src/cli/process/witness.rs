@@ -74,7 +74,7 @@ impl Witness {
         }
 
         Signal::iterator()
-            .filter(|it| signals::is_in(mask, *it))
+            .filter(|signal| signals::is_in(mask, *signal))
             .collect()
     }
 

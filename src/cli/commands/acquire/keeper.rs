@@ -152,7 +152,9 @@ async fn hold(
                     loss => loss == Loss::ReleasedByAnother,
                 };
                 let message = if is_released { WatcherMessage::Done } else { WatcherMessage::Lost };
-                let is_notified = watcher.is_none_or(|it| it.and_then(|mut it| it.send(&message)).is_ok());
+                let is_notified = watcher.is_none_or(|started| {
+                    started.and_then(|mut watcher| watcher.send(&message)).is_ok()
+                });
                 let running = programs.running();
                 while !is_notified && !is_released && !terminate(Some(parent), own_start_time(), &running) {
                     tokio::time::sleep(POLL_INTERVAL).await;
@@ -169,7 +171,10 @@ async fn hold(
 
         if let Some(watcher) = &mut watcher {
             let message = WatcherMessage::Held(held.deadlines(), programs.running());
-            if !watcher.as_mut().is_ok_and(|it| it.send(&message).is_ok()) {
+            if !watcher
+                .as_mut()
+                .is_ok_and(|watcher| watcher.send(&message).is_ok())
+            {
                 *watcher = Watcher::start(parent.pid().as_raw(), &message);
             }
         }

@@ -37,27 +37,29 @@ fn owner_of_hold(claim: &str) -> Option<String> {
 pub(super) fn caller() -> String {
     let own: Vec<Vec<u8>> = std::env::args_os()
         .skip(1)
-        .map(|it| it.into_vec())
+        .map(|argument| argument.into_vec())
         .collect();
     // Skip wrappers such as `timeout`, whose command line ends with ours.
-    let mut ancestors = processes::ancestors().into_iter();
-    let caller = ancestors.find(|it| !arguments(*it).ends_with(&own));
+    let caller = processes::ancestors()
+        .into_iter()
+        .find(|pid| !arguments(*pid).ends_with(&own));
     caller.and_then(script_of).unwrap_or_default()
 }
 
 /// Returns `true` if the calling script only inherited `claim` from an owner that is still running.
 pub(in crate::cli) fn is_inherited(claim: &str) -> bool {
     let value = format!("={claim}").into_bytes();
-    let inherits = |pid: Pid| environment(pid).iter().any(|it| it.ends_with(&value));
+    let inherits = |pid: Pid| environment(pid).iter().any(|entry| entry.ends_with(&value));
     // A keeper that inherited the name predates its own claim, so it holds a different one.
     let has_keeper = |script: &str| {
         let keepers = processes::with_variable(VARIABLE, script);
-        keepers.into_iter().any(|it| !inherits(it))
+        keepers.into_iter().any(|keeper| !inherits(keeper))
     };
 
     let hold_owner = owner_of_hold(claim);
     let is_owner = |pid: Pid| {
-        script_of(pid).is_some_and(|it| hold_owner.as_ref() == Some(&it) || has_keeper(&it))
+        script_of(pid)
+            .is_some_and(|script| hold_owner.as_ref() == Some(&script) || has_keeper(&script))
     };
 
     let mut has_inheritor = false;
@@ -75,7 +77,9 @@ pub(in crate::cli) fn is_inherited(claim: &str) -> bool {
         }
         // A wrapper or cleanup script that received the name as an argument acts on behalf of its
         // caller.
-        has_inheritor |= !arguments.iter().any(|it| it.ends_with(claim.as_bytes()));
+        has_inheritor |= !arguments
+            .iter()
+            .any(|argument| argument.ends_with(claim.as_bytes()));
     }
     false
 }
@@ -87,7 +91,8 @@ fn script_of(pid: Pid) -> Option<String> {
     const DEPTH_MAX: usize = 64;
     let image = |pid: Pid| (arguments(pid), environment(pid));
     let own = image(pid);
-    let forked_from = |it: &Process| Process::of(it.parent).filter(|it| image(it.pid) == own);
+    let forked_from =
+        |process: &Process| Process::of(process.parent).filter(|parent| image(parent.pid) == own);
     let chain = std::iter::successors(Process::of(pid), forked_from);
     let script = chain.take(DEPTH_MAX).last()?;
     Some(format!("{}:{}", script.pid, script.started.unwrap_or(0)))

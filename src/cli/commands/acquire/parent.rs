@@ -40,7 +40,7 @@ impl Parent {
     /// signalling it would affect the whole machine.
     pub(super) fn is_host_init(&self) -> bool {
         let second = std::fs::read_to_string("/proc/2/comm");
-        let is_kernel = second.is_ok_and(|it| it.trim() == "kthreadd");
+        let is_kernel = second.is_ok_and(|name| name.trim() == "kthreadd");
         self.pid.as_raw() == 1 && (is_kernel || !cfg!(target_os = "linux"))
     }
 
@@ -60,8 +60,8 @@ impl Parent {
         let mut programs = descendants(self.pid);
         // `ps` has one-second resolution, and a script usually starts its first program in the same
         // second as the keeper.
-        let is_newer = |start| start > since || start == since && !platform::is_linux();
-        programs.retain(|it| !is_interactive || start_time(*it).is_some_and(is_newer));
+        let is_newer = |start| start > since || (start == since && !platform::is_linux());
+        programs.retain(|program| !is_interactive || start_time(*program).is_some_and(is_newer));
         programs
     }
 }
@@ -75,13 +75,13 @@ impl Parent {
 pub(super) fn terminate(script: Option<&Parent>, since: u64, tracked: &[Identity]) -> bool {
     // List the programs first: they are reparented once the script exits.
     let mut programs = Vec::new();
-    for program in tracked.iter().filter(|it| it.is_running()) {
+    for program in tracked.iter().filter(|program| program.is_running()) {
         programs.push(program.pid());
         programs.extend(descendants(program.pid()));
     }
 
     let mut is_dropped = false;
-    if let Some(script) = script.filter(|it| it.is_running()) {
+    if let Some(script) = script.filter(|script| script.is_running()) {
         let ignores = ignores(script.pid, Signal::SIGTERM);
         is_dropped = ignores == Some(false)
             && script.pid.as_raw() == 1
@@ -102,7 +102,7 @@ pub(super) fn terminate(script: Option<&Parent>, since: u64, tracked: &[Identity
 fn descendants(pid: Pid) -> Vec<Pid> {
     let session = getsid(Some(pid));
     let mut found = processes::started_by(pid, "");
-    found.retain(|it| getsid(Some(*it)) == session);
+    found.retain(|descendant| getsid(Some(*descendant)) == session);
     found
 }
 
@@ -113,8 +113,9 @@ pub(super) fn own_start_time() -> u64 {
 
 /// Returns the start time of a process, or `None` if it is unreadable or the process is a zombie.
 fn start_time(pid: Pid) -> Option<u64> {
-    let process = Process::of(pid).filter(|it| !it.has_exited());
-    process?.started
+    Process::of(pid)
+        .filter(|process| !process.has_exited())?
+        .started
 }
 
 #[cfg(test)]

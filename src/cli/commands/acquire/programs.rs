@@ -36,9 +36,14 @@ impl Programs {
         let table = session.map(processes::in_session).unwrap_or_default();
         // A subshell that called `sluice acquire` predates the grant, but does the work.
         let ancestors = processes::ancestors();
-        let depth = ancestors.iter().position(|it| *it == script).unwrap_or(0);
+        let depth = ancestors
+            .iter()
+            .position(|ancestor| *ancestor == script)
+            .unwrap_or(0);
         let callers: Vec<Pid> = ancestors.into_iter().take(depth).chain([script]).collect();
-        let running = table.iter().filter(|it| callers.contains(&it.pid));
+        let running = table
+            .iter()
+            .filter(|process| callers.contains(&process.pid));
 
         Self {
             script,
@@ -54,8 +59,11 @@ impl Programs {
 
     /// Returns the programs that were running at the last poll, excluding the script.
     pub(super) fn running(&self) -> Vec<Identity> {
-        let programs = self.running.iter().filter(|it| it.pid() != self.script);
-        programs.copied().collect()
+        self.running
+            .iter()
+            .filter(|process| process.pid() != self.script)
+            .copied()
+            .collect()
     }
 
     /// Returns `true` if no process that might be using the slots was running at the last poll.
@@ -68,17 +76,20 @@ impl Programs {
         let table = self.snapshot();
         let present: BTreeSet<Identity> = table.iter().map(Process::identity).collect();
         let has_exit = !self.running.is_subset(&present);
-        self.running.retain(|it| present.contains(it));
+        self.running.retain(|process| present.contains(process));
         self.suspects
-            .retain(|(it, since)| present.contains(it) && since.elapsed() < self.lease);
+            .retain(|(suspect, since)| present.contains(suspect) && since.elapsed() < self.lease);
 
-        let is_script_gone = !self.running.iter().any(|it| it.pid() == self.script);
+        let is_script_gone = !self
+            .running
+            .iter()
+            .any(|process| process.pid() == self.script);
         let mut new = table.clone();
-        new.retain(|it| !self.seen.contains(&it.identity()));
+        new.retain(|process| !self.seen.contains(&process.identity()));
         // The keeper is also an orphan of the script, so its parent is the process that adopts the
         // script's orphans.
         let reaper = Pid::parent();
-        for orphan in new.iter().filter(|it| it.parent == reaper) {
+        for orphan in new.iter().filter(|process| process.parent == reaper) {
             if self.owns(orphan) {
                 self.running.insert(orphan.identity());
             } else if has_exit && is_script_gone && self.may_own(orphan, reaper) {
@@ -86,9 +97,11 @@ impl Programs {
             }
         }
 
-        let roots: Vec<Pid> = self.running.iter().map(|it| it.pid()).collect();
+        let roots: Vec<Pid> = self.running.iter().map(|process| process.pid()).collect();
         let descendants = processes::descendants_of(&table, &roots);
-        let started = new.iter().filter(|it| descendants.contains(&it.pid));
+        let started = new
+            .iter()
+            .filter(|process| descendants.contains(&process.pid));
         self.running.extend(started.map(Process::identity));
         self.seen = present;
     }
@@ -97,7 +110,12 @@ impl Programs {
     /// since the list could then contain both the process and its orphaned children, or miss the
     /// children. Each retry requires another exit, so the loop terminates.
     fn snapshot(&self) -> Vec<Process> {
-        let alive = || self.running.iter().filter(|it| it.is_running()).count();
+        let alive = || {
+            self.running
+                .iter()
+                .filter(|process| process.is_running())
+                .count()
+        };
         loop {
             let before = alive();
             let table = self.session.map(processes::in_session);
@@ -118,6 +136,6 @@ impl Programs {
     /// container is often a shell, whose next command must not delay the release.
     fn may_own(&self, orphan: &Process, reaper: Pid) -> bool {
         getsid(Some(reaper)).ok() != self.session
-            || Some(orphan.group) == self.group && getpgid(Some(reaper)).ok() != self.group
+            || (Some(orphan.group) == self.group && getpgid(Some(reaper)).ok() != self.group)
     }
 }

@@ -63,7 +63,7 @@ impl ReleaseListener {
 
             let is_allowed = stream
                 .peer_cred()
-                .is_ok_and(|it| [0, self.user].contains(&it.uid()));
+                .is_ok_and(|peer| [0, self.user].contains(&peer.uid()));
             if is_allowed && matches!(timeout(TIMEOUT, stream.read_u8()).await, Ok(Ok(RELEASE))) {
                 // The sender may have given up.
                 let _ = stream.write_u8(RELEASE).await;

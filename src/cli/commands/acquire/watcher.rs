@@ -66,8 +66,10 @@ impl Watcher {
             .stderr(Stdio::null())
             .spawn()?;
 
-        let input = child.stdin.take();
-        let input = input.ok_or_else(|| io::Error::other("stdin is not piped"))?;
+        let input = child
+            .stdin
+            .take()
+            .ok_or_else(|| io::Error::other("stdin is not piped"))?;
         let mut watcher = Self { child, input };
         watcher.send(held)?;
         Ok(watcher)
@@ -101,7 +103,7 @@ pub(in crate::cli) fn run(arguments: &WatcherArgs) -> u8 {
     let parent = Parent::of(arguments.parent);
     let mut programs = Vec::new();
     let (sender, receiver) = sync_channel(CHANNEL_CAPACITY);
-    std::thread::spawn(move || messages(io::stdin()).try_for_each(|it| sender.send(it)));
+    std::thread::spawn(move || messages(io::stdin()).try_for_each(|message| sender.send(message)));
 
     let never = Moment(u64::MAX);
     let mut tracker = DeadlineTracker::new(Deadlines {

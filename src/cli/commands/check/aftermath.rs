@@ -30,8 +30,8 @@ pub(super) async fn oom_kills(context: &CheckContext, release: &Release) -> Opti
 
     let killed: Vec<String> = pods
         .iter()
-        .filter(|it| was_oom_killed(it))
-        .map(|it| it.name_any())
+        .filter(|pod| was_oom_killed(pod))
+        .map(|pod| pod.name_any())
         .collect();
     (!killed.is_empty()).then(|| {
         Finding::warning(
@@ -49,11 +49,12 @@ fn was_oom_killed(pod: &Pod) -> bool {
     let containers = pod
         .status
         .iter()
-        .flat_map(|it| &it.container_statuses)
+        .flat_map(|status| &status.container_statuses)
         .flatten();
-    let states = containers.flat_map(|it| it.state.iter().chain(&it.last_state));
-    let mut exits = states.filter_map(|it| it.terminated.as_ref());
-    exits.any(|it| it.reason.as_deref() == Some("OOMKilled"))
+    let mut exits = containers
+        .flat_map(|container| container.state.iter().chain(&container.last_state))
+        .filter_map(|state| state.terminated.as_ref());
+    exits.any(|exit| exit.reason.as_deref() == Some("OOMKilled"))
 }
 
 /// Reports limits and locks that admit everything.
@@ -62,13 +63,13 @@ pub(super) fn disabled(limits: &[LimitObject]) -> Option<Finding> {
         limit
             .spec
             .read()
-            .is_some_and(|it| it.mode == Mode::Disabled)
+            .is_some_and(|spec| spec.mode == Mode::Disabled)
     };
-    let keys = limits.iter().filter(is_disabled).map(|it| &it.key);
+    let keys = limits.iter().filter(is_disabled).map(|limit| &limit.key);
     // A worker's limit follows its family.
-    let names = keys.filter(|it| it.parent().is_none());
-    let names: Vec<String> = names
-        .map(|it| format!("{}/{}", it.namespace, it.short()))
+    let names: Vec<String> = keys
+        .filter(|key| key.parent().is_none())
+        .map(|key| format!("{}/{}", key.namespace, key.short()))
         .collect();
     (!names.is_empty()).then(|| {
         Finding::warning(
@@ -91,7 +92,7 @@ pub(super) async fn backoffs(context: &CheckContext) -> Option<Finding> {
         api.list(&params.limit(READ_MAX))
             .await
             .ok()
-            .map(|it| it.items)
+            .map(|list| list.items)
     };
 
     let now = i64::try_from(context.clock.micros()).ok()?;
@@ -126,16 +127,16 @@ fn backing_off(failures: &[Event], successes: &[Event]) -> Vec<String> {
         })
     };
 
-    let objects = failures
+    let names = failures
         .iter()
-        .filter(|it| !has_recovered(it))
-        .map(|it| &it.involved_object);
-    let names = objects.map(|object| {
-        let kind = object.kind.as_deref().unwrap_or_default();
-        let namespace = object.namespace.as_deref().unwrap_or_default();
-        let name = object.name.as_deref().unwrap_or_default();
-        printable(&format!("{kind} {namespace}/{name}"))
-    });
+        .filter(|event| !has_recovered(event))
+        .map(|event| &event.involved_object)
+        .map(|object| {
+            let kind = object.kind.as_deref().unwrap_or_default();
+            let namespace = object.namespace.as_deref().unwrap_or_default();
+            let name = object.name.as_deref().unwrap_or_default();
+            printable(&format!("{kind} {namespace}/{name}"))
+        });
     names.collect::<BTreeSet<_>>().into_iter().collect()
 }
 
@@ -144,7 +145,7 @@ fn last_seen(event: &Event) -> i64 {
         .last_timestamp
         .as_ref()
         .or(event.metadata.creation_timestamp.as_ref());
-    time.map_or(0, |it| it.0.as_microsecond())
+    time.map_or(0, |time| time.0.as_microsecond())
 }
 
 #[cfg(test)]

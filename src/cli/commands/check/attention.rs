@@ -56,12 +56,15 @@ async fn load_rejections(server: &Server, snapshot: &mut Snapshot) {
         .await
         .unwrap_or_default();
     rejected.retain(|uid, _| {
-        let request = snapshot.requests.get(uid);
-        request.is_some_and(|it| !it.view.is_gate_open())
+        snapshot
+            .requests
+            .get(uid)
+            .is_some_and(|request| !request.view.is_gate_open())
     });
-    let requests = rejected.keys().filter_map(|uid| snapshot.requests.get(uid));
-    let requests: Vec<_> = requests
-        .map(|it| (it.view.uid.clone(), it.view.namespace.clone()))
+    let requests: Vec<_> = rejected
+        .keys()
+        .filter_map(|uid| snapshot.requests.get(uid))
+        .map(|request| (request.view.uid.clone(), request.view.namespace.clone()))
         .collect();
 
     snapshot.events = rejected;

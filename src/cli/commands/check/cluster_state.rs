@@ -42,9 +42,13 @@ pub(super) async fn crds(context: &CheckContext) -> Finding {
             Err(error) => return Finding::from_error("crds", &error),
         };
 
-        let conditions = found.status.iter().flat_map(|it| &it.conditions).flatten();
-        let mut established = conditions.filter(|it| it.type_ == "Established");
-        if !established.any(|it| it.status == "True") {
+        let mut established = found
+            .status
+            .iter()
+            .flat_map(|status| &status.conditions)
+            .flatten()
+            .filter(|condition| condition.type_ == "Established");
+        if !established.any(|condition| condition.status == "True") {
             let remedy = format!(
                 "run `{}` for details",
                 CommandLine::kubectl("describe crd").arg(&name)
@@ -53,11 +57,12 @@ pub(super) async fn crds(context: &CheckContext) -> Finding {
         }
 
         versions.extend(found.labels().get(VERSION_LABEL).cloned());
-        let [ours, found] = [&ours, &found].map(|it| serde_json::to_value(it).unwrap_or_default());
+        let [ours, found] =
+            [&ours, &found].map(|crd| serde_json::to_value(crd).unwrap_or_default());
         missing.push(served::crd_lacks(&ours, &found));
     }
 
-    missing.retain(|it| !it.is_empty());
+    missing.retain(|path| !path.is_empty());
     if !missing.is_empty() {
         let found = format!("older than this CLI; missing {}", missing.join(", "));
         let remedy = "apply the CRDs that match the controller's version; `sluice crds` prints those of this CLI";
@@ -90,8 +95,8 @@ pub(super) async fn limits_and_pods(context: &CheckContext) -> Vec<Finding> {
     };
 
     let mut holders = BTreeSet::new();
-    for status in found.iter().filter_map(|it| it.status.read()) {
-        holders.extend(status.entries().map(|it| it.uid.clone()));
+    for status in found.iter().filter_map(|limit| limit.status.read()) {
+        holders.extend(status.entries().map(|lease| lease.uid.clone()));
     }
 
     let mut findings = vec![limits(&found)];
@@ -139,8 +144,10 @@ fn limits(limits: &[LimitObject]) -> Finding {
 fn is_quarantined(limit: &LimitObject) -> bool {
     // A limit with an unparsable status grants nothing.
     limit.status.read().is_none_or(|status| {
-        let condition = status.conditions.get("Quarantined");
-        condition.is_some_and(|it| it.holds)
+        status
+            .conditions
+            .get("Quarantined")
+            .is_some_and(|condition| condition.holds)
     })
 }
 
@@ -293,7 +300,7 @@ fn is_uncounted(pod: &PodWire, holders: &BTreeSet<Uid>) -> bool {
     let annotations = &pod.metadata.annotations;
     let requests = [names::SLOTS, names::LOCKS]
         .iter()
-        .any(|it| annotations.contains_key(*it));
+        .any(|name| annotations.contains_key(*name));
     let mirror = annotations.contains_key("kubernetes.io/config.mirror");
     if !requests || mirror || annotations.contains_key(names::GRANTED) {
         return false;

@@ -17,10 +17,13 @@ pub(super) async fn find(
     context: &CheckContext,
     namespace: Option<&str>,
 ) -> Result<Vec<Release>, Finding> {
-    let found = controller_health::releases(&context.client, namespace).await;
-    let found = found.map_err(|error| Finding::from_error("controller", &error))?;
+    let found = controller_health::releases(&context.client, namespace)
+        .await
+        .map_err(|error| Finding::from_error("controller", &error))?;
     if found.is_empty() {
-        let scope = namespace.map_or_else(String::new, |it| format!(" in namespace {it}"));
+        let scope = namespace.map_or_else(String::new, |namespace| {
+            format!(" in namespace {namespace}")
+        });
         let found = format!("no controller found{scope}");
         return Err(Finding::failed("controller", found, "install the chart"));
     }
@@ -44,9 +47,12 @@ fn overlap(releases: &[Release]) -> Option<String> {
         let shared = match (first.namespaces(), second.namespaces()) {
             (a, b) if a.is_empty() && b.is_empty() => "all namespaces".to_owned(),
             (all, some) | (some, all) if all.is_empty() => format!("namespace {}", some.first()?),
-            (a, b) => format!("namespace {}", a.iter().find(|it| b.contains(it))?),
+            (a, b) => format!(
+                "namespace {}",
+                a.iter().find(|namespace| b.contains(namespace))?
+            ),
         };
-        let [first, second] = [first, second].map(|it| namespaced_name(&it.deployment));
+        let [first, second] = [first, second].map(|release| namespaced_name(&release.deployment));
         Some(format!("releases {first} and {second} both serve {shared}"))
     });
     with_first.or_else(|| overlap(rest))
@@ -69,16 +75,20 @@ impl Release {
 
     /// Returns the namespace and name of the controller's ServiceAccount.
     pub(super) fn account(&self) -> (String, String) {
-        let name = self.pod().and_then(|it| it.service_account_name.clone());
+        let name = self.pod().and_then(|pod| pod.service_account_name.clone());
         let namespace = self.deployment.namespace().unwrap_or_default();
         (namespace, name.unwrap_or_else(|| "default".to_owned()))
     }
 
     /// Checks how many controller replicas are ready.
     pub(super) fn replicas(&self) -> Finding {
-        let desired = self.deployment.spec.as_ref().and_then(|it| it.replicas);
-        let status = self.deployment.status.as_ref();
-        let ready = status.and_then(|it| it.ready_replicas).unwrap_or(0);
+        let desired = self.deployment.spec.as_ref().and_then(|spec| spec.replicas);
+        let ready = self
+            .deployment
+            .status
+            .as_ref()
+            .and_then(|status| status.ready_replicas)
+            .unwrap_or(0);
         let desired = desired.unwrap_or(1);
 
         let place = namespaced_name(&self.deployment);

@@ -15,10 +15,12 @@ pub(super) async fn inspect(
     context: &CheckContext,
     limits: &[LimitObject],
 ) -> (Vec<Unhealthy>, Option<Finding>) {
-    let has_queue = |it: &LimitObject| it.status.read().is_some_and(|it| it.waiting > 0);
-    let relevant = limits.iter();
-    let relevant = relevant.filter(|it| has_queue(it) || unhealthy::requires_proof(it));
-    let relevant: Vec<&LimitObject> = relevant.collect();
+    let has_queue =
+        |limit: &LimitObject| limit.status.read().is_some_and(|status| status.waiting > 0);
+    let relevant: Vec<&LimitObject> = limits
+        .iter()
+        .filter(|limit| has_queue(limit) || unhealthy::requires_proof(limit))
+        .collect();
     let now = Micros(context.clock.micros());
     let report = unhealthy::inspect(&context.client, &relevant, None, now).await;
 

@@ -22,8 +22,10 @@ pub(super) fn finding(limits: &[LimitObject], pods: &[RequestView]) -> Option<Fi
 
     // A disabled limit counts no holders, and a startup limit no running pods.
     let counting = limits.iter().filter(|limit| {
-        let spec = limit.spec.read();
-        spec.is_some_and(|spec| spec.mode != Mode::Disabled && spec.startup_timeout.is_none())
+        limit
+            .spec
+            .read()
+            .is_some_and(|spec| spec.mode != Mode::Disabled && spec.startup_timeout.is_none())
     });
     let mut holders: BTreeMap<LimitKey, BTreeSet<&Uid>> = BTreeMap::new();
     for limit in counting {

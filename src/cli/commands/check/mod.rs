@@ -82,7 +82,9 @@ pub(in crate::cli) async fn run(arguments: Arguments) -> Result<u8, CliError> {
 
     let print = || table(&findings);
     arguments.output.list(&findings, &[], print)?;
-    let failed = findings.iter().any(|it| it.result == CheckStatus::Failed);
+    let failed = findings
+        .iter()
+        .any(|finding| finding.result == CheckStatus::Failed);
     Ok(u8::from(failed))
 }
 

@@ -14,14 +14,18 @@ const READ_MAX: u32 = 100;
 
 /// Returns a finding if the replicas share a node although another could run them, or if that cannot be determined.
 pub(super) async fn check(context: &CheckContext, release: &Release) -> Option<Finding> {
-    let found = shared_node(context, release).await;
-    found.unwrap_or_else(|error| Some(Finding::from_error(CHECK, &error)))
+    shared_node(context, release)
+        .await
+        .unwrap_or_else(|error| Some(Finding::from_error(CHECK, &error)))
 }
 
 async fn shared_node(context: &CheckContext, release: &Release) -> kube::Result<Option<Finding>> {
     let deployment = &release.deployment;
-    let spec = deployment.spec.as_ref().filter(|it| it.replicas > Some(1));
-    let selector = spec.and_then(|it| Selector::try_from(it.selector.clone()).ok());
+    let selector = deployment
+        .spec
+        .as_ref()
+        .filter(|spec| spec.replicas > Some(1))
+        .and_then(|spec| Selector::try_from(spec.selector.clone()).ok());
     let (Some(selector), Some(template)) = (selector, release.pod()) else {
         return Ok(None);
     };
@@ -37,8 +41,10 @@ async fn shared_node(context: &CheckContext, release: &Release) -> kube::Result<
         return Ok(None);
     };
 
-    let labels = template.node_selector.iter().flatten();
-    let labels: Vec<String> = labels
+    let labels: Vec<String> = template
+        .node_selector
+        .iter()
+        .flatten()
         .map(|(key, value)| format!("{key}={value}"))
         .collect();
     let others = ListParams::default()
@@ -49,42 +55,49 @@ async fn shared_node(context: &CheckContext, release: &Release) -> kube::Result<
     let others = nodes.list(&others).await?.items;
 
     let name = deployment.name_any();
-    Ok(others.iter().any(|it| can_run(it, template)).then(|| {
-        Finding::warning(
-            CHECK,
-            format!(
-                "all replicas of Deployment {namespace}/{name} run on node {node}, so nothing \
+    Ok(others
+        .iter()
+        .any(|other| can_run(other, template))
+        .then(|| {
+            Finding::warning(
+                CHECK,
+                format!(
+                    "all replicas of Deployment {namespace}/{name} run on node {node}, so nothing \
                  is granted for minutes if it fails"
-            ),
-            "restart the Deployment to spread them, which causes a brief failover",
-        )
-    }))
+                ),
+                "restart the Deployment to spread them, which causes a brief failover",
+            )
+        }))
 }
 
 /// Returns the node that all pods share, if there are at least two pods that are not being deleted.
 fn only_node(pods: &[Pod]) -> Option<&str> {
     let remaining = pods
         .iter()
-        .filter(|it| it.metadata.deletion_timestamp.is_none());
+        .filter(|pod| pod.metadata.deletion_timestamp.is_none());
     let nodes: Vec<&str> = remaining
-        .filter_map(|it| it.spec.as_ref()?.node_name.as_deref())
+        .filter_map(|pod| pod.spec.as_ref()?.node_name.as_deref())
         .collect();
     let (first, rest) = nodes.split_first()?;
-    (!rest.is_empty() && rest.iter().all(|it| it == first)).then_some(first)
+    (!rest.is_empty() && rest.iter().all(|node| node == first)).then_some(first)
 }
 
 /// Returns whether the pod tolerates the taints of a node. A node that is not ready has a taint too.
 fn can_run(node: &Node, pod: &PodSpec) -> bool {
-    let mut taints = node.spec.iter().flat_map(|it| &it.taints).flatten();
-    taints.all(|taint| {
-        let mut tolerations = pod.tolerations.iter().flatten();
-        taint.effect == "PreferNoSchedule" || tolerations.any(|it| tolerates(it, taint))
-    })
+    node.spec
+        .iter()
+        .flat_map(|spec| &spec.taints)
+        .flatten()
+        .all(|taint| {
+            let mut tolerations = pod.tolerations.iter().flatten();
+            taint.effect == "PreferNoSchedule"
+                || tolerations.any(|toleration| tolerates(toleration, taint))
+        })
 }
 
 fn tolerates(toleration: &Toleration, taint: &Taint) -> bool {
     let matches =
-        |own: Option<&str>, other: &str| own.is_none_or(|it| it.is_empty() || it == other);
+        |own: Option<&str>, other: &str| own.is_none_or(|own| own.is_empty() || own == other);
     matches(toleration.key.as_deref(), &taint.key)
         && matches(toleration.effect.as_deref(), &taint.effect)
         && (toleration.operator.as_deref() == Some("Exists") || toleration.value == taint.value)

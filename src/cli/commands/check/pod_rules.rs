@@ -50,8 +50,16 @@ struct RulePods {
 }
 
 fn variable<'a>(release: &'a Release, name: &str) -> Option<&'a str> {
-    let mut variables = release.pod()?.containers.first()?.env.iter().flatten();
-    variables.find(|it| it.name == name)?.value.as_deref()
+    release
+        .pod()?
+        .containers
+        .first()?
+        .env
+        .iter()
+        .flatten()
+        .find(|variable| variable.name == name)?
+        .value
+        .as_deref()
 }
 
 /// Returns the findings of each pod rule.
@@ -66,8 +74,9 @@ pub(super) async fn check(context: &CheckContext, release: &Release) -> Vec<Find
         }
     };
 
-    let findings = evaluate_all(context, release, &rules).await;
-    findings.unwrap_or_else(|error| vec![read_failure(CHECK, &error)])
+    evaluate_all(context, release, &rules)
+        .await
+        .unwrap_or_else(|error| vec![read_failure(CHECK, &error)])
 }
 
 async fn evaluate_all(
@@ -78,7 +87,10 @@ async fn evaluate_all(
     let limits = limits::list_both(&context.client, &context.clock, None).await?;
     let labels = snapshot::labels(&context.client).await?;
     let mut pods = list_pods(context, release, &labels).await?;
-    let waiting = pods.values().flat_map(|it| it.waiting.clone()).collect();
+    let waiting = pods
+        .values()
+        .flat_map(|of_rule| of_rule.waiting.clone())
+        .collect();
     let snapshot = Snapshot::of(
         limits.clone(),
         waiting,
@@ -92,8 +104,11 @@ async fn evaluate_all(
         let annotations = entries
             .iter()
             .map(|(key, all)| (key.clone(), all.join(",")));
-        let spec = request::parse(&annotations.collect()).ok().flatten();
-        let mentions = spec.map(|it| it.mentions).unwrap_or_default();
+        let mentions = request::parse(&annotations.collect())
+            .ok()
+            .flatten()
+            .map(|spec| spec.mentions)
+            .unwrap_or_default();
         findings.push(evaluate(
             rule,
             &missing(&mentions, &limits),
@@ -112,8 +127,9 @@ async fn list_pods(
     labels: &snapshot::Labels,
 ) -> Result<BTreeMap<String, RulePods>, CliError> {
     // An earlier chart does not record the selectors.
-    let selectors = variable(release, SELECTORS).and_then(|it| serde_json::from_str(it).ok());
-    let selectors: BTreeMap<String, Selectors> = selectors.unwrap_or_default();
+    let selectors: BTreeMap<String, Selectors> = variable(release, SELECTORS)
+        .and_then(|json| serde_json::from_str(json).ok())
+        .unwrap_or_default();
     let selectors = selectors.into_iter().filter_map(|(rule, of_rule)| {
         let selector = Selector::try_from(of_rule.namespaces).ok()?;
         let selected = labels.iter().filter(|(_, labels)| {
@@ -124,7 +140,7 @@ async fn list_pods(
                     .collect::<Labels>(),
             )
         });
-        let namespaces: BTreeSet<&str> = selected.map(|it| it.0.as_str()).collect();
+        let namespaces: BTreeSet<&str> = selected.map(|(name, _)| name.as_str()).collect();
         Some((rule, namespaces, Selector::try_from(of_rule.pods).ok()?))
     });
     let selectors: Vec<_> = selectors.collect();
@@ -140,13 +156,20 @@ async fn list_pods(
     };
 
     list_matching(&api, "pods", ListParams::default(), is_relevant, |pod| {
-        let record = pod.annotations().get(names::RULES).into_iter();
-        let applied: BTreeSet<&str> = record.flat_map(|it| recorded(it)).map(|it| it.0).collect();
+        let applied: BTreeSet<&str> = pod
+            .annotations()
+            .get(names::RULES)
+            .into_iter()
+            .flat_map(|record| recorded(record))
+            .map(|(rule, _)| rule)
+            .collect();
         for rule in &applied {
             let of_rule = all.entry((*rule).to_owned()).or_default();
             of_rule.matched += 1;
-            let view = pods::read(&pod, None).ok().map(|it| it.view);
-            of_rule.waiting.extend(view.filter(|it| !it.is_gate_open()));
+            let view = pods::read(&pod, None).ok().map(|request| request.view);
+            of_rule
+                .waiting
+                .extend(view.filter(|view| !view.is_gate_open()));
         }
 
         let namespace = pod.namespace().unwrap_or_default();
@@ -192,17 +215,17 @@ fn uncounted(
         let limit = limits
             .iter()
             .filter(in_scope)
-            .find(|it| serves(it, mention));
+            .find(|limit| serves(limit, mention));
         !matches!(mention.amount, Amount::Rate(_))
             && limit
-                .and_then(|it| it.spec.read())
-                .is_some_and(|it| it.startup_timeout.is_none())
+                .and_then(|limit| limit.spec.read())
+                .is_some_and(|spec| spec.startup_timeout.is_none())
     };
 
     let pods = pods
         .unmatched
         .iter()
-        .filter(|pod| mentions.iter().any(|it| counts(it, &pod.0)));
+        .filter(|pod| mentions.iter().any(|mention| counts(mention, &pod.0)));
     let names: Vec<String> = pods
         .map(|(namespace, name)| format!("{namespace}/{name}"))
         .collect();
@@ -224,10 +247,13 @@ fn uncounted(
 fn missing(mentions: &[Mention], limits: &[LimitObject]) -> Vec<String> {
     let missing = mentions
         .iter()
-        .filter(|mention| !limits.iter().any(|it| serves(it, mention)));
+        .filter(|mention| !limits.iter().any(|limit| serves(limit, mention)));
     let describe = |mention: &Mention| {
-        let namespace = mention.namespace.as_ref().map(|it| format!("{it}/"));
-        let namespace = namespace.unwrap_or_default();
+        let namespace = mention
+            .namespace
+            .as_ref()
+            .map(|namespace| format!("{namespace}/"))
+            .unwrap_or_default();
         let kind = kind(mention).word();
         format!("{kind} {namespace}{}", mention.key)
     };
@@ -236,15 +262,17 @@ fn missing(mentions: &[Mention], limits: &[LimitObject]) -> Vec<String> {
 
 /// Returns whether `limit` is the object that `mention` names, or its family.
 fn serves(limit: &LimitObject, mention: &Mention) -> bool {
-    let namespace = mention.namespace.as_deref();
-    let namespace = namespace.unwrap_or(limit.key.namespace.as_str());
+    let namespace = mention
+        .namespace
+        .as_deref()
+        .unwrap_or(limit.key.namespace.as_str());
     let key = LimitKey::new(
         kind(mention),
         namespace.into(),
         mention.key.object_name().into(),
     );
-    let is_family = limit.spec.read().is_some_and(|it| it.family.is_some());
-    limit.key == key || is_family && key.parent().is_some_and(|it| it.0 == limit.key)
+    let is_family = limit.spec.read().is_some_and(|spec| spec.family.is_some());
+    limit.key == key || (is_family && key.parent().is_some_and(|(family, _)| family == limit.key))
 }
 
 fn kind(mention: &Mention) -> LimitKind {
@@ -274,7 +302,7 @@ fn evaluate(rule: &str, missing: &[String], pods: &RulePods, snapshot: &Snapshot
         let status = snapshot
             .ledger
             .told(&pod.uid, |_| true)
-            .filter(|it| it.needs_attention)?;
+            .filter(|status| status.needs_attention)?;
         Some(format!(
             "{}/{} ({})",
             pod.namespace, pod.name, status.reason

@@ -51,8 +51,11 @@ enum GateMechanism {
 
 /// Checks the server version. A failed request is fatal, since every other check needs the server.
 pub(super) async fn server(context: &CheckContext) -> Result<Finding, CliError> {
-    let version = context.client.apiserver_version().await;
-    let version = version.map_err(|source| failed("failed to get the server version", source))?;
+    let version = context
+        .client
+        .apiserver_version()
+        .await
+        .map_err(|source| failed("failed to get the server version", source))?;
     let major = leading_number(&version.major);
     let minor = leading_number(&version.minor);
 
@@ -79,16 +82,21 @@ pub(super) async fn server(context: &CheckContext) -> Result<Finding, CliError> 
 /// Returns whether admission policies of this version read namespaces only from a cache, which can
 /// lag behind another API server.
 fn has_namespace_race(version: &str) -> bool {
-    let parts = version.trim_start_matches('v').split('.');
-    let parts: Vec<u32> = parts.take(3).map(leading_number).collect();
+    let parts: Vec<u32> = version
+        .trim_start_matches('v')
+        .split('.')
+        .take(3)
+        .map(leading_number)
+        .collect();
     matches!(parts[..], [1, 33, 0..7] | [1, 34, 0..3])
 }
 
 /// Parses the leading digits of a version component. Some vendors report `34+`.
 fn leading_number(text: &str) -> u32 {
-    let end = text.find(|it: char| !it.is_ascii_digit());
-    let digits = text.get(..end.unwrap_or(text.len()));
-    digits.and_then(|it| it.parse().ok()).unwrap_or(0)
+    let end = text.find(|character: char| !character.is_ascii_digit());
+    text.get(..end.unwrap_or(text.len()))
+        .and_then(|digits| digits.parse().ok())
+        .unwrap_or(0)
 }
 
 /// Runs the remaining preflight checks for an installation into `namespace`.
@@ -132,8 +140,8 @@ async fn gate_mechanism(client: &Client) -> Result<GateMechanism, Error> {
         match client.list_api_group_resources(&group).await {
             Err(error) if apiserver::is_unserved(client, &path, &error).await => {}
             listed => {
-                let mut kinds = listed?.resources.into_iter().map(|it| it.kind);
-                if kinds.any(|it| it == "MutatingAdmissionPolicy") {
+                let mut kinds = listed?.resources.into_iter().map(|resource| resource.kind);
+                if kinds.any(|kind| kind == "MutatingAdmissionPolicy") {
                     return Ok(GateMechanism::Policies(version));
                 }
             }
@@ -158,11 +166,13 @@ async fn check_permissions(
         None => &[],
     };
     let gates = gates.iter().map(|&resource| (ADMISSION, resource));
-    let cluster = CLUSTER_RESOURCES.into_iter().chain(gates);
-    let cluster = cluster.map(|it| (it, None));
+    let cluster = CLUSTER_RESOURCES
+        .into_iter()
+        .chain(gates)
+        .map(|resource| (resource, None));
     let namespaced = NAMESPACED_RESOURCES
         .into_iter()
-        .map(|it| (it, Some(namespace)));
+        .map(|resource| (resource, Some(namespace)));
 
     let mut missing = Vec::new();
     for ((group, resource), namespace) in cluster.chain(namespaced) {
@@ -202,7 +212,7 @@ async fn can_create(
     };
     let reviews: Api<SelfSubjectAccessReview> = Api::all(client.clone());
     let response = reviews.create(&PostParams::default(), &review).await?;
-    Ok(response.status.is_some_and(|it| it.allowed))
+    Ok(response.status.is_some_and(|status| status.allowed))
 }
 
 #[cfg(test)]

@@ -28,7 +28,10 @@ pub(super) async fn check_controller(context: &CheckContext, release: &Release) 
     let namespaces = release.namespaces();
     let served: Vec<Option<&str>> = match namespaces.as_slice() {
         [] => vec![None],
-        listed => listed.iter().map(|it| Some(it.as_str())).collect(),
+        listed => listed
+            .iter()
+            .map(|namespace| Some(namespace.as_str()))
+            .collect(),
     };
 
     let mut absent = Vec::new();
@@ -95,10 +98,10 @@ pub(super) async fn check_controller(context: &CheckContext, release: &Release) 
 
 /// Returns `true` if a namespace is being deleted, and `false` if it cannot be read.
 pub(super) async fn is_terminating(client: &Client, name: &str) -> bool {
-    let found = Api::<Namespace>::all(client.clone())
+    Api::<Namespace>::all(client.clone())
         .get_metadata(name)
-        .await;
-    found.is_ok_and(|namespace| namespace.metadata.deletion_timestamp.is_some())
+        .await
+        .is_ok_and(|namespace| namespace.metadata.deletion_timestamp.is_some())
 }
 
 /// Returns the rules that the chart grants regardless of its values: those outside any template
@@ -122,7 +125,7 @@ fn rules() -> Vec<PolicyRule> {
         let code = code.trim_start_matches('-').trim();
         if ["if ", "with ", "range "]
             .iter()
-            .any(|it| code.starts_with(it))
+            .any(|keyword| code.starts_with(keyword))
         {
             depth = depth.saturating_add(1);
         } else if code.starts_with("end") {
@@ -173,7 +176,7 @@ async fn is_allowed(
 
     let reviews: Api<SubjectAccessReview> = Api::all(client.clone());
     let response = reviews.create(&PostParams::default(), &review).await?;
-    Ok(response.status.is_some_and(|it| it.allowed))
+    Ok(response.status.is_some_and(|status| status.allowed))
 }
 
 /// Builds the attributes of an access review, for one namespace or cluster-wide.

@@ -73,7 +73,7 @@ pub(in crate::cli) fn run(mut command: Command, words: &[String]) -> Result<(), 
     command.build();
     let (last, typed) = words
         .split_last()
-        .map_or(("", words), |(it, rest)| (it, rest));
+        .map_or(("", words), |(last, rest)| (last, rest));
     let typed = &reordered(&command, typed);
 
     let (command, kind, key) = classify(&command, typed, last);
@@ -84,7 +84,7 @@ pub(in crate::cli) fn run(mut command: Command, words: &[String]) -> Result<(), 
         known => static_candidates(command, known),
     };
 
-    found.retain(|it| it.starts_with(last));
+    found.retain(|candidate| candidate.starts_with(last));
     found.push(NO_FILES.to_owned());
     output::print(&(found.join("\n") + "\n"))
 }
@@ -99,8 +99,10 @@ fn reordered(command: &Command, typed: &[String]) -> Vec<String> {
         return [&["limits".to_owned()], typed].concat();
     }
 
-    let words = argv::flags_after_subcommand(command, &words).into_iter();
-    words.map(|it| it.to_string_lossy().into_owned()).collect()
+    argv::flags_after_subcommand(command, &words)
+        .into_iter()
+        .map(|word| word.to_string_lossy().into_owned())
+        .collect()
 }
 
 /// Returns the subcommand typed so far, the kind of word expected next, and the first positional
@@ -117,8 +119,8 @@ fn classify<'a>(
             continue;
         }
         if word.starts_with('-') {
-            let takes_value = |it: &&Arg| it.get_action().takes_values() && !word.contains('=');
-            flag = command.get_arguments().find(|it| matches_flag(it, word));
+            let takes_value = |arg: &&Arg| arg.get_action().takes_values() && !word.contains('=');
+            flag = command.get_arguments().find(|arg| matches_flag(arg, word));
             flag = flag.filter(takes_value);
         } else if let Some(next) = command.find_subcommand(word) {
             command = next;
@@ -146,7 +148,7 @@ fn matches_flag(arg: &Arg, word: &str) -> bool {
         Some(long) => arg.get_long() == Some(long),
         None => arg
             .get_short()
-            .is_some_and(|it| name.strip_prefix('-') == Some(&*it.to_string())),
+            .is_some_and(|short| name.strip_prefix('-') == Some(&*short.to_string())),
     }
 }
 
@@ -154,18 +156,22 @@ fn matches_flag(arg: &Arg, word: &str) -> bool {
 fn static_candidates(command: &Command, kind: CompletionKind<'_>) -> Vec<String> {
     match kind {
         CompletionKind::Nothing => Vec::new(),
-        CompletionKind::Value(arg) => {
-            let values = arg.get_possible_values();
-            let visible = values.iter().filter(|it| !it.is_hide_set());
-            visible.map(|it| it.get_name().to_owned()).collect()
-        }
-        CompletionKind::Flag => {
-            let visible = command.get_arguments().filter(|it| !it.is_hide_set());
-            let long = visible.filter_map(|it| it.get_long());
-            long.map(|it| format!("--{it}")).collect()
-        }
+        CompletionKind::Value(arg) => arg
+            .get_possible_values()
+            .iter()
+            .filter(|value| !value.is_hide_set())
+            .map(|value| value.get_name().to_owned())
+            .collect(),
+        CompletionKind::Flag => command
+            .get_arguments()
+            .filter(|arg| !arg.is_hide_set())
+            .filter_map(|arg| arg.get_long())
+            .map(|long| format!("--{long}"))
+            .collect(),
         CompletionKind::Subcommand => {
-            let visible = command.get_subcommands().filter(|it| !it.is_hide_set());
+            let visible = command
+                .get_subcommands()
+                .filter(|subcommand| !subcommand.is_hide_set());
             let line = |subcommand: &Command| match subcommand.get_about() {
                 Some(about) => format!("{}\t{about}", subcommand.get_name()),
                 None => subcommand.get_name().to_owned(),
@@ -178,8 +184,12 @@ fn static_candidates(command: &Command, kind: CompletionKind<'_>) -> Vec<String>
 /// Returns candidates from the kubeconfig or the cluster. Empty if they cannot be read in time.
 fn names(command: &Command, arg: &Arg, key: Option<&str>, typed: &[String]) -> Vec<String> {
     if arg.get_id() == "context" {
-        let contexts = Kubeconfig::read().map(|it| it.contexts).unwrap_or_default();
-        return contexts.into_iter().map(|it| it.name).collect();
+        return Kubeconfig::read()
+            .map(|kubeconfig| kubeconfig.contexts)
+            .unwrap_or_default()
+            .into_iter()
+            .map(|context| context.name)
+            .collect();
     }
 
     let names = arg.get_value_names().unwrap_or_default();
@@ -189,10 +199,10 @@ fn names(command: &Command, arg: &Arg, key: Option<&str>, typed: &[String]) -> V
             key,
             only_paused: command.get_name() == "resume",
         },
-        _ if names.iter().any(|it| it.contains("claim/NAME")) => Lookup::KeysAndHolds,
+        _ if names.iter().any(|name| name.contains("claim/NAME")) => Lookup::KeysAndHolds,
         ("keys", _) => Lookup::Keys,
         _ if command.get_name() == "lock" && arg.get_index() == Some(1) => Lookup::Locks,
-        _ if names.iter().any(|it| it.as_str() == "KEY") => Lookup::Keys,
+        _ if names.iter().any(|name| name.as_str() == "KEY") => Lookup::Keys,
         _ => return Vec::new(),
     };
 
@@ -207,8 +217,10 @@ fn names(command: &Command, arg: &Arg, key: Option<&str>, typed: &[String]) -> V
     };
 
     let listed = runtime.block_on(async {
-        let listing = tokio::time::timeout(TIMEOUT, list_names(&scope, lookup));
-        listing.await.ok()?.ok()
+        tokio::time::timeout(TIMEOUT, list_names(&scope, lookup))
+            .await
+            .ok()?
+            .ok()
     });
     listed.unwrap_or_default()
 }
@@ -220,7 +232,7 @@ fn scope_flags(typed: &[String]) -> Vec<&str> {
     let mut flags = vec!["sluice"];
     let mut words = typed.iter().map(String::as_str);
     while let Some(word) = words.next() {
-        if word.starts_with('-') && known.get_arguments().any(|it| matches_flag(it, word)) {
+        if word.starts_with('-') && known.get_arguments().any(|arg| matches_flag(arg, word)) {
             flags.push(word);
             if !word.contains('=') {
                 flags.extend(words.next());
@@ -241,27 +253,34 @@ async fn list_names(scope: &Scope, lookup: Lookup<'_>) -> Result<Vec<String>, Cl
         let found = list_all(&api, "namespaces", |_| true).await?;
         return Ok(found
             .into_iter()
-            .filter_map(|it| it.metadata.name)
+            .filter_map(|namespace| namespace.metadata.name)
             .collect());
     }
 
     let found = limits::list_both(&server.client, &server.clock, Some(&server.namespace)).await?;
     if lookup == Lookup::Locks {
-        let locks = found.iter().filter(|it| it.key.kind == LimitKind::Lock);
-        return Ok(locks.map(|it| it.key.text()).collect());
+        return Ok(found
+            .iter()
+            .filter(|limit| limit.key.kind == LimitKind::Lock)
+            .map(|limit| limit.key.text())
+            .collect());
     }
 
-    let mut names: Vec<String> = found.iter().map(|it| it.key.short()).collect();
+    let mut names: Vec<String> = found.iter().map(|limit| limit.key.short()).collect();
     if lookup == Lookup::KeysAndHolds {
         let api: Api<SlotClaim> = Api::namespaced(server.client, &server.namespace);
         let is_live_hold = |claim: &SlotClaim| {
-            claim.spec.is_hold() && !claim.status.as_ref().is_some_and(|it| it.phase.is_final())
+            claim.spec.is_hold()
+                && !claim
+                    .status
+                    .as_ref()
+                    .is_some_and(|status| status.phase.is_final())
         };
-        let holds = list_all(&api, "slotclaims", is_live_hold).await;
-        let holds = holds
+        let holds = list_all(&api, "slotclaims", is_live_hold)
+            .await
             .into_iter()
             .flatten()
-            .filter_map(|it| it.metadata.name);
+            .filter_map(|claim| claim.metadata.name);
         names.extend(holds.map(|name| format!("claim/{name}")));
     }
     Ok(names)
@@ -284,10 +303,10 @@ async fn list_slot_names(
     if !only_paused {
         return Ok(named_slots::listed(&limit));
     }
-    let paused = named_slots::paused(&limit).into_iter();
-    Ok(paused
-        .filter(|it| it.worker == worker)
-        .map(|it| it.name)
+    Ok(named_slots::paused(&limit)
+        .into_iter()
+        .filter(|paused| paused.worker == worker)
+        .map(|paused| paused.name)
         .collect())
 }
 

@@ -43,8 +43,11 @@ pub(super) fn from_environment() -> Result<EnvFilter, InvalidLogFilter> {
 }
 
 fn parse_filter(text: &str) -> Result<EnvFilter, InvalidLogFilter> {
-    let entries = text.split(',').map(str::trim);
-    let entries: Vec<&str> = entries.filter(|it| !it.is_empty()).collect();
+    let entries: Vec<&str> = text
+        .split(',')
+        .map(str::trim)
+        .filter(|entry| !entry.is_empty())
+        .collect();
     let invalid = |entry: &str| InvalidLogFilter {
         text: text.to_owned(),
         entry: entry.to_owned(),
@@ -52,14 +55,14 @@ fn parse_filter(text: &str) -> Result<EnvFilter, InvalidLogFilter> {
 
     if let Some(word) = entries
         .iter()
-        .find(|it| !it.contains(['=', '[']) && !is_known_directive(it))
+        .find(|entry| !entry.contains(['=', '[']) && !is_known_directive(entry))
     {
         return Err(invalid(word));
     }
     // Several programs may share one filter, so directives for other targets are accepted as long
     // as one applies to this binary.
     if let Some(first) = entries.first()
-        && !entries.iter().any(|it| is_known_directive(it))
+        && !entries.iter().any(|entry| is_known_directive(entry))
     {
         return Err(invalid(first));
     }
@@ -68,8 +71,9 @@ fn parse_filter(text: &str) -> Result<EnvFilter, InvalidLogFilter> {
         [] => DEFAULT.to_owned(),
         entries => entries.join(","),
     };
-    let filter = EnvFilter::builder().parse(&entries);
-    filter.map_err(|_| invalid(&entries))
+    EnvFilter::builder()
+        .parse(&entries)
+        .map_err(|_| invalid(&entries))
 }
 
 /// Returns `true` if `entry` is a global level, a known target or a span filter. Span names are not
@@ -80,7 +84,7 @@ fn is_known_directive(entry: &str) -> bool {
         target.starts_with(name)
             || name
                 .strip_prefix(*target)
-                .is_some_and(|it| it.starts_with("::"))
+                .is_some_and(|rest| rest.starts_with("::"))
     };
     entry.parse::<LevelFilter>().is_ok() || entry.contains('[') || TARGETS.iter().any(is_target)
 }

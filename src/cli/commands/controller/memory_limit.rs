@@ -28,10 +28,11 @@ pub(in crate::cli) fn disable_huge_pages() {
 /// in each namespace.
 pub(in crate::cli) fn bounds(requests_per_namespace: u32) -> MemoryBounds {
     let requests = usize::try_from(requests_per_namespace).unwrap_or(usize::MAX);
-    let limit = CGROUP_LIMIT_PATHS
+    let total = CGROUP_LIMIT_PATHS
         .iter()
-        .find_map(|path| std::fs::read_to_string(path).ok());
-    let total = limit.as_deref().and_then(request_budget);
+        .find_map(|path| std::fs::read_to_string(path).ok())
+        .as_deref()
+        .and_then(request_budget);
     MemoryBounds {
         namespace: requests.saturating_mul(REQUEST_KB),
         total: total.unwrap_or_else(|| MemoryBounds::default().total),

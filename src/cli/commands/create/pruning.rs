@@ -57,8 +57,10 @@ fn ensure_stored(
     sent: &DynamicObject,
     response: &DynamicObject,
 ) -> Result<(), CliError> {
-    let mut fields = NEWER_FIELDS.iter();
-    match fields.find(|(field, _)| has(sent, field) && !has(response, field)) {
+    match NEWER_FIELDS
+        .iter()
+        .find(|(field, _)| has(sent, field) && !has(response, field))
+    {
         None => Ok(()),
         Some((field, feature)) => Err(CliError::Conflict(format!(
             "failed to store spec.{field} of {target}: the installed CRDs do not support \

@@ -151,7 +151,7 @@ pub(in crate::cli) fn render(mut command: Command) -> Result<String, serde_json:
     }
 
     let codes = [exit::HELP, exit::HELP_WITHOUT_COMMAND].map(str::to_owned);
-    let mut seen = BTreeMap::from(codes.map(|it| (it, "[exit codes](#exit-codes)".to_owned())));
+    let mut seen = BTreeMap::from(codes.map(|code| (code, "[exit codes](#exit-codes)".to_owned())));
     for section in &sections {
         out.push_str(&render_section(section, &shared, &mut seen)?);
     }
@@ -161,7 +161,7 @@ pub(in crate::cli) fn render(mut command: Command) -> Result<String, serde_json:
 /// Maps each option of several commands to whether most commands have it.
 fn shared_options(sections: &[Section]) -> BTreeMap<&(String, String), bool> {
     let mut counts: BTreeMap<&(String, String), usize> = BTreeMap::new();
-    for option in sections.iter().flat_map(|it| &it.options) {
+    for option in sections.iter().flat_map(|section| &section.options) {
         *counts.entry(option).or_default() += 1;
     }
 
@@ -190,14 +190,14 @@ fn collect(command: &mut Command, path: &str, out: &mut Vec<Section>) {
         return;
     }
 
-    let text = |it: Option<&clap::builder::StyledStr>| it.map(ToString::to_string);
+    let text = |styled: Option<&clap::builder::StyledStr>| styled.map(ToString::to_string);
     let usage = command.render_usage().to_string();
     let usage = usage.trim_start_matches("Usage:").split_whitespace();
     let about = command.get_long_about().or(command.get_about());
     let after = command.get_after_long_help().or(command.get_after_help());
-    let arguments = command.get_arguments();
-    let arguments = arguments
-        .filter(|it| !it.is_hide_set() && !["help", "version"].contains(&it.get_id().as_str()));
+    let arguments = command.get_arguments().filter(|argument| {
+        !argument.is_hide_set() && !["help", "version"].contains(&argument.get_id().as_str())
+    });
 
     out.push(Section {
         usage: usage.collect::<Vec<_>>().join(" "),
@@ -218,11 +218,10 @@ fn option(argument: &Arg) -> (String, String) {
     let mut description = help.map(ToString::to_string).unwrap_or_default();
 
     let values = argument.get_possible_values();
-    let values = values.iter().filter(|it| !it.is_hide_set());
+    let values = values.iter().filter(|value| !value.is_hide_set());
     // Skip values that the help text already mentions.
-    let values =
-        values.filter(|it| it.get_help().is_some() || !description.contains(it.get_name()));
     let values: Vec<String> = values
+        .filter(|value| value.get_help().is_some() || !description.contains(value.get_name()))
         .map(|value| match value.get_help() {
             Some(help) => format!("`{}`: {help}", value.get_name()),
             None => format!("`{}`", value.get_name()),
@@ -232,8 +231,11 @@ fn option(argument: &Arg) -> (String, String) {
         let _ = write!(description, ". {}", values.join(", "));
     }
 
-    let defaults = argument.get_default_values().iter();
-    let defaults: Vec<_> = defaults.map(|it| it.to_string_lossy()).collect();
+    let defaults: Vec<_> = argument
+        .get_default_values()
+        .iter()
+        .map(|default| default.to_string_lossy())
+        .collect();
     let has_default = argument.get_action().takes_values() && !argument.is_hide_default_value_set();
     if !defaults.is_empty() && has_default {
         let _ = write!(description, ". Default: `{}`", defaults.join(","));
@@ -255,7 +257,7 @@ fn render_section(
     let (others, own): (Vec<_>, Vec<_>) = section
         .options
         .iter()
-        .partition(|it| shared.contains_key(it));
+        .partition(|option| shared.contains_key(option));
     let elsewhere = DOCUMENTED_ELSEWHERE
         .iter()
         .find(|(path, _)| *path == section.path);
@@ -268,7 +270,7 @@ fn render_section(
         }
     }
 
-    let others = names(others.into_iter().filter(|it| !shared[*it]));
+    let others = names(others.into_iter().filter(|option| !shared[*option]));
     if !others.is_empty() {
         let _ = writeln!(out, "\n[Common options](#common-options): {others}.");
     }
@@ -279,7 +281,7 @@ fn render_section(
         .after
         .trim()
         .split("\n\n")
-        .filter(|it| !it.is_empty())
+        .filter(|paragraph| !paragraph.is_empty())
     {
         match seen.get(paragraph) {
             Some(location) => {
@@ -306,11 +308,8 @@ fn render_section(
 
 /// Returns the long names of `options`, separated by commas.
 fn names<'a>(options: impl Iterator<Item = &'a (String, String)>) -> String {
-    let names = options.filter_map(|(name, _)| {
-        let mut words = name.split(' ');
-        words.rfind(|it| it.starts_with('-'))
-    });
-    let names: Vec<String> = names.map(|it| format!("`{it}`")).collect();
+    let names = options.filter_map(|(name, _)| name.split(' ').rfind(|word| word.starts_with('-')));
+    let names: Vec<String> = names.map(|name| format!("`{name}`")).collect();
     names.join(", ")
 }
 
@@ -321,7 +320,7 @@ fn table(fields: &[Field], path: &str, seen: &mut BTreeMap<String, String>) -> S
         return String::new();
     }
 
-    let is_list = fields.iter().all(|it| it.path.starts_with(ITEM));
+    let is_list = fields.iter().all(|field| field.path.starts_with(ITEM));
     let of = if is_list { "each item" } else { "`-o json`" };
     let mut out = format!("\n| field of {of} | meaning |\n|---|---|\n");
     let mut repeated = Vec::new();
@@ -403,8 +402,9 @@ fn rows(prefix: &str, schema: &Value, definitions: &Value, out: &mut Vec<Field>)
             description: cell(property["description"].as_str().unwrap_or_default()),
         });
 
-        let item = property["items"]["$ref"].as_str();
-        let item = item.and_then(|it| it.rsplit('/').next());
+        let item = property["items"]["$ref"]
+            .as_str()
+            .and_then(|reference| reference.rsplit('/').next());
         // These fields are described where they first appear.
         if let Some(item) = item
             && item != "LimitRow"
@@ -419,10 +419,11 @@ fn kind(property: &Value) -> String {
     let kind = match &property["type"] {
         Value::String(kind) => kind,
         // Optional fields are omitted rather than null.
-        Value::Array(kinds) => {
-            let mut kinds = kinds.iter().filter_map(Value::as_str);
-            kinds.find(|it| *it != "null").unwrap_or_default()
-        }
+        Value::Array(kinds) => kinds
+            .iter()
+            .filter_map(Value::as_str)
+            .find(|kind| *kind != "null")
+            .unwrap_or_default(),
         _ => "object",
     };
 

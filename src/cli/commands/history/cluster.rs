@@ -60,7 +60,7 @@ pub(super) async fn read(
                 continue;
             };
 
-            if matches!(&error, LogError::Request(it) if is_forbidden(it)) {
+            if matches!(&error, LogError::Request(source) if is_forbidden(source)) {
                 return Err(denied(namespace));
             }
             let which = match log {
@@ -93,10 +93,10 @@ fn available_logs(pod: &Pod) -> &'static [ContainerLog] {
     let statuses = pod
         .status
         .iter()
-        .flat_map(|it| it.container_statuses.iter().flatten());
+        .flat_map(|status| status.container_statuses.iter().flatten());
     let has_restarted = statuses
-        .filter(|it| it.name == CONTAINER)
-        .any(|it| it.restart_count > 0);
+        .filter(|container| container.name == CONTAINER)
+        .any(|container| container.restart_count > 0);
 
     if has_restarted {
         &[ContainerLog::Previous, ContainerLog::Current]
@@ -119,9 +119,11 @@ async fn controllers(pods: &Api<Pod>, namespace: &str) -> Result<Vec<Pod>, CliEr
     };
 
     found.retain(|pod| {
-        let containers = pod.spec.iter().flat_map(|it| &it.containers);
-        let mut arguments = containers.filter_map(|it| it.args.as_ref()?.first());
-        arguments.any(|it| it == CONTAINER)
+        pod.spec
+            .iter()
+            .flat_map(|spec| &spec.containers)
+            .filter_map(|container| container.args.as_ref()?.first())
+            .any(|subcommand| subcommand == CONTAINER)
     });
 
     if found.is_empty() {

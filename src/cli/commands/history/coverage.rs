@@ -88,9 +88,11 @@ impl Coverage {
     /// Iterates over the terms whose first lines are missing, with the number of those lines and the
     /// time of the next one.
     pub(super) fn truncated_terms(&self) -> impl Iterator<Item = (u64, Micros)> {
-        let terms = self.runs.chunk_by(|a, b| a.first.term == b.first.term);
-        let first = terms.filter_map(<[Run]>::first);
-        let truncated = first.filter(|run| run.first.sequence > 1);
+        let truncated = self
+            .runs
+            .chunk_by(|a, b| a.first.term == b.first.term)
+            .filter_map(<[Run]>::first)
+            .filter(|run| run.first.sequence > 1);
         truncated.map(|run| (run.first.sequence - 1, run.from))
     }
 
@@ -119,7 +121,7 @@ fn gaps(runs: &[Run], from: Micros, until: Micros) -> Vec<Gap> {
             gaps.push(Gap {
                 from: before.until,
                 until: after.from.max(before.until),
-                missing_lines: Some(missing).filter(|it| *it > 0),
+                missing_lines: Some(missing).filter(|count| *count > 0),
             });
         }
         terms.extend(

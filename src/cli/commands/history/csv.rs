@@ -6,7 +6,7 @@ use super::parse::is_wrapper_key;
 
 /// Returns the index of the column with the log lines, if `line` is the header of an export.
 pub(super) fn message_column(line: &str) -> Option<usize> {
-    let is_name = |it: char| it.is_alphanumeric() || "@_.-/ \",".contains(it);
+    let is_name = |character: char| character.is_alphanumeric() || "@_.-/ \",".contains(character);
     let header = Some(line.trim_end()).filter(|line| line.chars().all(is_name))?;
     cells(header).position(|name| is_wrapper_key(&name))
 }

@@ -112,8 +112,10 @@ impl Log {
 
         match record.event {
             Event::Lease(key, transition) if self.selection.contains(&key) => {
-                let limit = self.limits.entry(key).or_default();
-                limit.add_transition(at, position, *transition);
+                self.limits
+                    .entry(key)
+                    .or_default()
+                    .add_transition(at, position, *transition);
             }
             Event::Deleted(key) if self.selection.contains(&key) => {
                 self.limits
@@ -130,8 +132,11 @@ impl Log {
         let (from, until) = self.period?;
         let coverage = Coverage::new(self.marks, from, until);
 
-        let limits = self.limits.into_iter();
-        let mut limits: Vec<_> = limits.map(|(key, it)| it.finish(key, &coverage)).collect();
+        let mut limits: Vec<_> = self
+            .limits
+            .into_iter()
+            .map(|(key, log)| log.finish(key, &coverage))
+            .collect();
         limits.sort_by(|a, b| a.key.cmp(&b.key));
         Some(History { coverage, limits })
     }
@@ -173,7 +178,9 @@ impl LimitLog {
 
         let line = (at, position);
         match change {
-            Change::Granted => log.granted = Some(log.granted.map_or(line, |it| it.min(line))),
+            Change::Granted => {
+                log.granted = Some(log.granted.map_or(line, |earlier| earlier.min(line)))
+            }
             Change::Adopted | Change::Held => log.running = log.running.max(Some(line)),
             Change::Released { cause } => log.released = log.released.take().max(Some((at, cause))),
         }
@@ -192,13 +199,14 @@ impl LimitLog {
 
     fn finish(mut self, key: LimitKey, coverage: &Coverage) -> LimitHistory {
         self.deletions.sort_unstable();
-        let idle = self.samples.iter().filter(|it| it.in_use == 0);
-        let mut idle: Vec<Micros> = idle.map(|it| it.at).collect();
+        let idle = self.samples.iter().filter(|sample| sample.in_use == 0);
+        let mut idle: Vec<Micros> = idle.map(|sample| sample.at).collect();
         idle.sort_unstable();
 
-        let leases = self.leases.into_values();
-        let mut intervals: Vec<Interval> = leases
-            .map(|it| it.finish(coverage, &self.deletions, &idle))
+        let mut intervals: Vec<Interval> = self
+            .leases
+            .into_values()
+            .map(|lease| lease.finish(coverage, &self.deletions, &idle))
             .collect();
         intervals.sort_unstable_by(|a, b| {
             (a.from, a.lease.token, &a.lease.uid).cmp(&(b.from, b.lease.token, &b.lease.uid))
@@ -229,23 +237,28 @@ impl LeaseLog {
         // `granted_at` has whole seconds, which would make the lease overlap its predecessor. The
         // line's time is more precise, unless opening the gate was delayed.
         let start = self.lease.granted_at;
-        let precise = self.granted.map(|it| it.0);
-        let from = precise.filter(|it| it.0.abs_diff(start.0) < 2 * SECOND);
-        let from = from.unwrap_or(start);
+        let precise = self.granted.map(|(at, _)| at);
+        let from = precise
+            .filter(|precise| precise.0.abs_diff(start.0) < 2 * SECOND)
+            .unwrap_or(start);
 
         let (seen, position) = self.granted.max(self.running).unwrap_or((from, None));
-        let run = position.and_then(|it| coverage.run_of(it));
+        let run = position.and_then(|position| coverage.run_of(position));
         let held_at = run.map_or(seen, |run| run.until);
 
         let first_after = |times: &[Micros], time| {
-            let index = times.partition_point(|it| *it <= time);
+            let index = times.partition_point(|other| *other <= time);
             times.get(index).copied()
         };
         let end = match (self.released, first_after(deletions, seen)) {
-            (Some((at, cause)), _) if self.running.is_none_or(|it| it.0 <= at) => End::Released {
-                at: at.max(from),
-                cause,
-            },
+            (Some((at, cause)), _)
+                if self.running.is_none_or(|(running_at, _)| running_at <= at) =>
+            {
+                End::Released {
+                    at: at.max(from),
+                    cause,
+                }
+            }
             (_, Some(at)) if at <= held_at => End::Released {
                 at,
                 cause: Some("deleted".to_owned()),
@@ -282,7 +295,7 @@ impl Interval {
     pub(super) fn may_outlast(&self, time: Micros) -> bool {
         match self.end {
             End::Released { at, .. } => time < at,
-            End::Open { free_at, .. } => free_at.is_none_or(|it| time < it),
+            End::Open { free_at, .. } => free_at.is_none_or(|free_at| time < free_at),
         }
     }
 }

@@ -65,7 +65,9 @@ impl JsonLine<'_> {
 
 /// Returns `true` if log systems store lines under this key or in a column with this name.
 pub(super) fn is_wrapper_key(key: &str) -> bool {
-    WRAPPER_KEYS.iter().any(|it| it.eq_ignore_ascii_case(key))
+    WRAPPER_KEYS
+        .iter()
+        .any(|wrapper| wrapper.eq_ignore_ascii_case(key))
 }
 
 /// Appends the records in `line` to `records`. A query response of a log system can hold many.
@@ -102,15 +104,16 @@ fn parse_line(line: &str, depth: usize, records: &mut Vec<Record>) {
 fn skip_prefix_word(text: &str) -> Option<&str> {
     if let Some(labels) = text.strip_prefix('{') {
         let is_labels =
-            labels.starts_with(|it: char| it.is_ascii_alphabetic() || "_}".contains(it));
+            labels.starts_with(|first: char| first.is_ascii_alphabetic() || "_}".contains(first));
         if !is_labels {
             return None;
         }
-        return labels.split_once('}').map(|it| it.1);
+        return labels.split_once('}').map(|(_, rest)| rest);
     }
 
-    let is_plain = |it: char| it.is_ascii_alphanumeric() || "[]/:._+-|".contains(it);
-    let (word, rest) = text.split_at(text.find(|it| !is_plain(it))?);
+    let is_plain =
+        |character: char| character.is_ascii_alphanumeric() || "[]/:._+-|".contains(character);
+    let (word, rest) = text.split_at(text.find(|character| !is_plain(character))?);
     let is_level = ["TRACE", "DEBUG", "INFO", "WARN", "ERROR"].contains(&word);
     // `grep` puts no space after the file name.
     let is_file = word.ends_with(':') && rest.starts_with('{');
@@ -130,8 +133,9 @@ fn parse_json(text: &str, depth: usize, records: &mut Vec<Record>) -> bool {
         return true;
     }
 
-    let value = serde_json::from_str(text);
-    value.map(|it| unwrap_value(&it, depth, records)).is_ok()
+    serde_json::from_str(text)
+        .map(|value| unwrap_value(&value, depth, records))
+        .is_ok()
 }
 
 fn unwrap_value(value: &Value, depth: usize, records: &mut Vec<Record>) {
@@ -142,7 +146,11 @@ fn unwrap_value(value: &Value, depth: usize, records: &mut Vec<Record>) {
     let depth = depth + 1;
     match value {
         Value::Object(object) if object.contains_key("target") && object.contains_key("fields") => {
-            records.extend(JsonLine::deserialize(value).ok().and_then(|it| it.record()));
+            records.extend(
+                JsonLine::deserialize(value)
+                    .ok()
+                    .and_then(|line| line.record()),
+            );
         }
         Value::Object(object) => {
             let mut unwrap_member = |key: &str| {
@@ -155,7 +163,7 @@ fn unwrap_value(value: &Value, depth: usize, records: &mut Vec<Record>) {
                 unwrap_member(key);
             }
             // A cell of CloudWatch Logs Insights.
-            if object.get("field").is_some_and(|it| it == "@message") {
+            if object.get("field").is_some_and(|field| field == "@message") {
                 unwrap_member("value");
             }
             // An Elasticsearch hit.

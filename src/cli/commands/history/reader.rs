@@ -152,8 +152,7 @@ impl Reader {
 
     fn on_line(&mut self, line: &[u8]) {
         let layout = *self.layout.get_or_insert_with(|| {
-            let column = csv::message_column(&String::from_utf8_lossy(line));
-            column.map_or(Layout::Lines, Layout::Csv)
+            csv::message_column(&String::from_utf8_lossy(line)).map_or(Layout::Lines, Layout::Csv)
         });
         if let Layout::Csv(column) = layout {
             let cell = csv::cells(&String::from_utf8_lossy(line)).nth(column);

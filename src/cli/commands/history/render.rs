@@ -17,7 +17,10 @@ pub(super) fn render(view: &View<'_>, zone: &TimeZone) -> String {
     let mut statements = coverage(view, zone);
     statements.extend(findings(view, zone));
     statements.extend(caveats(view, zone));
-    let statements: String = statements.iter().map(|it| printable(it) + "\n").collect();
+    let statements: String = statements
+        .iter()
+        .map(|statement| printable(statement) + "\n")
+        .collect();
 
     let leases = (!view.items.is_empty()).then(|| leases(view, zone));
     let summary = (!view.limits.is_empty()).then(|| summary(view));
@@ -27,12 +30,14 @@ pub(super) fn render(view: &View<'_>, zone: &TimeZone) -> String {
 
 /// Formats a time with its date and zone.
 pub(super) fn full_time(time: Time, zone: &TimeZone) -> String {
-    let local = timestamp(time.0).to_zoned(zone.clone());
-    local.strftime("%F %T %Z").to_string()
+    timestamp(time.0)
+        .to_zoned(zone.clone())
+        .strftime("%F %T %Z")
+        .to_string()
 }
 
 fn duration(seconds: Option<u64>) -> String {
-    let age = |it: u64| format::age(Micros(it.saturating_mul(SECOND)), Micros(0));
+    let age = |seconds: u64| format::age(Micros(seconds.saturating_mul(SECOND)), Micros(0));
     seconds.map_or_else(|| "-".to_owned(), age)
 }
 
@@ -52,7 +57,7 @@ fn leases(view: &View<'_>, zone: &TimeZone) -> String {
 
     let has_namespaces = any(&|row| row.namespace != row.limit.0.namespace.as_str());
     let has_names = any(&|row| !row.slot_names.is_empty());
-    let has_causes = any(&|row| row.cause.is_some_and(|it| it != "confirmed"));
+    let has_causes = any(&|row| row.cause.is_some_and(|cause| cause != "confirmed"));
 
     Columns::new(&view.items)
         .column_if(view.limits.len() > 1, "LIMIT", |row| view.label(row.limit))
@@ -94,8 +99,9 @@ fn coverage(view: &View<'_>, zone: &TimeZone) -> Vec<String> {
     };
 
     // Start near `--at`, so that a gap that contains it is listed.
-    let first = gaps.partition_point(|gap| view.at.is_some_and(|at| gap.until < at));
-    let first = first.min(gaps.len().saturating_sub(LISTED_MAX));
+    let first = gaps
+        .partition_point(|gap| view.at.is_some_and(|at| gap.until < at))
+        .min(gaps.len().saturating_sub(LISTED_MAX));
     lines.extend(gaps.iter().skip(first).take(LISTED_MAX).map(describe));
     if gaps.len() > LISTED_MAX {
         let more = format::counted(gaps.len() - LISTED_MAX, "more gap");
@@ -118,9 +124,13 @@ pub(super) fn rotations(coverage: &Coverage, zone: &TimeZone) -> Option<String> 
 
 /// Lists the limits that pass `test`, or returns `None` if there is none.
 fn limits_where(view: &View<'_>, test: impl Fn(&Summary<'_>) -> bool) -> Option<String> {
-    let matching = view.limits.iter().filter(|it| test(it));
-    let names = matching.clone().map(|it| view.label(it.limit));
-    let names = names.take(LISTED_MAX).collect::<Vec<_>>().join(", ");
+    let matching = view.limits.iter().filter(|summary| test(summary));
+    let names = matching
+        .clone()
+        .map(|summary| view.label(summary.limit))
+        .take(LISTED_MAX)
+        .collect::<Vec<_>>()
+        .join(", ");
     match matching.count() {
         0 => None,
         count if count <= LISTED_MAX => Some(names),
@@ -136,10 +146,14 @@ fn findings(view: &View<'_>, zone: &TimeZone) -> Vec<String> {
     }
 
     if let Some(time) = view.at.map(|at| full_time(at, zone)) {
-        let complete = limits_where(view, |it| it.in_use > Some(0) && it.unattributed == Some(0));
-        lines.extend(complete.map(|it| format!("At {time}, all holders of {it} are known.")));
-        let idle = limits_where(view, |it| it.in_use == Some(0));
-        lines.extend(idle.map(|it| format!("At {time}, not held: {it}.")));
+        let complete = limits_where(view, |summary| {
+            summary.in_use > Some(0) && summary.unattributed == Some(0)
+        });
+        lines.extend(
+            complete.map(|limits| format!("At {time}, all holders of {limits} are known.")),
+        );
+        let idle = limits_where(view, |summary| summary.in_use == Some(0));
+        lines.extend(idle.map(|limits| format!("At {time}, not held: {limits}.")));
     }
     lines
 }
@@ -154,10 +168,11 @@ pub(super) fn caveats(view: &View<'_>, zone: &TimeZone) -> Vec<String> {
         ];
     }
 
-    let unattributed = limits_where(view, |it| it.unattributed > Some(0));
+    let unattributed = limits_where(view, |summary| summary.unattributed > Some(0));
     let missing = "granted before the input starts or in a gap";
     let Some(at) = view.at else {
-        let line = unattributed.map(|it| format!("Holders may be missing for {it}: {missing}."));
+        let line =
+            unattributed.map(|limits| format!("Holders may be missing for {limits}: {missing}."));
         return Vec::from_iter(line);
     };
 
@@ -168,7 +183,7 @@ pub(super) fn caveats(view: &View<'_>, zone: &TimeZone) -> Vec<String> {
             "At {time}, {limits} had holders that the input does not identify: {missing}."
         ));
     }
-    if let Some(limits) = limits_where(view, |it| it.in_use.is_none()) {
+    if let Some(limits) = limits_where(view, |summary| summary.in_use.is_none()) {
         lines.push(format!(
             "At {time}, the use of {limits} is unknown, and holders may be missing."
         ));
@@ -180,7 +195,8 @@ pub(super) fn caveats(view: &View<'_>, zone: &TimeZone) -> Vec<String> {
 }
 
 fn summary(view: &View<'_>) -> String {
-    let number = |it: Option<u64>| it.map_or_else(|| "unknown".to_owned(), |it| it.to_string());
+    let number =
+        |count: Option<u64>| count.map_or_else(|| "unknown".to_owned(), |count| count.to_string());
     Columns::new(&view.limits)
         .column("LIMIT", |row| view.label(row.limit))
         .column_if(view.at.is_some(), "IN-USE", |row| number(row.in_use))

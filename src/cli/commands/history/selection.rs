@@ -51,7 +51,7 @@ impl Selection {
         let has_kind = is_lock
             || key
                 .split_once('/')
-                .is_some_and(|it| kind::parse(it.0).is_some());
+                .is_some_and(|(prefix, _)| kind::parse(prefix).is_some());
         let by_key = match (target::parse(key, is_lock, namespace), &by_name) {
             (Ok(target), _) => Filter::of(&target, has_kind),
             (Err(_), Some((_, filter))) if has_kind => filter.clone(),
@@ -66,7 +66,11 @@ impl Selection {
     }
 
     pub(super) fn contains(&self, key: &LimitKey) -> bool {
-        self.by_key.contains(key) || self.by_name.as_ref().is_some_and(|it| it.1.contains(key))
+        self.by_key.contains(key)
+            || self
+                .by_name
+                .as_ref()
+                .is_some_and(|(_, filter)| filter.contains(key))
     }
 }
 
@@ -74,19 +78,21 @@ impl Filter {
     fn of(target: &LimitKey, has_kind: bool) -> Self {
         Self {
             kind: has_kind.then_some(target.kind),
-            namespace: Some(target.namespace.to_string()).filter(|it| !it.is_empty()),
+            namespace: Some(target.namespace.to_string()).filter(|namespace| !namespace.is_empty()),
             name: Some(target.name.to_string()),
         }
     }
 
     fn contains(&self, key: &LimitKey) -> bool {
         let is_named = |name: &str| {
-            let rest = key.name.as_str().strip_prefix(name);
-            rest.is_some_and(|it| it.is_empty() || it.starts_with("--"))
+            key.name
+                .as_str()
+                .strip_prefix(name)
+                .is_some_and(|rest| rest.is_empty() || rest.starts_with("--"))
         };
         let namespace = self.namespace.as_deref();
-        self.kind.is_none_or(|it| it == key.kind)
-            && namespace.is_none_or(|it| it == key.namespace.as_str())
+        self.kind.is_none_or(|kind| kind == key.kind)
+            && namespace.is_none_or(|namespace| namespace == key.namespace.as_str())
             && self.name.as_deref().is_none_or(is_named)
     }
 }

@@ -98,16 +98,19 @@ impl Splitter {
     }
 
     fn is_wanted(&self) -> bool {
-        let parent = self.opened.last();
-        parent.is_none_or(|it| it.is_wanted && (!it.is_object || it.has_known_key == Some(true)))
+        self.opened.last().is_none_or(|parent| {
+            parent.is_wanted && (!parent.is_object || parent.has_known_key == Some(true))
+        })
     }
 
     fn end_value(&mut self, emit: &mut dyn FnMut(Part<'_>)) {
         let is_wanted = self.is_wanted();
         match self.opened.last_mut() {
             Some(parent) if parent.is_object && parent.has_known_key.is_none() => {
-                let key = serde_json::from_slice::<String>(&self.value);
-                parent.has_known_key = Some(key.is_ok_and(|key| is_wrapper_key(&key)));
+                parent.has_known_key = Some(
+                    serde_json::from_slice::<String>(&self.value)
+                        .is_ok_and(|key| is_wrapper_key(&key)),
+                );
             }
             _ if is_wanted && !self.is_oversized => emit(Part::Value(&self.value)),
             _ => {}

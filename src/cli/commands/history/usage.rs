@@ -45,7 +45,9 @@ pub(super) struct Step {
 impl Step {
     /// Returns `true` if the limit has holders, and no slot that could be granted.
     pub(super) fn is_full(&self) -> bool {
-        let available = self.capacity.map(|it| it.slots.saturating_sub(it.paused));
+        let available = self
+            .capacity
+            .map(|capacity| capacity.slots.saturating_sub(capacity.paused));
         available.is_some_and(|slots| self.in_use >= slots.max(1))
     }
 }
@@ -89,7 +91,7 @@ fn push_steps(steps: &mut Vec<Step>, samples: &[Sample], mut from: Micros, until
     let mut current = use_before(samples);
     let changes = samples
         .iter()
-        .map(|it| (it.at, Some((it.in_use, it.capacity))));
+        .map(|sample| (sample.at, Some((sample.in_use, sample.capacity))));
     for (at, next) in changes.chain([(until, None)]) {
         let at = at.clamp(from, until);
         steps.extend(current.map(|(in_use, capacity)| Step {

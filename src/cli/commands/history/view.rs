@@ -122,20 +122,28 @@ impl<'a> View<'a> {
                 Some(at) => interval.from <= at && interval.may_outlast(at),
                 None => interval.from <= end && interval.may_outlast(start),
             };
-            let rows = limit.intervals.iter().filter(is_selected);
-            let rows = rows.map(|it| Row::new(&limit.key, it));
-            items.extend(rows.filter(|row| holder.as_ref().is_none_or(|it| row.matches(it))));
+            let rows = limit
+                .intervals
+                .iter()
+                .filter(is_selected)
+                .map(|interval| Row::new(&limit.key, interval));
+            items.extend(
+                rows.filter(|row| holder.as_ref().is_none_or(|pattern| row.matches(pattern))),
+            );
             limits.push(summary);
         }
         items.sort_by_key(|row| row.from);
 
-        let gaps = history.coverage.gaps.iter();
-        let gaps = gaps.filter(|it| it.until >= start && it.from <= end);
-        let gaps = gaps.map(|gap| GapView {
-            from: Time(gap.from),
-            until: Time(gap.until),
-            missing_lines: gap.missing_lines,
-        });
+        let gaps = history
+            .coverage
+            .gaps
+            .iter()
+            .filter(|gap| gap.until >= start && gap.from <= end)
+            .map(|gap| GapView {
+                from: Time(gap.from),
+                until: Time(gap.until),
+                missing_lines: gap.missing_lines,
+            });
 
         Self {
             at: at.map(Time),
@@ -155,8 +163,11 @@ impl<'a> View<'a> {
 
     /// Adds the names of the hashed locks in this view. The log has only their keys.
     pub(super) fn add_lock_names(&mut self, names: &LockNames) {
-        let limits = self.limits.iter().map(|it| it.limit);
-        let named = limits.filter_map(|it| Some((it.to_string(), names.get(it.0)?)));
+        let named = self
+            .limits
+            .iter()
+            .map(|summary| summary.limit)
+            .filter_map(|limit| Some((limit.to_string(), names.get(limit.0)?)));
         self.lock_names.extend(named);
     }
 
@@ -193,7 +204,7 @@ impl<'a> Row<'a> {
             slot_names: lease
                 .slot_names
                 .iter()
-                .flat_map(|it| it.split(','))
+                .flat_map(|names| names.split(','))
                 .collect(),
             token: lease.token,
             waited_seconds: lease.waited_seconds,
@@ -206,10 +217,13 @@ impl<'a> Row<'a> {
 
     /// `pattern` must be in lower case.
     fn matches(&self, pattern: &str) -> bool {
-        let names = [self.kind, self.namespace].map(|it| format!("{it}/{}", self.name));
-        let names = names.iter().map(String::as_str);
-        let mut texts = names.chain(self.user).chain(self.description);
-        self.uid == pattern || texts.any(|it| it.to_lowercase().contains(pattern))
+        let names = [self.kind, self.namespace].map(|prefix| format!("{prefix}/{}", self.name));
+        let mut texts = names
+            .iter()
+            .map(String::as_str)
+            .chain(self.user)
+            .chain(self.description);
+        self.uid == pattern || texts.any(|text| text.to_lowercase().contains(pattern))
     }
 }
 
@@ -217,9 +231,13 @@ fn summarize(limit: &LimitHistory, start: Micros, end: Micros, at: Option<Micros
     let steps = limit.usage.0.iter().take_while(|step| step.from <= end);
     let time = at.or(steps.clone().last().map(|step| step.until.min(end)));
     let current = time.and_then(|time| limit.usage.at(time));
-    let held = limit.intervals.iter();
-    let held = held.filter(|it| time.is_some_and(|time| it.was_held_at(time)));
-    let attributed = held.map(|it| it.lease.slots).fold(0, u64::saturating_add);
+    let held = limit
+        .intervals
+        .iter()
+        .filter(|interval| time.is_some_and(|time| interval.was_held_at(time)));
+    let attributed = held
+        .map(|interval| interval.lease.slots)
+        .fold(0, u64::saturating_add);
     // A lease exists before its gate opens, and only then do the lines count it.
     let in_use = current.map(|step| step.in_use.max(attributed));
 
@@ -235,22 +253,26 @@ fn summarize(limit: &LimitHistory, start: Micros, end: Micros, at: Option<Micros
         }
     }
 
-    let granted = limit.intervals.iter();
-    let granted = granted.filter(|it| (start..=end).contains(&it.from));
-    let waits = granted.clone().filter_map(|it| it.lease.waited_seconds);
-    let mut waits: Vec<u64> = waits.collect();
+    let granted = limit
+        .intervals
+        .iter()
+        .filter(|interval| (start..=end).contains(&interval.from));
+    let mut waits: Vec<u64> = granted
+        .clone()
+        .filter_map(|interval| interval.lease.waited_seconds)
+        .collect();
     waits.sort_unstable();
     let middle = |index: usize| waits.get(index / 2).copied();
     let median = middle(waits.len().saturating_sub(1)).zip(middle(waits.len()));
 
     let slots = |capacity: Option<Capacity>| match limit.key.kind {
-        LimitKind::Limit => capacity.map(|it| it.slots),
+        LimitKind::Limit => capacity.map(|capacity| capacity.slots),
         LimitKind::Lock => None,
     };
     Summary {
         limit: LimitName(&limit.key),
         in_use,
-        unattributed: in_use.map(|it| it.saturating_sub(attributed)),
+        unattributed: in_use.map(|in_use| in_use.saturating_sub(attributed)),
         capacity: current
             .or(steps.last())
             .and_then(|step| slots(step.capacity)),

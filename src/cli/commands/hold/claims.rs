@@ -46,14 +46,16 @@ impl Claims {
 
     /// Reads a claim, or returns `None` if it does not exist.
     pub(super) async fn get(&self, name: &str) -> Result<Option<ClaimVersion>, CliError> {
-        let found = self.retry(|| self.store.get(name)).await;
-        found.map_err(|error| failed(&format!("failed to read claim/{name}"), error))
+        self.retry(|| self.store.get(name))
+            .await
+            .map_err(|error| failed(&format!("failed to read claim/{name}"), error))
     }
 
     /// Returns the authenticated user name.
     pub(super) async fn user(&self) -> Result<String, CliError> {
-        let user = self.retry(|| self.store.user()).await;
-        user.map_err(|error| failed("failed to determine your user name", error))
+        self.retry(|| self.store.user())
+            .await
+            .map_err(|error| failed("failed to determine your user name", error))
     }
 
     /// Returns the API server's time, which is at most a second behind.

@@ -63,9 +63,11 @@ pub(super) async fn extend(
     let mut rejected: Option<(i64, StoreError)> = None;
 
     for _ in 0..ATTEMPTS_MAX {
-        let claim = claims.get(name).await?;
-        let claim = claim.filter(|it| it.uid == *uid.get_or_insert_with(|| it.uid.clone()));
-        let claim = claim.ok_or_else(|| not_found(claims, name))?;
+        let claim = claims
+            .get(name)
+            .await?
+            .filter(|claim| claim.uid == *uid.get_or_insert_with(|| claim.uid.clone()))
+            .ok_or_else(|| not_found(claims, name))?;
         let now = claims.now().await?;
         check(&claim, end.duration(now))?;
 

@@ -32,7 +32,7 @@ pub(super) fn random_name() -> String {
 /// Returns the request's timeout if it is so short that only the controller's report may end the wait.
 pub(super) fn short_timeout(request: &ValidatedRequest) -> Option<Duration> {
     let short = Duration::from_millis(SHORT_TIMEOUT_MAX.0);
-    request.timeout.filter(|it| *it < short)
+    request.timeout.filter(|timeout| *timeout < short)
 }
 
 /// Builds the spec of a hold that ends at `now`.
@@ -46,7 +46,7 @@ pub(super) fn spec(
         holder: request.holder.clone(),
         priority: request.priority,
         // A long timeout applies to this command only, because a later one may resume the wait.
-        timeout_seconds: short_timeout(request).map(|it| it.as_secs_f64().ceil() as i32),
+        timeout_seconds: short_timeout(request).map(|timeout| timeout.as_secs_f64().ceil() as i32),
         lease_duration_seconds: Some(MAX_HOLD_SECONDS),
         only_latest: request.only_latest.clone(),
         user,
@@ -86,7 +86,7 @@ pub(super) fn ensure_same_hold(
         let mentions = claim_mentions(spec, &namespace.into()).ok()?;
         let mut entries: Vec<_> = mentions
             .iter()
-            .map(|it| (it.limit.clone(), it.amount))
+            .map(|mention| (mention.limit.clone(), mention.amount))
             .collect();
         entries.sort_by(|a, b| a.0.cmp(&b.0));
         Some(entries)

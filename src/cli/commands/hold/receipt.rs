@@ -49,7 +49,7 @@ pub(super) fn print(
 ) -> Result<(), CliError> {
     let grants = &hold.claim.status.grants;
     let tokens: Vec<Token> = grants.iter().map(token).collect();
-    let named = grants.iter().filter(|it| !it.slot_names.is_empty());
+    let named = grants.iter().filter(|grant| !grant.slot_names.is_empty());
     let result = HoldOutput {
         claim: hold.claim.name.clone(),
         namespace: namespace.to_owned(),
@@ -57,7 +57,12 @@ pub(super) fn print(
         tokens: format_tokens(&tokens, namespace, false),
         lock_tokens: format_tokens(&tokens, namespace, true),
         slot_names: named
-            .map(|it| (display_key(&token(it), namespace), it.slot_names.clone()))
+            .map(|grant| {
+                (
+                    display_key(&token(grant), namespace),
+                    grant.slot_names.clone(),
+                )
+            })
             .collect(),
     };
 
@@ -75,7 +80,7 @@ pub(super) fn print(
     arguments.output.one(&result, || {
         let held: Vec<String> = grants
             .iter()
-            .map(|it| describe(it, namespace, on_demand))
+            .map(|grant| describe(grant, namespace, on_demand))
             .collect();
         let until = local_time::format(hold.until, hold.now);
         let line = format!(
@@ -100,7 +105,7 @@ fn token(grant: &ClaimGrant) -> Token {
 /// Formats a grant as it is requested, followed by its slot names: `gpu=2 (0,1)`.
 fn describe(grant: &ClaimGrant, namespace: &str, on_demand: &OnDemandNames) -> String {
     let key = display_key(&token(grant), namespace);
-    let name = on_demand.iter().find(|(it, _)| it.as_str() == key);
+    let name = on_demand.iter().find(|(lock, _)| lock.as_str() == key);
     let key = name.map_or(key, |(_, name)| name.clone());
 
     let requested = match (grant.mode, grant.slots) {
@@ -117,12 +122,14 @@ fn describe(grant: &ClaimGrant, namespace: &str, on_demand: &OnDemandNames) -> S
 
 /// Returns the environment variables for the slot names.
 fn variables(grants: &[ClaimGrant]) -> Result<NameVariables, CliError> {
-    let mentions = grants.iter().filter_map(|it| it.lease()?.mention().ok());
+    let mentions = grants
+        .iter()
+        .filter_map(|grant| grant.lease()?.mention().ok());
     let names = grants
         .iter()
-        .map(|it| (&*it.namespace, &*it.key, &*it.slot_names));
-    let names = group_names(names, |key| first_segment(key).to_owned()).into_iter();
-    let names =
-        names.map(|(segment, names)| (segment, names.into_iter().map(str::to_owned).collect()));
+        .map(|grant| (&*grant.namespace, &*grant.key, &*grant.slot_names));
+    let names = group_names(names, |key| first_segment(key).to_owned())
+        .into_iter()
+        .map(|(segment, names)| (segment, names.into_iter().map(str::to_owned).collect()));
     name_variables::build(&mentions.collect::<Vec<_>>(), &names.collect())
 }

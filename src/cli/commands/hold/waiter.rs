@@ -193,8 +193,10 @@ impl<'a> Waiter<'a> {
             check_limits(claims, request, duration).await?;
             self.granted(claims, request).await
         };
-        let result = tokio::time::timeout(timeout, granting).await;
-        result.ok().transpose()
+        tokio::time::timeout(timeout, granting)
+            .await
+            .ok()
+            .transpose()
     }
 
     /// Returns `true` if the grant expired during its confirmation, and may be queued again.
@@ -218,7 +220,8 @@ impl<'a> Waiter<'a> {
             return false;
         };
 
-        let joined = claim.filter(|it| self.session.borrow().as_ref() == Some(&it.spec.session));
+        let joined =
+            claim.filter(|claim| self.session.borrow().as_ref() == Some(&claim.spec.session));
         joined.is_none_or(|claim| {
             claim.spec.release || claim.deleting || claim.status.phase == ClaimPhase::TimedOut
         })
@@ -247,7 +250,7 @@ impl<'a> Waiter<'a> {
             for lock in request
                 .mentions
                 .iter()
-                .filter_map(|it| request.on_demand_lock(it))
+                .filter_map(|mention| request.on_demand_lock(mention))
             {
                 if let Err(error) = lock.create(&claims.store).await {
                     return Err(to_cli_error(&claims.server, request, error.into()).await);
@@ -343,7 +346,7 @@ impl<'a> Waiter<'a> {
                 self.defer_timeout(Duration::ZERO);
             }
 
-            let message = match observed.map(|it| &it.status) {
+            let message = match observed.map(|claim| &claim.status) {
                 Ok(status)
                     if status.phase != ClaimPhase::Pending
                         || Reason::parse(&status.reason).is_capacity() =>
@@ -353,16 +356,17 @@ impl<'a> Waiter<'a> {
                 Ok(status) => Some(status.message.clone()),
                 Err(error) => Some(error.to_string()),
             };
-            self.reported.replace(message.filter(|it| !it.is_empty()));
+            self.reported
+                .replace(message.filter(|message| !message.is_empty()));
         };
 
         let locks = request
             .mentions
             .iter()
-            .filter_map(|it| request.on_demand_lock(it));
-        let last = external::wait(&claims.store, claim, locks.collect(), report).await;
-        let mut last =
-            last.map_err(|it| failed(&format!("failed to wait for claim/{}", self.name), it))?;
+            .filter_map(|mention| request.on_demand_lock(mention));
+        let mut last = external::wait(&claims.store, claim, locks.collect(), report)
+            .await
+            .map_err(|error| failed(&format!("failed to wait for claim/{}", self.name), error))?;
 
         if let Some(claim) = &mut last {
             claim.deleting |= claim.status.phase == ClaimPhase::Pending;
@@ -536,12 +540,13 @@ async fn check_limits(
         let target = limit_key(mention, claims.namespace());
         let object = Retry::SHORT
             .run(|| limits::find(&claims.server, &target))
-            .await;
-        let object = object.ok().flatten();
+            .await
+            .ok()
+            .flatten();
 
         if let Some(disabled) = object
             .as_ref()
-            .and_then(|it| Inactive::disabled(&target, it))
+            .and_then(|object| Inactive::disabled(&target, object))
         {
             warnings::print(&format!(
                 "{target} is Disabled, so this hold excludes no other request; to enforce it, run `{}`",
@@ -549,8 +554,10 @@ async fn check_limits(
             ));
         }
 
-        let lease = object.and_then(|it| it.data["spec"]["leaseDurationSeconds"].as_u64());
-        if let Some(seconds) = lease.filter(|it| *it < duration.as_secs()) {
+        if let Some(seconds) = object
+            .and_then(|object| object.data["spec"]["leaseDurationSeconds"].as_u64())
+            .filter(|seconds| *seconds < duration.as_secs())
+        {
             return Err(end_time::too_long(&target.to_string(), seconds));
         }
     }
@@ -575,7 +582,7 @@ async fn remove_ended(claims: &Claims, claim: &ClaimVersion) -> Result<(), CliEr
             if claims
                 .get(&claim.name)
                 .await?
-                .is_none_or(|it| it.uid != claim.uid) =>
+                .is_none_or(|current| current.uid != claim.uid) =>
         {
             Ok(())
         }

@@ -111,7 +111,7 @@ impl PauseTarget {
             ))
         })?;
 
-        let limit = own.map(|it| translate::limit(key.kind, it));
+        let limit = own.map(|object| translate::limit(key.kind, object));
         Ok((
             Self {
                 key,
@@ -210,14 +210,18 @@ impl PauseTarget {
             return Vec::new();
         }
 
-        let entries = self.spec.paused_names.keys().map(|it| split_paused_key(it));
-        let matching = entries.filter(|it| it.1 == name);
-        matching.filter_map(|it| it.0.map(str::to_owned)).collect()
+        self.spec
+            .paused_names
+            .keys()
+            .map(|key| split_paused_key(key))
+            .filter(|(_, paused)| *paused == name)
+            .filter_map(|(worker, _)| worker.map(str::to_owned))
+            .collect()
     }
 
     fn ensure_listed(&self, name: &str) -> Result<(), CliError> {
         let names = self.names.names();
-        if names.iter().any(|it| it == name) {
+        if names.iter().any(|listed| listed == name) {
             return Ok(());
         }
         Err(CliError::Usage(format!(
@@ -236,11 +240,20 @@ impl PauseTarget {
             );
         }
 
-        let leases = self.limit.iter().flat_map(leases::entries).map(|it| it.0);
-        let holding = leases.filter(|lease| lease.names().iter().any(|it| it.as_str() == name));
-        let clauses =
-            holding.map(|it| format!("; {} keeps it until it finishes", named_slots::holder(it)));
-        clauses.collect()
+        let holding = self
+            .limit
+            .iter()
+            .flat_map(leases::entries)
+            .map(|(lease, _)| lease)
+            .filter(|lease| lease.names().iter().any(|held| held.as_str() == name));
+        holding
+            .map(|lease| {
+                format!(
+                    "; {} keeps it until it finishes",
+                    named_slots::holder(lease)
+                )
+            })
+            .collect()
     }
 }
 

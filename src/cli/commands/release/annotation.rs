@@ -50,14 +50,17 @@ pub(super) async fn annotate(
 /// Returns the annotation value with `uid` added or removed, or `None` if it is unchanged. `null`
 /// deletes the annotation.
 fn updated_value(before: &str, uid: &Uid, present: bool) -> Result<Option<Value>, String> {
-    let uids = before.split(',').map(str::trim).filter(|it| !it.is_empty());
-    let mut uids: Vec<&str> = uids.collect();
+    let mut uids: Vec<&str> = before
+        .split(',')
+        .map(str::trim)
+        .filter(|entry| !entry.is_empty())
+        .collect();
     if uids.contains(&uid.as_str()) == present {
         return Ok(None);
     }
 
     if !present {
-        uids.retain(|it| *it != uid.as_str());
+        uids.retain(|listed| *listed != uid.as_str());
         let rest = (!uids.is_empty()).then(|| uids.join(","));
         return Ok(Some(rest.into()));
     }

@@ -52,7 +52,7 @@ pub(super) async fn release(
     ]);
 
     if request::is_terminal(&claim.phase) {
-        let has_expired = claim.view.claim.as_ref().is_some_and(|it| it.expired);
+        let has_expired = claim.view.claim.as_ref().is_some_and(|claim| claim.expired);
         if !stop_keeper().await && has_expired {
             // Keeps a keeper on another host from queueing again. Only the claim's owner has permission.
             let _ = patch_json(&api, name, operations).await;
@@ -62,8 +62,9 @@ pub(super) async fn release(
 
     let released = poll::retry(deadline, async || {
         // This also succeeds if the controller has deleted the claim after an earlier attempt.
-        let patched = patch_json(&api, name, operations.clone()).await;
-        patched.map_err(|source| failed(format!("failed to release {label}"), source))
+        patch_json(&api, name, operations.clone())
+            .await
+            .map_err(|source| failed(format!("failed to release {label}"), source))
     });
     match released.await {
         Ok(()) => {}
@@ -77,9 +78,11 @@ pub(super) async fn release(
     stop_keeper().await;
 
     let free = poll::poll_until(deadline, async || {
-        let now = find().await?;
-        let same = now.filter(|it| it.metadata.uid == object.metadata.uid);
-        let is_free = same.is_none_or(|it| request::is_terminal(&claims::read(it, None).phase));
+        let same = find()
+            .await?
+            .filter(|current| current.metadata.uid == object.metadata.uid);
+        let is_free =
+            same.is_none_or(|current| request::is_terminal(&claims::read(current, None).phase));
         Ok::<_, CliError>(is_free.then_some(()))
     });
     report_released(&label, free.await)
@@ -121,7 +124,7 @@ fn report_released(label: &str, freed: Result<Option<()>, CliError>) -> Result<(
 
 /// Adds to the error of a release that did not reach the server how long the slots stay held.
 fn still_held(error: &CliError, is_stopped: bool, claim: Option<&ClaimView>) -> CliError {
-    let until = match claim.map_or((None, None), |it| (it.until, it.terms)) {
+    let until = match claim.map_or((None, None), |claim| (claim.until, claim.terms)) {
         (Some(end), _) => format!("until {}", format::display_time(end)),
         (None, Some(terms)) if is_stopped => {
             format!("for up to {} s more", terms.linger().0 / 1000)
@@ -151,25 +154,25 @@ fn denied(error: CliError, claim: &RequestInfo, label: &str) -> CliError {
 /// leases remain.
 async fn deleted_while_held(server: &Server, name: &str, label: &str) -> Option<CliError> {
     let all = limits::list_visible(server).await;
-    let leases = all
+    let held = all
         .iter()
-        .flat_map(|limit| leases::entries(limit).map(move |it| (limit, it.0)));
-    let leases = leases.filter(|(_, lease)| {
-        lease.kind == HolderKind::Claim
-            && lease.name.as_str() == name
-            && lease.namespace.as_str() == server.namespace
-    });
-
-    let held = leases.map(|(limit, lease)| {
-        let expiry = lease.describe_expiry();
-        let expiry = expiry.map_or_else(String::new, |it| format!(" (its lease {it})"));
-        format!(
-            "still holds {}{expiry}: make sure that its work has stopped, or that will overlap \
+        .flat_map(|limit| leases::entries(limit).map(move |(lease, _)| (limit, lease)))
+        .filter(|(_, lease)| {
+            lease.kind == HolderKind::Claim
+                && lease.name.as_str() == name
+                && lease.namespace.as_str() == server.namespace
+        })
+        .map(|(limit, lease)| {
+            let expiry = lease
+                .describe_expiry()
+                .map_or_else(String::new, |expiry| format!(" (its lease {expiry})"));
+            format!(
+                "still holds {}{expiry}: make sure that its work has stopped, or that will overlap \
              with the next holder, then run `{}`",
-            limit.key,
-            changes::force_release(&limit.key, lease, "claim was deleted")
-        )
-    });
+                limit.key,
+                changes::force_release(&limit.key, lease, "claim was deleted")
+            )
+        });
     let held: Vec<String> = held.collect();
     (!held.is_empty()).then(|| {
         let held = held.join("; it also ");
@@ -182,6 +185,7 @@ async fn find(
     name: &str,
     label: &str,
 ) -> Result<Option<DynamicObject>, CliError> {
-    let found = apiserver::get_opt(api, name).await;
-    found.map_err(|source| failed(format!("failed to read {label}"), source))
+    apiserver::get_opt(api, name)
+        .await
+        .map_err(|source| failed(format!("failed to read {label}"), source))
 }

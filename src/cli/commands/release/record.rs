@@ -53,8 +53,10 @@ async fn user(server: &Server) -> String {
     let review = SelfSubjectReview::default();
     let response = reviews.create(&PostParams::default(), &review).await;
     // The event is still useful without the name, which is also in the server's audit log.
-    let name = response.ok().and_then(|it| it.status?.user_info?.username);
-    name.unwrap_or_else(|| "an unknown user".to_owned())
+    response
+        .ok()
+        .and_then(|review| review.status?.user_info?.username)
+        .unwrap_or_else(|| "an unknown user".to_owned())
 }
 
 fn event(target: &LimitKey, object: &DynamicObject, note: &str, now: Micros) -> Value {

@@ -39,17 +39,21 @@ pub(super) async fn read(
         if lease.kind == HolderKind::Claim && !claims.contains_key(namespace) {
             let api: Api<SlotClaim> = Api::namespaced(server.client.clone(), namespace);
             let all = list_all(&api, "slotclaims", |_| true).await?;
-            let by_uid = all.into_iter().filter_map(|it| Some((it.uid()?, it)));
+            let by_uid = all
+                .into_iter()
+                .filter_map(|claim| Some((claim.uid()?, claim)));
             claims.insert(namespace, by_uid.collect());
         }
     }
 
-    let own_host = nix::unistd::gethostname().ok();
-    let own_host = own_host.map(|it| normalize_host(&it.to_string_lossy()));
+    let own_host = nix::unistd::gethostname()
+        .ok()
+        .map(|host| normalize_host(&host.to_string_lossy()));
     let holder = |lease: &Lease| {
         let namespace = lease.namespace.as_str();
-        let claims = claims.get(namespace);
-        let claim = claims.and_then(|it| it.get(lease.uid.as_str()));
+        let claim = claims
+            .get(namespace)
+            .and_then(|claims| claims.get(lease.uid.as_str()));
         let names = pods.get(namespace).map(|pods| match claim {
             Some(claim) => claim_names(claim, pods),
             None => pods
@@ -61,7 +65,7 @@ pub(super) async fn read(
         let mut names = names.unwrap_or_default();
 
         // A loopback address in the script's output means the machine that runs the script.
-        if own_host.as_ref().is_some_and(|it| names.contains(it)) {
+        if own_host.as_ref().is_some_and(|host| names.contains(host)) {
             names.insert(LOCALHOST.to_owned());
         }
         HolderHosts {
@@ -81,24 +85,30 @@ pub(super) async fn read(
 fn claim_names(claim: &SlotClaim, pods: &PodHosts) -> BTreeSet<String> {
     let recorded = |key| claim.annotations().get(key).map(String::as_str);
     let host = recorded(HOST).or_else(|| host_in_default_description(&claim.spec.holder));
-    let addresses = recorded(ADDRESSES).into_iter().flat_map(|it| it.split(','));
+    let addresses = recorded(ADDRESSES)
+        .into_iter()
+        .flat_map(|list| list.split(','));
     let pod = claim.spec.pod_ref.as_ref().map(|pod| pod.name.as_str());
 
     let own = host.into_iter().chain(addresses).chain(pod);
     let own: BTreeSet<String> = own
-        .map(|it| normalize_host(it.trim()))
-        .filter(|it| !it.is_empty() && it != LOCALHOST)
+        .map(|name| normalize_host(name.trim()))
+        .filter(|name| !name.is_empty() && name != LOCALHOST)
         .collect();
-    let of_pods = own.iter().filter_map(|it| pods.by_name.get(it)).flatten();
+    let of_pods = own
+        .iter()
+        .filter_map(|name| pods.by_name.get(name))
+        .flatten();
     of_pods.chain(&own).cloned().collect()
 }
 
 /// Returns the host of `HOST: PROGRAM` or `HOST, process PID`. Clients that do not record their host
 /// write these descriptions by default. Any other description is free text.
 fn host_in_default_description(description: &str) -> Option<&str> {
-    let of_process = description.split_once(", process ");
-    let of_process = of_process.filter(|(_, id)| id.parse::<u32>().is_ok());
-    let (host, _) = of_process.or_else(|| description.split_once(": "))?;
+    let (host, _) = description
+        .split_once(", process ")
+        .filter(|(_, id)| id.parse::<u32>().is_ok())
+        .or_else(|| description.split_once(": "))?;
     (!host.contains(' ')).then_some(host)
 }
 
@@ -121,14 +131,16 @@ async fn pods_of(server: &Server, namespace: &str) -> Result<PodHosts, CliError>
         }
 
         // A pod on the host network shares its addresses with every process on the node.
-        let shares_network = pod.spec.as_ref().and_then(|it| it.host_network) == Some(true);
+        let shares_network = pod.spec.as_ref().and_then(|spec| spec.host_network) == Some(true);
         let mut own_names = vec![pod.name_any()];
         if !shares_network {
             own_names.extend(addresses(&pod));
         }
         for name in own_names {
-            let known = pods.by_name.entry(normalize_host(&name)).or_default();
-            known.extend(names.iter().cloned());
+            pods.by_name
+                .entry(normalize_host(&name))
+                .or_default()
+                .extend(names.iter().cloned());
         }
     });
     listed.await?;
@@ -140,18 +152,25 @@ fn names(pod: &Pod) -> BTreeSet<String> {
     let spec = pod.spec.as_ref();
     let status = pod.status.as_ref();
     let mut names = vec![pod.name_any()];
-    names.extend(spec.and_then(|it| it.hostname.clone()));
-    names.extend(spec.and_then(|it| it.node_name.clone()));
-    names.extend(status.and_then(|it| it.host_ip.clone()));
-    let of_node = status.and_then(|it| it.host_ips.as_ref());
-    names.extend(of_node.into_iter().flatten().map(|it| it.ip.clone()));
+    names.extend(spec.and_then(|spec| spec.hostname.clone()));
+    names.extend(spec.and_then(|spec| spec.node_name.clone()));
+    names.extend(status.and_then(|status| status.host_ip.clone()));
+    let of_node = status.and_then(|status| status.host_ips.as_ref());
+    names.extend(
+        of_node
+            .into_iter()
+            .flatten()
+            .map(|address| address.ip.clone()),
+    );
     names.extend(addresses(pod));
     names.iter().map(|name| normalize_host(name)).collect()
 }
 
 fn addresses(pod: &Pod) -> impl Iterator<Item = String> {
-    let addresses = pod.status.iter().flat_map(|it| it.pod_ips.iter().flatten());
-    addresses.map(|it| it.ip.clone())
+    pod.status
+        .iter()
+        .flat_map(|status| status.pod_ips.iter().flatten())
+        .map(|address| address.ip.clone())
 }
 
 #[cfg(test)]

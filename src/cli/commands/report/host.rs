@@ -10,7 +10,7 @@ const HOST_CHARS: usize = 63;
 /// Normalizes a name for comparison: lowercased, without its domain, and truncated to the host name
 /// limit. IP addresses are only canonicalized.
 pub(super) fn normalize_host(name: &str) -> String {
-    match name.parse().map(|it: IpAddr| it.to_canonical()) {
+    match name.parse().map(|address: IpAddr| address.to_canonical()) {
         Ok(address) if address.is_loopback() => LOCALHOST.to_owned(),
         Ok(address) => address.to_string(),
         Err(_) => {

@@ -72,8 +72,11 @@ enum Problem {
 
 /// Returns the uses in `text`. Blank lines are ignored.
 pub(super) fn parse_uses(text: &str) -> Result<Vec<Use>, InvalidLine> {
-    let lines = text.trim_start_matches('\u{feff}').lines().zip(1..);
-    let lines = lines.filter(|(line, _)| !line.trim().is_empty());
+    let lines = text
+        .trim_start_matches('\u{feff}')
+        .lines()
+        .zip(1..)
+        .filter(|(line, _)| !line.trim().is_empty());
     let has_several = lines.clone().nth(1).is_some();
 
     let mut total: Units = 0;
@@ -107,13 +110,17 @@ fn parse_line(line: &str) -> Result<(&str, Units), Problem> {
     };
     let (host, port) = split_host(word)?;
 
-    let is_placeholder = NOT_HOSTS.iter().any(|it| host.eq_ignore_ascii_case(it));
+    let is_placeholder = NOT_HOSTS
+        .iter()
+        .any(|placeholder| host.eq_ignore_ascii_case(placeholder));
     let count = match count {
         Some(count) => count.parse().map_err(|_| Problem::Syntax)?,
         // Such as `1e3` and `NaN`.
         None if host.parse::<f64>().is_ok() => return Err(Problem::NoHost),
         None if is_placeholder => return Err(Problem::NotAHost),
-        None if port.is_some_and(|it| it < CLIENT_PORT_MIN) => return Err(Problem::PortOrCount),
+        None if port.is_some_and(|port| port < CLIENT_PORT_MIN) => {
+            return Err(Problem::PortOrCount);
+        }
         None => 1,
     };
     if count <= COUNT_MAX {
@@ -149,7 +156,9 @@ fn split_host(word: &str) -> Result<(&str, Option<u16>), Problem> {
 
 /// Returns the address of a single host without its brackets, zone or prefix length.
 fn address(text: &str) -> Option<&str> {
-    let bracketed = text.strip_prefix('[').and_then(|it| it.strip_suffix(']'));
+    let bracketed = text
+        .strip_prefix('[')
+        .and_then(|rest| rest.strip_suffix(']'));
     let text = bracketed.unwrap_or(text);
     if let Some((address, length)) = text.split_once('/') {
         let is_v4 = address.parse::<IpAddr>().ok()?.is_ipv4();
@@ -157,11 +166,11 @@ fn address(text: &str) -> Option<&str> {
     }
 
     let zoned = text.split_once('%').filter(|(_, zone)| is_name(zone));
-    Some(zoned.map_or(text, |it| it.0)).filter(|it| is_address(it))
+    Some(zoned.map_or(text, |(address, _)| address)).filter(|address| is_address(address))
 }
 
 fn is_name(text: &str) -> bool {
-    let is_allowed = |it: char| it.is_alphanumeric() || "-_.".contains(it);
+    let is_allowed = |character: char| character.is_alphanumeric() || "-_.".contains(character);
     text.starts_with(char::is_alphanumeric) && text.chars().all(is_allowed)
 }
 

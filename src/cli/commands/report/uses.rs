@@ -48,7 +48,7 @@ pub(super) fn used_by_holders(uses: &[Use], holders: &[HolderHosts]) -> Units {
     let mut remaining: Vec<Units> = holders.iter().map(|holder| holder.slots).collect();
     let mut matched: Vec<(&Vec<usize>, Units)> = uses
         .iter()
-        .filter_map(|it| Some((by_name.get(it.name.as_str())?, it.number)))
+        .filter_map(|usage| Some((by_name.get(usage.name.as_str())?, usage.number)))
         .collect();
     matched.sort_by_key(|(holders, _)| holders.len());
 
@@ -73,14 +73,14 @@ pub(super) fn used_by_holders(uses: &[Use], holders: &[HolderHosts]) -> Units {
 /// Returns the number of processes that no line matches, and that lack the kind of name by which
 /// the script lists its uses.
 pub(super) fn unidentified(uses: &[Use], holders: &[HolderHosts]) -> usize {
-    let listed: BTreeSet<&String> = uses.iter().map(|it| &it.name).collect();
-    let lists_addresses = listed.iter().any(|it| is_address(it));
+    let listed: BTreeSet<&String> = uses.iter().map(|usage| &usage.name).collect();
+    let lists_addresses = listed.iter().any(|name| is_address(name));
     let is_unidentified = |holder: &&HolderHosts| {
         let mut names = holder.names.iter();
-        let lacks_address = lists_addresses && !names.clone().any(|it| is_address(it));
+        let lacks_address = lists_addresses && !names.clone().any(|name| is_address(name));
         holder.is_process
             && (holder.names.is_empty() || lacks_address)
-            && !names.any(|it| listed.contains(it))
+            && !names.any(|name| listed.contains(name))
     };
     holders.iter().filter(is_unidentified).count()
 }

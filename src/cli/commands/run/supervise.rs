@@ -57,8 +57,11 @@ pub(super) async fn supervise(
     let killed = supervisor.guardian.wait(exit_status.is_none());
 
     // If `sluice` itself was stopped for a while, this is the first place it can detect the loss.
-    let loss = held.slots.check().err();
-    let loss = loss.map(|loss| held.slots.describe_loss(loss));
+    let loss = held
+        .slots
+        .check()
+        .err()
+        .map(|loss| held.slots.describe_loss(loss));
     let overdue = supervisor
         .is_overdue
         .then(|| held.slots.describe_loss(OVERDUE));
@@ -77,7 +80,7 @@ pub(super) async fn supervise(
     let lease = held.slots.lease().map(|(_, lease)| lease.as_secs());
     let released = signals.unless_interrupted(held.release()).await;
     if let Err(reason) = released.unwrap_or_else(|| Err("interrupted by a signal".to_owned())) {
-        let within = lease.map_or_else(String::new, |it| format!(", in about {it} s"));
+        let within = lease.map_or_else(String::new, |seconds| format!(", in about {seconds} s"));
         output::print_stderr(format_args!(
             "failed to release the slots: {reason}; they are freed when the lease expires{within}"
         ));
@@ -186,8 +189,10 @@ impl Supervisor {
     /// Begins terminating the command after the slots are lost: SIGTERM now, SIGKILL shortly after.
     fn stop(&mut self, reason: String) {
         // The process may have exited since it was reported.
-        let before = self.unsignallable.take();
-        self.unsignallable = before.filter(|it| !processes::unsignallable(&[it.0]).is_empty());
+        self.unsignallable = self
+            .unsignallable
+            .take()
+            .filter(|(pid, _)| !processes::unsignallable(&[*pid]).is_empty());
         output::print_stderr(match &self.unsignallable {
             Some((_, process)) => {
                 format!("the slots were lost, but {process} cannot be stopped: {reason}")
@@ -304,7 +309,8 @@ fn report_survivor(process: i32) {
 
 /// Reports a signal that could not be forwarded to the command.
 fn report_unforwarded(signal: i32) {
-    let name = Signal::try_from(signal).map_or_else(|_| signal.to_string(), |it| it.to_string());
+    let name =
+        Signal::try_from(signal).map_or_else(|_| signal.to_string(), |known| known.to_string());
     output::print_stderr(format_args!(
         "failed to forward {name}: the command runs as another user"
     ));
@@ -338,7 +344,9 @@ async fn on_command_stopped(signal: i32, process: i32) {
         // The command is a shell with its own process group. If the caller made our group the
         // foreground group, hand the terminal over.
         let terminal = File::options().read(true).write(true).open("/dev/tty");
-        let given = terminal.ok().filter(|it| tcgetpgrp(it) == Ok(own.group));
-        let _ = given.map(|it| tcsetpgrp(it, command.group));
+        let given = terminal
+            .ok()
+            .filter(|terminal| tcgetpgrp(terminal) == Ok(own.group));
+        let _ = given.map(|terminal| tcsetpgrp(terminal, command.group));
     }
 }

@@ -67,8 +67,8 @@ pub(super) async fn run(arguments: Arguments) -> Result<(), CliError> {
         .slots
         .unwrap_or_else(|| default_slots(&spec, &arguments.names));
     spec.slot_names = arguments.names.entries().to_vec();
-    let checked = check_key(&target.text()).and_then(|()| spec.checked_names());
-    checked
+    check_key(&target.text())
+        .and_then(|()| spec.checked_names())
         .map_err(|cause| CliError::Usage(format!("cannot set the names of {target}: {cause}")))?;
 
     let patch = json!({"spec": {"slots": spec.slots, "slotNames": spec.slot_names}});
@@ -110,7 +110,10 @@ fn notes(loaded: &LoadedLimit) -> Vec<String> {
     let limit = &loaded.limit;
     let holders = loaded.holders();
     let mut notes = named_slots::spec_notes(limit);
-    let unnamed = holders.iter().filter(|it| it.names().is_empty()).count();
+    let unnamed = holders
+        .iter()
+        .filter(|lease| lease.names().is_empty())
+        .count();
     if unnamed > 0 {
         notes.push(format!(
             "{} has {} without a name; nothing is granted until all of them have finished",
@@ -120,11 +123,14 @@ fn notes(loaded: &LoadedLimit) -> Vec<String> {
     }
 
     let listed = named_slots::of(limit)
-        .map(|it| it.list())
+        .map(|names| names.list())
         .unwrap_or_default();
-    let entries = loaded.all().into_iter().flat_map(leases::entries);
-    let held = entries.flat_map(|(lease, _)| lease.names());
-    let removed: BTreeSet<&Name> = held.filter(|it| !listed.contains(it)).collect();
+    let held = loaded
+        .all()
+        .into_iter()
+        .flat_map(leases::entries)
+        .flat_map(|(lease, _)| lease.names());
+    let removed: BTreeSet<&Name> = held.filter(|name| !listed.contains(name)).collect();
     let removed: Vec<String> = removed.into_iter().map(Name::to_string).collect();
     if !removed.is_empty() {
         notes.push(format!(

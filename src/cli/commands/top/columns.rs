@@ -24,7 +24,7 @@ pub(super) fn bar_width(others: &[u16], available: u16) -> u16 {
 
 /// Returns the width of a table whose columns are separated by one space.
 fn total(widths: &[u16]) -> u16 {
-    let with_gaps = widths.iter().map(|it| it.saturating_add(1));
+    let with_gaps = widths.iter().map(|width| width.saturating_add(1));
     with_gaps.fold(0, u16::saturating_add).saturating_sub(1)
 }
 
@@ -47,7 +47,7 @@ pub(super) fn widths<'a>(
     available: u16,
 ) -> Vec<u16> {
     let length = |text: &str| u16::try_from(text.width()).unwrap_or(u16::MAX);
-    let mut widths: Vec<u16> = headings.iter().map(|it| length(it)).collect();
+    let mut widths: Vec<u16> = headings.iter().map(|heading| length(heading)).collect();
     for row in rows {
         for (width, text) in widths.iter_mut().zip(row) {
             *width = length(text).max(*width);
@@ -63,7 +63,7 @@ pub(super) fn widths<'a>(
     }
 
     while total(&widths) > available {
-        let Some(widest) = widths.iter_mut().max().filter(|it| **it > 0) else {
+        let Some(widest) = widths.iter_mut().max().filter(|width| **width > 0) else {
             break;
         };
         *widest = widest.saturating_sub(1);
@@ -74,14 +74,17 @@ pub(super) fn widths<'a>(
 /// Truncates the cells of a row. The message in the last column loses its end; names lose their
 /// middle, because they often differ only in their suffix.
 pub(super) fn truncate(row: &[String], widths: &[u16]) -> Vec<String> {
-    let cells = row.iter().zip(widths).zip(1..);
-    let cells = cells.map(|((text, width), number)| {
-        if number == row.len() {
-            table::truncate(text, usize::from(*width))
-        } else {
-            truncate_middle(text, usize::from(*width))
-        }
-    });
+    let cells = row
+        .iter()
+        .zip(widths)
+        .zip(1..)
+        .map(|((text, width), number)| {
+            if number == row.len() {
+                table::truncate(text, usize::from(*width))
+            } else {
+                truncate_middle(text, usize::from(*width))
+            }
+        });
     cells.collect()
 }
 
@@ -91,8 +94,9 @@ fn truncate_middle(text: &str, width: usize) -> String {
     }
 
     let mut suffixes = text.char_indices().filter_map(|(at, _)| text.get(at..));
-    let tail = suffixes.find(|it| it.width() <= width.saturating_sub(1) / 2);
-    let tail = tail.unwrap_or_default();
+    let tail = suffixes
+        .find(|suffix| suffix.width() <= width.saturating_sub(1) / 2)
+        .unwrap_or_default();
     table::truncate(text, width.saturating_sub(tail.width())) + tail
 }
 

@@ -59,7 +59,7 @@ impl Grid {
             &|limit| format::short(limit.kind, limit.displayed_key()),
             &|request| format!("{} {}", request.kind, request.name),
         );
-        column("", &|it| columns::bar(it.in_use, it.slots, bar), &empty);
+        column("", &|row| columns::bar(row.in_use, row.slots, bar), &empty);
         column("IN-USE", &|limit| limit.in_use.to_string(), &empty);
         column("SLOTS", &slots, &empty);
         column("WAITING", &|limit| limit.blocked.to_string(), &empty);
@@ -79,17 +79,17 @@ impl Grid {
         let positions = limit
             .queue
             .iter()
-            .map(|it| it.place.as_deref().unwrap_or("-"));
-        let ends: Vec<String> = rows().map(|it| holds::end_cell(it.until, now)).collect();
+            .map(|row| row.place.as_deref().unwrap_or("-"));
+        let ends: Vec<String> = rows().map(|row| holds::end_cell(row.until, now)).collect();
 
         let mut grid = Self::with_rows(rows().count());
         grid.column("PLACE", holding.chain(positions).map(str::to_owned));
-        grid.column("NAMESPACE", rows().map(|it| it.namespace.clone()));
+        grid.column("NAMESPACE", rows().map(|row| row.namespace.clone()));
         grid.column("NAME", rows().map(name));
         grid.column("OWNER", rows().map(owner));
         grid.column("SLOTS", rows().map(amount));
-        grid.column("SINCE", rows().map(|it| format::age(now, it.since.0)));
-        if ends.iter().any(|it| !it.is_empty()) {
+        grid.column("SINCE", rows().map(|row| format::age(now, row.since.0)));
+        if ends.iter().any(|end| !end.is_empty()) {
             grid.column("UNTIL", ends);
         }
         grid.column("", rows().map(detail));
@@ -126,8 +126,14 @@ fn name(row: &RequestRow) -> String {
 }
 
 fn owner(row: &RequestRow) -> String {
-    let parts = row.user.iter().chain(&row.owner).map(String::as_str);
-    printable(&parts.collect::<Vec<_>>().join(": "))
+    printable(
+        &row.user
+            .iter()
+            .chain(&row.owner)
+            .map(String::as_str)
+            .collect::<Vec<_>>()
+            .join(": "),
+    )
 }
 
 fn amount(row: &RequestRow) -> String {
@@ -139,18 +145,24 @@ fn amount(row: &RequestRow) -> String {
 }
 
 fn detail(row: &RequestRow) -> String {
-    let detail = row.message.as_deref().or(row.note.as_deref());
-    printable(detail.unwrap_or_default())
+    printable(
+        row.message
+            .as_deref()
+            .or(row.note.as_deref())
+            .unwrap_or_default(),
+    )
 }
 
 fn age(since: Option<Time>, now: Micros) -> String {
-    since.map(|it| format::age(now, it.0)).unwrap_or_default()
+    since
+        .map(|since| format::age(now, since.0))
+        .unwrap_or_default()
 }
 
 fn slots(limit: &LiveLimitRow) -> String {
     limit
         .slots
-        .map_or_else(|| "-".to_owned(), |it| it.to_string())
+        .map_or_else(|| "-".to_owned(), |slots| slots.to_string())
 }
 
 fn color(limit: &LiveLimitRow) -> Style {

@@ -155,22 +155,26 @@ impl Screen {
                 let requests = found.requests.iter().filter_map(request);
                 limits.chain(requests).collect()
             }
-            Some(View::Limit(limit)) => {
-                let rows = limit.holders.iter().chain(&limit.queue);
-                rows.filter_map(request).collect()
-            }
+            Some(View::Limit(limit)) => limit
+                .holders
+                .iter()
+                .chain(&limit.queue)
+                .filter_map(request)
+                .collect(),
             Some(View::Why(_) | View::Gone { .. }) | None => Vec::new(),
         }
     }
 
     pub(super) fn draw(&self, frame: &mut Frame<'_>) {
-        let warnings = self.warnings.iter();
-        let warnings = Paragraph::new(warnings.map(Text::raw).collect::<Vec<_>>());
-        let warnings = warnings
+        let warnings = Paragraph::new(self.warnings.iter().map(Text::raw).collect::<Vec<_>>())
             .style(Style::new().fg(Color::Red))
             .wrap(Wrap { trim: true });
         let width = frame.area().width;
-        let lines: usize = self.warnings.iter().map(|it| lines(it, width)).sum();
+        let lines: usize = self
+            .warnings
+            .iter()
+            .map(|warning| lines(warning, width))
+            .sum();
         let problems = match &self.view {
             Some(View::Limit(limit)) => name_lines(limit),
             _ => self.problems(),
@@ -221,12 +225,17 @@ impl Screen {
             return Vec::new();
         };
 
-        let lines = all.trouble.iter().take(PROBLEMS_MAX);
-        let lines = lines.map(|problem| match problem.kind {
-            ProblemKind::Pause => printable(&format!("{}: {}", problem.summary, problem.remedy)),
-            _ => printable(&format!("{}: {}", problem.who, problem.message)),
-        });
-        lines.map(|it| Text::styled(it, Color::Red)).collect()
+        let lines = all
+            .trouble
+            .iter()
+            .take(PROBLEMS_MAX)
+            .map(|problem| match problem.kind {
+                ProblemKind::Pause => {
+                    printable(&format!("{}: {}", problem.summary, problem.remedy))
+                }
+                _ => printable(&format!("{}: {}", problem.who, problem.message)),
+            });
+        lines.map(|line| Text::styled(line, Color::Red)).collect()
     }
 
     fn title(&self) -> String {
@@ -283,7 +292,7 @@ impl Screen {
             .rows
             .iter()
             .map(|row| Row::new(columns::truncate(&row.cells, &widths)).style(row.style));
-        Table::new(rows, widths.iter().map(|it| Constraint::Length(*it)))
+        Table::new(rows, widths.iter().map(|width| Constraint::Length(*width)))
             .header(Row::new(grid.headings))
             .row_highlight_style(Style::new().add_modifier(Modifier::REVERSED))
     }
@@ -305,7 +314,7 @@ impl Screen {
 fn name_lines(limit: &Limit) -> Vec<Text<'static>> {
     let paused = limit.paused_names.iter().take(PROBLEMS_MAX);
     let mut notable: Vec<String> = paused
-        .map(|it| format!("paused: {}", it.describe()))
+        .map(|paused| format!("paused: {}", paused.describe()))
         .collect();
     let omitted = limit.paused_names.len().saturating_sub(PROBLEMS_MAX);
     if omitted > 0 {
@@ -318,10 +327,10 @@ fn name_lines(limit: &Limit) -> Vec<Text<'static>> {
     let names = limit
         .slot_names
         .iter()
-        .map(|it| Text::raw(format!("names: {it}")));
+        .map(|names| Text::raw(format!("names: {names}")));
     let notable = notable
         .iter()
-        .map(|it| Text::styled(printable(it), Color::Yellow));
+        .map(|line| Text::styled(printable(line), Color::Yellow));
     names.chain(notable).collect()
 }
 
@@ -333,8 +342,10 @@ fn lines(text: &str, width: u16) -> usize {
 }
 
 fn format_explanation(detail: &Explanation, now: Micros) -> String {
-    let command = detail.command.as_ref();
-    let remedy = command.map(|it| format!("\nsuggested fix: {it}\n"));
+    let remedy = detail
+        .command
+        .as_ref()
+        .map(|command| format!("\nsuggested fix: {command}\n"));
     format!(
         "{}\n\n{}\n{}\n{}",
         detail.reason,

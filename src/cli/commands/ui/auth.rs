@@ -47,13 +47,13 @@ pub(super) fn authorize(
     let text = |name| {
         headers
             .get(name)
-            .and_then(|it| it.to_str().ok())
+            .and_then(|value| value.to_str().ok())
             .unwrap_or_default()
     };
 
     let host: &str = text(HOST);
     let name = match host.rsplit_once(':') {
-        Some((name, port)) if port.bytes().all(|it| it.is_ascii_digit()) => name,
+        Some((name, port)) if port.bytes().all(|byte| byte.is_ascii_digit()) => name,
         _ => host,
     };
     if !HOSTS.contains(&name) || headers.get_all(HOST).iter().count() != 1 {

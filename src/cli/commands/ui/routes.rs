@@ -29,7 +29,7 @@ const FILES: [(&str, &str, &str); 4] = [
 
 /// Returns the content type and body of the static file at `path`.
 pub(super) fn file(path: &str) -> Option<(&'static str, &'static str)> {
-    let file = FILES.iter().find(|it| it.0 == path)?;
+    let file = FILES.iter().find(|file| file.0 == path)?;
     Some((file.1, file.2))
 }
 

@@ -90,7 +90,10 @@ pub(in crate::cli) async fn find(
         };
         let api = api(client, version, kind);
         match api.list(&ListParams::default()).await {
-            Ok(list) => found.extend(list.into_iter().filter(|it| is_ours(it, suffix, releases))),
+            Ok(list) => found.extend(
+                list.into_iter()
+                    .filter(|binding| is_ours(binding, suffix, releases)),
+            ),
             Err(error) if apiserver::is_unserved(client, api.resource_url(), &error).await => {}
             Err(source) => return Err(failed(format!("failed to list {kind}s"), source)),
         }
@@ -104,8 +107,8 @@ fn is_ours(object: &DynamicObject, suffix: &str, releases: &[Release]) -> bool {
     let Some(prefix) = name.strip_suffix(suffix) else {
         return false;
     };
-    let mut names = releases.iter().map(|it| it.deployment.name_any());
-    has_chart_label(object) || names.any(|it| prefix == it || prefix == format!("{it}-job"))
+    let mut names = releases.iter().map(|release| release.deployment.name_any());
+    has_chart_label(object) || names.any(|name| prefix == name || prefix == format!("{name}-job"))
 }
 
 fn api(client: &Client, version: &str, kind: &str) -> Api<DynamicObject> {

@@ -32,7 +32,10 @@ pub(super) async fn gated(
         let gate_index = pod.gate_index();
         let metadata = pod.metadata;
         let removes_finalizer = finalizers == Finalizers::Remove
-            && metadata.finalizers.iter().any(|it| it == names::FINALIZER);
+            && metadata
+                .finalizers
+                .iter()
+                .any(|finalizer| finalizer == names::FINALIZER);
         if gate_index.is_some() || removes_finalizer {
             found.push(GatedPod {
                 namespace: metadata.namespace,
@@ -70,7 +73,10 @@ pub(super) async fn ungate(client: &Client, pod: &GatedPod) -> Result<(), Error>
         operations.push(json!({"op": "remove", "path": path}));
     }
     if let Some(all) = &pod.finalizers {
-        let rest: Vec<&String> = all.iter().filter(|it| *it != names::FINALIZER).collect();
+        let rest: Vec<&String> = all
+            .iter()
+            .filter(|finalizer| *finalizer != names::FINALIZER)
+            .collect();
         operations.push(json!({"op": "test", "path": "/metadata/finalizers", "value": all}));
         operations.push(json!({"op": "add", "path": "/metadata/finalizers", "value": rest}));
     }

@@ -70,7 +70,7 @@ pub(super) async fn run(
     lines.extend(held_by(&holders, &claims));
     lines.extend(unhealthy::messages(&report.unhealthy));
 
-    let reason = if report.unhealthy.iter().any(|it| it.needs_proof) {
+    let reason = if report.unhealthy.iter().any(|holder| holder.needs_proof) {
         Reason::AwaitingProof.to_string()
     } else if row.reason.is_empty() {
         Reason::NoController.to_string()
@@ -92,7 +92,7 @@ pub(super) async fn run(
 
     output.one(&explanation, || {
         output::print_notes(&explanation.notes);
-        let mut lines: Vec<String> = lines.iter().map(|it| printable(it)).collect();
+        let mut lines: Vec<String> = lines.iter().map(|line| printable(line)).collect();
         lines.extend(holds::lines(&explanation.holds, now));
         format!(
             "{label}: {heading}\n{}\nrun `{}` to list the holders, or `{}` to list the queue\n",
@@ -105,13 +105,15 @@ pub(super) async fn run(
 
 /// Reads the first [`CLAIMS_MAX`] claims among the holders. A failure adds a note.
 async fn read_claims(server: &Server, holders: &[&Lease], notes: &mut Vec<String>) -> HolderInfo {
-    let leases = holders.iter().copied();
-    let claims = leases.filter(|it| it.kind == HolderKind::Claim);
+    let claims = holders
+        .iter()
+        .copied()
+        .filter(|lease| lease.kind == HolderKind::Claim);
     let keys = request::keys(claims.take(CLAIMS_MAX));
 
     let (claims, failure) =
         lookup::by_uid_with_failure(&server.client, HolderKind::Claim, &keys).await;
-    notes.extend(failure.map(|it| format!("failed to read some claims: {it}")));
+    notes.extend(failure.map(|failure| format!("failed to read some claims: {failure}")));
     claims
 }
 
@@ -141,13 +143,20 @@ fn heading(loaded: &LoadedLimit, reason: &str, health: &ControllerHealth) -> Str
 
 /// Returns whether a limit is a family in which no worker has slots.
 fn is_drained_family(loaded: &LoadedLimit) -> bool {
-    let family = loaded.limit.spec.read().and_then(|it| it.family.as_ref());
+    let family = loaded
+        .limit
+        .spec
+        .read()
+        .and_then(|spec| spec.family.as_ref());
     let Some(family) = family else {
         return false;
     };
 
-    let mut specs = loaded.all().into_iter().filter_map(|it| it.spec.read());
-    specs.all(|it| it.capacity == 0) && family.overrides.values().all(|slots| *slots == 0)
+    let mut specs = loaded
+        .all()
+        .into_iter()
+        .filter_map(|limit| limit.spec.read());
+    specs.all(|spec| spec.capacity == 0) && family.overrides.values().all(|slots| *slots == 0)
 }
 
 /// Returns whether every name that a limit has in service is held or paused.
@@ -159,7 +168,7 @@ fn has_no_free_name(limit: &LimitObject) -> bool {
     let names = spec.named_slots(status);
     let has_free_name = names
         .iter()
-        .any(|it| it.in_service && it.paused.is_none() && it.holders.is_empty());
+        .any(|name| name.in_service && name.paused.is_none() && name.holders.is_empty());
     spec.family.is_none() && !names.is_empty() && !has_free_name
 }
 
@@ -167,7 +176,7 @@ fn has_no_free_name(limit: &LimitObject) -> bool {
 fn held_by(holders: &[&Lease], claims: &HolderInfo) -> Option<String> {
     let name = |lease: &&Lease| {
         let claim = claims.get(&lease.uid).and_then(Option::as_ref);
-        let description = holds::quoted(claim.and_then(|it| it.holder.as_deref()));
+        let description = holds::quoted(claim.and_then(|claim| claim.holder.as_deref()));
         let kind = lease.kind.word();
         format!("{kind} {}/{}{description}", lease.namespace, lease.name)
     };

@@ -186,10 +186,10 @@ async fn read_job(
     priority_max: Option<i32>,
 ) -> Result<RequestInfo, PodFallback> {
     let found = requests::api(&server.client, HolderKind::Job, Some(&server.namespace));
-    let found = apiserver::get_opt(&found, name)
+    let object = apiserver::get_opt(&found, name)
         .await
-        .map_err(|_| PodFallback::Unknown)?;
-    let object = found.ok_or(PodFallback::Missing)?;
+        .map_err(|_| PodFallback::Unknown)?
+        .ok_or(PodFallback::Missing)?;
 
     if let Some(why) = jobs::unmanaged_reason(&object) {
         let suspended = object.data["spec"]["suspend"] == true;
@@ -305,8 +305,9 @@ async fn newest_job(server: &Server, cron: &Workload) -> Result<Workload, CliErr
     let mut newest: Option<((bool, Option<Timestamp>), String)> = None;
     let is_owned = |job: &MetaWire| {
         // The owner reference of a manual run is not always marked as the controller.
-        let mut owners = job.owner_references.iter();
-        owners.any(|owner| owner.kind == cron.kind && owner.name == cron.name)
+        job.owner_references
+            .iter()
+            .any(|owner| owner.kind == cron.kind && owner.name == cron.name)
     };
     let visit = |job: DynamicObject| {
         let mut conditions = job.data["status"]["conditions"]
@@ -317,7 +318,7 @@ async fn newest_job(server: &Server, cron: &Workload) -> Result<Workload, CliErr
             condition["status"] == "True"
                 && (condition["type"] == "Complete" || condition["type"] == "Failed")
         });
-        let created = job.metadata.creation_timestamp.as_ref().map(|it| it.0);
+        let created = job.metadata.creation_timestamp.as_ref().map(|time| time.0);
         newest = newest
             .take()
             .max(Some(((!is_finished, created), job.name_any())));
@@ -340,7 +341,8 @@ async fn newest_job(server: &Server, cron: &Workload) -> Result<Workload, CliErr
 async fn find_workload(server: &Server, name: &str) -> Option<Workload> {
     let mut found = None;
     let visit = |pod: MetaOnly| {
-        let workload = Workload::all_of((&pod.metadata).into()).find(|it| it.name == name);
+        let workload =
+            Workload::all_of((&pod.metadata).into()).find(|workload| workload.name == name);
         found = found.take().or(workload);
     };
 

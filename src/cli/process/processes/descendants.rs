@@ -71,13 +71,19 @@ impl Descendants {
         let is_ours = |process: &&Process| {
             marked.contains(&process.pid) || self.known.contains(&process.identity())
         };
-        let mut found: Vec<Pid> = all.iter().filter(is_ours).map(|it| it.pid).collect();
+        let mut found: Vec<Pid> = all
+            .iter()
+            .filter(is_ours)
+            .map(|process| process.pid)
+            .collect();
         found.push(self.root);
         found.extend(descendants_of(&all, &found));
 
-        all.retain(|it| it.pid != self.root && found.contains(&it.pid) && !it.has_exited());
+        all.retain(|process| {
+            process.pid != self.root && found.contains(&process.pid) && !process.has_exited()
+        });
         self.known = all.iter().map(Process::identity).collect();
-        self.known.iter().map(|it| it.pid()).collect()
+        self.known.iter().map(|process| process.pid()).collect()
     }
 }
 

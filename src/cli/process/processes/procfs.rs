@@ -12,14 +12,14 @@ impl ProcessTable for Procfs {
     }
 
     fn processes(&self) -> Vec<Process> {
-        pids().filter_map(|it| self.process(it)).collect()
+        pids().filter_map(|pid| self.process(pid)).collect()
     }
 
     fn with_variable(&self, variable: &str) -> Vec<Pid> {
         let has = |pid: &Pid| {
             self.environment(*pid)
                 .iter()
-                .any(|it| it == variable.as_bytes())
+                .any(|entry| entry == variable.as_bytes())
         };
         pids().filter(has).collect()
     }
@@ -40,14 +40,20 @@ impl ProcessTable for Procfs {
 
 fn strings(pid: Pid, file: &str) -> Vec<Vec<u8>> {
     let bytes = std::fs::read(format!("/proc/{pid}/{file}")).unwrap_or_default();
-    let strings = bytes.split(|byte| *byte == 0).filter(|it| !it.is_empty());
-    strings.map(<[u8]>::to_vec).collect()
+    bytes
+        .split(|byte| *byte == 0)
+        .filter(|string| !string.is_empty())
+        .map(<[u8]>::to_vec)
+        .collect()
 }
 
 /// Returns the IDs of all processes.
 pub(super) fn pids() -> impl Iterator<Item = Pid> {
-    let entries = std::fs::read_dir("/proc").into_iter().flatten().flatten();
-    entries.filter_map(|it| it.file_name().to_str()?.parse().ok().map(Pid::from_raw))
+    std::fs::read_dir("/proc")
+        .into_iter()
+        .flatten()
+        .flatten()
+        .filter_map(|entry| entry.file_name().to_str()?.parse().ok().map(Pid::from_raw))
 }
 
 fn parse(pid: Pid, stat: &str) -> Option<Process> {
@@ -60,7 +66,7 @@ fn parse(pid: Pid, stat: &str) -> Option<Process> {
         state: fields.first()?.chars().next()?,
         parent: number(1)?,
         group: number(2)?,
-        foreground: number(5).filter(|it| it.as_raw() > 0),
+        foreground: number(5).filter(|group| group.as_raw() > 0),
         started: fields.get(19)?.parse().ok(),
     })
 }

@@ -23,14 +23,18 @@ impl ProcessTable for Ps {
     }
 
     fn processes(&self) -> Vec<Process> {
-        let rows = rows(&["-A"], &COLUMNS).into_iter();
-        rows.filter_map(|(pid, row)| parse(pid, &row)).collect()
+        rows(&["-A"], &COLUMNS)
+            .into_iter()
+            .filter_map(|(pid, row)| parse(pid, &row))
+            .collect()
     }
 
     fn with_variable(&self, variable: &str) -> Vec<Pid> {
-        let rows = rows(&[ENVIRONMENT, "-A"], &["command="]).into_iter();
-        let found = rows.filter(|(_, row)| row.split(' ').any(|it| it == variable));
-        found.map(|it| it.0).collect()
+        rows(&[ENVIRONMENT, "-A"], &["command="])
+            .into_iter()
+            .filter(|(_, row)| row.split(' ').any(|word| word == variable))
+            .map(|(pid, _)| pid)
+            .collect()
     }
 
     fn name(&self, pid: Pid) -> Option<String> {
@@ -49,16 +53,23 @@ impl ProcessTable for Ps {
 }
 
 fn words(options: &[&str]) -> Vec<Vec<u8>> {
-    let row = rows(options, &["command="]).pop().map(|it| it.1);
-    let row = row.unwrap_or_default();
-    row.split_whitespace().map(Vec::from).collect()
+    rows(options, &["command="])
+        .pop()
+        .map(|(_, row)| row)
+        .unwrap_or_default()
+        .split_whitespace()
+        .map(Vec::from)
+        .collect()
 }
 
 /// Returns the ID and `columns` of each selected process, excluding `ps` itself.
 fn rows(options: &[&str], columns: &[&str]) -> Vec<(Pid, String)> {
     // `ps` treats everything after `=` as the column header, so each column needs a separate
     // option.
-    let columns = ["pid="].iter().chain(columns).flat_map(|it| ["-o", *it]);
+    let columns = ["pid="]
+        .iter()
+        .chain(columns)
+        .flat_map(|column| ["-o", *column]);
     let options = options.iter().copied().chain(["-ww"]).chain(columns);
     let Some((own, text)) = platform::output("/bin/ps", &options.collect::<Vec<_>>()) else {
         return Vec::new();
@@ -68,7 +79,7 @@ fn rows(options: &[&str], columns: &[&str]) -> Vec<(Pid, String)> {
         let (pid, row) = line.trim_start().split_once(' ')?;
         Some((Pid::from_raw(pid.parse().ok()?), row.trim().to_owned()))
     });
-    rows.filter(|it| it.0 != own).collect()
+    rows.filter(|(pid, _)| *pid != own).collect()
 }
 
 fn parse(pid: Pid, row: &str) -> Option<Process> {
@@ -82,7 +93,7 @@ fn parse(pid: Pid, row: &str) -> Option<Process> {
         pid,
         parent,
         group,
-        foreground: Some(foreground).filter(|it| it.as_raw() > 0),
+        foreground: Some(foreground).filter(|group| group.as_raw() > 0),
         state: fields.next()?.chars().next()?,
         started: unix_seconds(&fields.collect::<Vec<_>>().join(" ")),
     })

@@ -13,9 +13,11 @@ const SLOW_START: Span = Span::seconds(60);
 
 /// Returns a condition of a pod's or node's status, or null.
 fn condition<'a>(status: &'a Value, kind: &str) -> &'a Value {
-    let mut conditions = status["conditions"].as_array().into_iter().flatten();
-    conditions
-        .find(|it| it["type"] == kind)
+    status["conditions"]
+        .as_array()
+        .into_iter()
+        .flatten()
+        .find(|condition| condition["type"] == kind)
         .unwrap_or(&Value::Null)
 }
 
@@ -105,7 +107,9 @@ pub(in crate::cli) fn diagnose(
     let view = &holder.view;
     let phase = &holder.phase;
     let pending = view.stall_after_grant(granted_at);
-    let stall = pending.filter(|it| it.1 <= now).map(|it| it.0);
+    let stall = pending
+        .filter(|(_, from)| *from <= now)
+        .map(|(stall, _)| stall);
     if !view.is_gate_open() {
         let description =
             "has not started, probably because a policy or webhook rejects its updates";
@@ -117,8 +121,11 @@ pub(in crate::cli) fn diagnose(
         None if stall == Some(Stall::NodeLost) => Some("appears not to be ready"),
         Some(true) | None => None,
     };
-    let lost_node = view.node.as_ref().zip(state);
-    let lost_node = lost_node.map(|(node, state)| format!("on node {node}, which {state}"));
+    let lost_node = view
+        .node
+        .as_ref()
+        .zip(state)
+        .map(|(node, state)| format!("on node {node}, which {state}"));
     let location = StallLocation {
         pod: view.job.is_none().then(|| view.name.clone()),
         lost_node: state.and(view.node.clone()),
@@ -128,12 +135,12 @@ pub(in crate::cli) fn diagnose(
         .health
         .waiting_reason
         .as_ref()
-        .or(holder.unscheduled.as_ref());
-    let detail = detail.map_or_else(String::new, |it| format!(" ({it})"));
+        .or(holder.unscheduled.as_ref())
+        .map_or_else(String::new, |detail| format!(" ({detail})"));
 
     let (stall, description) = match (stall, lost_node) {
         (Some(Stall::Unconfirmed), node) => {
-            let node = node.map_or_else(String::new, |it| format!(" {it},"));
+            let node = node.map_or_else(String::new, |node| format!(" {node},"));
             let text =
                 format!("has terminated ({phase}){node} without confirmation from its kubelet");
             (Stall::Unconfirmed, text)
@@ -151,7 +158,7 @@ pub(in crate::cli) fn diagnose(
             let is_notable = matches!(
                 state,
                 Stall::Unschedulable | Stall::ImagePull | Stall::NoPods
-            ) || state == Stall::NotStarted && is_slow;
+            ) || (state == Stall::NotStarted && is_slow);
             return is_notable
                 .then(|| Problem::transient(format!("{} yet{detail}", state.describe())));
         }

@@ -5,10 +5,11 @@ use crate::ledger::{Lease, Level, LimitKind, LimitObject};
 /// Returns all leases of a limit or lock. The flag is true for leases in `status.adopted`.
 pub(in crate::cli) fn entries(limit: &LimitObject) -> impl Iterator<Item = (&Lease, bool)> {
     let status = limit.status.read();
-    let leases = status.into_iter().flat_map(|it| &it.leases);
-    let adopted = status.into_iter().flat_map(|it| &it.adopted);
-    let leases = leases.map(|lease| (lease, false));
-    leases.chain(adopted.map(|lease| (lease, true)))
+    let leases = status.into_iter().flat_map(|status| &status.leases);
+    let adopted = status.into_iter().flat_map(|status| &status.adopted);
+    leases
+        .map(|lease| (lease, false))
+        .chain(adopted.map(|lease| (lease, true)))
 }
 
 /// Like [`entries`], but sorted oldest first.
@@ -22,7 +23,7 @@ pub(in crate::cli) fn oldest_first(limit: &LimitObject) -> Vec<(&Lease, bool)> {
 pub(in crate::cli) fn held(limit: &LimitObject) -> u64 {
     let status = limit.status.read();
     match limit.key.kind {
-        LimitKind::Limit => status.map_or(0, |it| it.units()),
+        LimitKind::Limit => status.map_or(0, |status| status.units()),
         LimitKind::Lock => status.map_or(0, |status| {
             u64::try_from(status.entries().count()).unwrap_or(u64::MAX)
         }),
@@ -36,7 +37,10 @@ pub(in crate::cli) fn used(limit: &LimitObject) -> u64 {
         return held(limit);
     }
 
-    let level = limit.status.read().and_then(|status| status.level);
-    let level = level.map_or(0, Level::slots);
+    let level = limit
+        .status
+        .read()
+        .and_then(|status| status.level)
+        .map_or(0, Level::slots);
     held(limit).saturating_add(level)
 }

@@ -69,7 +69,9 @@ impl Health {
     pub(in crate::cli) fn of(pod: &PodWire) -> Self {
         let mut reasons = pod.waiting_reasons();
         Self {
-            waiting_reason: reasons.find(|it| !STARTING.contains(it)).map(printable),
+            waiting_reason: reasons
+                .find(|reason| !STARTING.contains(reason))
+                .map(printable),
             renewed_at: None,
         }
     }
@@ -77,17 +79,23 @@ impl Health {
     /// Extracts the health of a claim. A renewal has no timestamp, but the API server records when
     /// its field manager last wrote.
     pub(in crate::cli) fn of_claim(claim: &DynamicObject) -> Self {
-        let managers = claim.metadata.managed_fields.iter().flatten();
-        let renewals = managers.filter(|manager| {
-            let fields = manager.fields_v1.as_ref();
-            fields.is_some_and(|fields| !fields.0["f:spec"]["f:renew"].is_null())
-        });
+        let renewals = claim
+            .metadata
+            .managed_fields
+            .iter()
+            .flatten()
+            .filter(|manager| {
+                manager
+                    .fields_v1
+                    .as_ref()
+                    .is_some_and(|fields| !fields.0["f:spec"]["f:renew"].is_null())
+            });
         let latest = renewals
-            .filter_map(|it| it.time.as_ref())
-            .map(|it| it.0)
+            .filter_map(|manager| manager.time.as_ref())
+            .map(|time| time.0)
             .max();
 
-        let micros = latest.and_then(|it| u64::try_from(it.as_microsecond()).ok());
+        let micros = latest.and_then(|time| u64::try_from(time.as_microsecond()).ok());
         Self {
             waiting_reason: None,
             renewed_at: micros.map(Micros),
@@ -103,7 +111,12 @@ pub(in crate::cli) type HolderInfo = BTreeMap<Uid, Option<RequestInfo>>;
 
 /// Returns the keys of the holders of these leases.
 pub(in crate::cli) fn keys<'a>(leases: impl Iterator<Item = &'a Lease>) -> ObjectKeys {
-    let key = |it: &Lease| (it.uid.clone(), (it.namespace.clone(), it.name.clone()));
+    let key = |lease: &Lease| {
+        (
+            lease.uid.clone(),
+            (lease.namespace.clone(), lease.name.clone()),
+        )
+    };
     leases.map(key).collect()
 }
 
@@ -133,9 +146,9 @@ pub(in crate::cli) fn parse_name(text: &str) -> Option<(Option<HolderKind>, &str
         ("Claim", names::GROUP, "claim", HolderKind::Claim),
         ("Job", "batch", "job", HolderKind::Job),
     ];
-    let mut kinds = kinds.into_iter();
-    let (.., kind) =
-        kinds.find(|(name, group, short, _)| matches_kind(kind, name, group, short))?;
+    let (.., kind) = kinds
+        .into_iter()
+        .find(|(name, group, short, _)| matches_kind(kind, name, group, short))?;
     (!name.is_empty() && !name.contains('/')).then_some((Some(kind), name))
 }
 

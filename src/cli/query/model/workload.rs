@@ -62,7 +62,7 @@ impl<'a> OwnerInfo<'a> {
         labels: Option<&'a BTreeMap<String, String>>,
     ) -> Self {
         Self {
-            controller: owners.iter().find(|it| it.controller == Some(true)),
+            controller: owners.iter().find(|owner| owner.controller == Some(true)),
             labels,
         }
     }
@@ -80,8 +80,10 @@ impl<'a> From<&'a MetaWire> for OwnerInfo<'a> {
 
 impl<'a> From<&'a DynamicObject> for OwnerInfo<'a> {
     fn from(pod: &'a DynamicObject) -> Self {
-        let owners = pod.metadata.owner_references.as_deref();
-        Self::new(owners.unwrap_or_default(), pod.metadata.labels.as_ref())
+        Self::new(
+            pod.metadata.owner_references.as_deref().unwrap_or_default(),
+            pod.metadata.labels.as_ref(),
+        )
     }
 }
 
@@ -89,9 +91,9 @@ impl Workload {
     /// Parses `job/render`, or `job.batch/render` as printed by kubectl.
     pub(in crate::cli) fn parse(text: &str) -> Option<Self> {
         let (kind, name) = text.split_once('/')?;
-        let mut kinds = KINDS.iter();
-        let (kind, ..) =
-            kinds.find(|(name, group, short)| matches_kind(kind, name, group, short))?;
+        let (kind, ..) = KINDS
+            .iter()
+            .find(|(name, group, short)| matches_kind(kind, name, group, short))?;
 
         let plain = !name.is_empty() && !name.contains('/');
         plain.then(|| Self {
@@ -110,8 +112,9 @@ impl Workload {
 
     /// Returns the PipelineRun or ScaledJob of a pod. `label` returns the value of a pod label.
     pub(in crate::cli) fn labelled<'a>(label: impl Fn(&str) -> Option<&'a str>) -> Option<Self> {
-        let mut kinds = NAME_LABELS.into_iter();
-        kinds.find_map(|(kind, name_label)| Self::if_known(kind, label(name_label)?))
+        NAME_LABELS
+            .into_iter()
+            .find_map(|(kind, name_label)| Self::if_known(kind, label(name_label)?))
     }
 
     /// Returns all workloads that a pod belongs to, such as a TaskRun and its PipelineRun.
@@ -129,7 +132,7 @@ impl Workload {
     }
 
     fn if_known(kind: &str, name: &str) -> Option<Self> {
-        let (kind, ..) = KINDS.iter().find(|it| it.0 == kind)?;
+        let (kind, ..) = KINDS.iter().find(|(name, ..)| *name == kind)?;
         Some(Self {
             kind,
             name: name.to_owned(),
@@ -138,8 +141,12 @@ impl Workload {
 
     /// Returns the name in command-line form: `deploy/web`.
     pub(in crate::cli) fn short(&self) -> String {
-        let kind = KINDS.iter().find(|it| it.0 == self.kind);
-        format!("{}/{}", kind.map_or(self.kind, |it| it.2), self.name)
+        let kind = KINDS.iter().find(|(name, ..)| *name == self.kind);
+        format!(
+            "{}/{}",
+            kind.map_or(self.kind, |(_, _, short)| short),
+            self.name
+        )
     }
 
     /// Returns the name in a form that kubectl cannot mistake for another kind:
@@ -154,8 +161,10 @@ impl Workload {
     }
 
     fn group(&self) -> &'static str {
-        let kind = KINDS.iter().find(|it| it.0 == self.kind);
-        kind.map_or("", |it| it.1)
+        KINDS
+            .iter()
+            .find(|(name, ..)| *name == self.kind)
+            .map_or("", |(_, group, _)| group)
     }
 
     /// Returns the API group, unless the kind is a custom resource.
@@ -171,7 +180,7 @@ impl Workload {
 
     /// Returns whether a pod, or a Job of a CronJob, belongs to this workload.
     pub(in crate::cli) fn owns<'a>(&self, pod: impl Into<OwnerInfo<'a>>) -> bool {
-        Self::all_of(pod.into()).any(|it| it == *self)
+        Self::all_of(pod.into()).any(|workload| workload == *self)
     }
 }
 

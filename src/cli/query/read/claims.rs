@@ -22,7 +22,7 @@ pub(in crate::cli) fn read(object: DynamicObject, priority_max: Option<i32>) -> 
     };
     let reason = text("status", "reason");
     let message = text("status", "message");
-    let holder = Some(text("spec", "holder")).filter(|it| !it.is_empty());
+    let holder = Some(text("spec", "holder")).filter(|holder| !holder.is_empty());
     let requested = object.data["spec"]["priority"].as_i64();
     let health = Health::of_claim(&object);
 
@@ -49,7 +49,11 @@ pub(in crate::cli) fn read(object: DynamicObject, priority_max: Option<i32>) -> 
 
 /// Returns the display phase of a claim: the status phase, refined by `Releasing` and `Reusable`.
 fn phase(view: &RequestView) -> String {
-    match view.claim.as_ref().map(|it| (it.phase, it.release)) {
+    match view
+        .claim
+        .as_ref()
+        .map(|claim| (claim.phase, claim.release))
+    {
         Some((ClaimPhase::Pending | ClaimPhase::Granted, true)) => "Releasing",
         Some((ClaimPhase::Granted, false)) if view.reuse().is_some() => "Reusable",
         Some((phase, _)) => phase.word(),

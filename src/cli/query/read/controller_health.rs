@@ -84,8 +84,11 @@ impl Controllers {
 
     /// Returns the health of the release that serves `namespace`.
     pub(in crate::cli) fn health_of(&self, namespace: &str) -> ControllerHealth {
-        let mut releases = self.releases.iter();
-        match releases.find(|(served, _)| covers(served, namespace)) {
+        match self
+            .releases
+            .iter()
+            .find(|(served, _)| covers(served, namespace))
+        {
             Some((_, health)) => health.clone(),
             None if self.is_complete => ControllerHealth::Unserved,
             None => ControllerHealth::Unknown,
@@ -134,7 +137,7 @@ impl Server {
 
 /// Returns whether a value of `controller.namespaces` covers a namespace. Empty means all.
 fn covers(served: &[String], namespace: &str) -> bool {
-    served.is_empty() || served.iter().any(|it| it == namespace)
+    served.is_empty() || served.iter().any(|name| name == namespace)
 }
 
 /// Formats the warning that no leader is elected.
@@ -184,20 +187,26 @@ pub(in crate::cli) async fn releases(
     };
     let labelled = ListParams::default().labels(LABELS);
     let found = deployments.list(&labelled).await?;
-    let ours = found.items.into_iter().filter(is_controller);
-    Ok(ours.map(Release::of).collect())
+    Ok(found
+        .items
+        .into_iter()
+        .filter(is_controller)
+        .map(Release::of)
+        .collect())
 }
 
 /// Returns `true` if the chart has labelled an object. Kustomize may have replaced that label.
 pub(in crate::cli) fn has_chart_label(object: &impl kube::ResourceExt) -> bool {
     let product = object.labels().get("app.kubernetes.io/part-of");
-    product.is_some_and(|it| it == "sluice")
+    product.is_some_and(|product| product == "sluice")
 }
 
 fn is_controller(deployment: &Deployment) -> bool {
-    let containers = pod(deployment).into_iter().flat_map(|it| &it.containers);
-    let mut variables = containers.flat_map(|it| it.env.iter().flatten());
-    has_chart_label(deployment) || variables.any(|it| it.name == CONTROLLER_VARIABLE)
+    let mut variables = pod(deployment)
+        .into_iter()
+        .flat_map(|pod| &pod.containers)
+        .flat_map(|container| container.env.iter().flatten());
+    has_chart_label(deployment) || variables.any(|variable| variable.name == CONTROLLER_VARIABLE)
 }
 
 /// Reads an election Lease. Returns `None` if it does not exist or cannot be parsed.
@@ -207,10 +216,10 @@ async fn lease(client: &Client, namespace: &str, name: &str) -> kube::Result<Opt
     let leases: Api<DynamicObject> = Api::namespaced_with(client.clone(), namespace, &resource);
     let lease = apiserver::get_opt(&leases, name).await?;
 
-    let lease = lease.and_then(|it| serde_json::to_value(it).ok());
+    let lease = lease.and_then(|lease| serde_json::to_value(lease).ok());
     Ok(lease
-        .and_then(|it| election::read(it).ok())
-        .map(|it| it.record))
+        .and_then(|json| election::read(json).ok())
+        .map(|lease| lease.record))
 }
 
 /// Derives the health from a Lease. Its holder is the leader if it renewed the Lease in time.
@@ -222,15 +231,17 @@ fn evaluate_lease(record: Option<&Record>, now: Micros) -> ControllerHealth {
     let renewed = Micros(u64::try_from(record.renewed_micros).unwrap_or(0));
     let allowed_seconds = u64::from(record.duration_seconds).saturating_add(CLOCK_SKEW_SECONDS);
     if record.holder.is_empty() || now.since(renewed).0 / 1_000 > allowed_seconds {
-        return ControllerHealth::NoLeader(Some(renewed).filter(|it| it.0 > 0));
+        return ControllerHealth::NoLeader(Some(renewed).filter(|time| time.0 > 0));
     }
     ControllerHealth::Leader(record.holder.clone(), record.epoch)
 }
 
 impl Release {
     pub(in crate::cli) fn of(deployment: Deployment) -> Self {
-        let container = pod(&deployment).and_then(|it| it.containers.first());
-        let arguments = container.and_then(|it| it.args.clone()).unwrap_or_default();
+        let arguments = pod(&deployment)
+            .and_then(|pod| pod.containers.first())
+            .and_then(|container| container.args.clone())
+            .unwrap_or_default();
         Self {
             deployment,
             arguments,
@@ -245,8 +256,11 @@ impl Release {
     /// Returns the served namespaces. Empty means all.
     pub(in crate::cli) fn namespaces(&self) -> Vec<String> {
         let listed = self.argument("--namespaces").unwrap_or_default();
-        let names = listed.split(',').filter(|it| !it.is_empty());
-        names.map(str::to_owned).collect()
+        listed
+            .split(',')
+            .filter(|name| !name.is_empty())
+            .map(str::to_owned)
+            .collect()
     }
 
     /// Returns whether the release serves a namespace.
@@ -279,11 +293,14 @@ impl Release {
     /// the controller.
     pub(in crate::cli) fn argument(&self, flag: &str) -> Option<&str> {
         let next = self.arguments.iter().skip(1).map(Some).chain([None]);
-        let pairs = self.arguments.iter().zip(next);
-        let values = pairs.filter_map(|(argument, next)| match argument.strip_prefix(flag)? {
-            "" => next.map(String::as_str),
-            value => value.strip_prefix('='),
-        });
+        let values = self
+            .arguments
+            .iter()
+            .zip(next)
+            .filter_map(|(argument, next)| match argument.strip_prefix(flag)? {
+                "" => next.map(String::as_str),
+                value => value.strip_prefix('='),
+            });
         values.last()
     }
 }

@@ -35,13 +35,15 @@ pub(in crate::cli) async fn last(
     client: &Client,
     pods: impl IntoIterator<Item = (Uid, Name)>,
 ) -> BTreeMap<Uid, EventSummary> {
-    let pods = pods.into_iter().take(PODS_MAX);
-    let reads = pods.map(|(uid, namespace)| async move {
-        let api: Api<Event> = Api::namespaced(client.clone(), namespace.as_str());
-        let params = ListParams::default().fields(&format!("involvedObject.uid={uid}"));
-        let found = api.list(&params).await.ok()?;
-        Some((uid, newest(found.items)?))
-    });
+    let reads = pods
+        .into_iter()
+        .take(PODS_MAX)
+        .map(|(uid, namespace)| async move {
+            let api: Api<Event> = Api::namespaced(client.clone(), namespace.as_str());
+            let params = ListParams::default().fields(&format!("involvedObject.uid={uid}"));
+            let found = api.list(&params).await.ok()?;
+            Some((uid, newest(found.items)?))
+        });
 
     let summaries: Vec<Option<(Uid, EventSummary)>> = stream::iter(reads)
         .buffer_unordered(READS_MAX)
@@ -61,8 +63,9 @@ pub(in crate::cli) async fn rejected(
         None => Api::all(client.clone()),
     };
     let lists = REJECTION_REASONS.map(|reason| {
-        let params = ListParams::default().limit(LISTED_MAX);
-        let params = params.fields(&format!("reason={reason}"));
+        let params = ListParams::default()
+            .limit(LISTED_MAX)
+            .fields(&format!("reason={reason}"));
         let api = api.clone();
         async move { api.list(&params).await.map(|found| found.items) }
     });
@@ -75,17 +78,20 @@ pub(in crate::cli) async fn rejected(
         }
     }
 
-    let summaries = by_pod.into_iter();
-    let summaries = summaries.filter_map(|(uid, events)| Some((uid, newest(events)?)));
-    Some(summaries.collect())
+    Some(
+        by_pod
+            .into_iter()
+            .filter_map(|(uid, events)| Some((uid, newest(events)?)))
+            .collect(),
+    )
 }
 
 fn newest(events: Vec<Event>) -> Option<EventSummary> {
     // `Pending` carries no information, so it must not hide an earlier event.
     let ours = events
         .into_iter()
-        .filter(|it| it.reporting_component.as_deref() == Some(names::REPORTER))
-        .filter(|it| it.reason.as_deref().map(Reason::parse) != Some(Reason::Pending));
+        .filter(|event| event.reporting_component.as_deref() == Some(names::REPORTER))
+        .filter(|event| event.reason.as_deref().map(Reason::parse) != Some(Reason::Pending));
     let last = ours.max_by_key(|event| {
         let precise = event.event_time.as_ref().map(|at| at.0);
         precise.or_else(|| event.last_timestamp.as_ref().map(|at| at.0))

@@ -36,15 +36,17 @@ pub(in crate::cli) async fn family(
 
     let family = limits::find(server, &target).await?;
     let owns = |family: &DynamicObject| {
-        let owners = object.map(|it| it.metadata.owner_references.iter().flatten());
-        owners.is_none_or(|mut all| all.any(|it| Some(&it.uid) == family.metadata.uid.as_ref()))
+        let owners = object.map(|object| object.metadata.owner_references.iter().flatten());
+        owners
+            .is_none_or(|mut all| all.any(|owner| Some(&owner.uid) == family.metadata.uid.as_ref()))
     };
-    let family = family.filter(|it| limits::is_family(it) && owns(it));
-    Ok(family.map(|object| Family {
-        target,
-        object,
-        worker: Name::from(&*crate::api::worker::name(worker.as_str())),
-    }))
+    Ok(family
+        .filter(|family| limits::is_family(family) && owns(family))
+        .map(|object| Family {
+            target,
+            object,
+            worker: Name::from(&*crate::api::worker::name(worker.as_str())),
+        }))
 }
 
 /// Reads a limit or lock. For a worker that has no limit, returns the one that its family would create.

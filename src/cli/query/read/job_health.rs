@@ -24,11 +24,13 @@ pub(super) async fn inspect(
     now: Micros,
 ) -> BTreeMap<Uid, Problem> {
     let keys: ObjectKeys = keys.into_iter().take(JOBS_MAX).collect();
-    let jobs = lookup::by_uid(client, HolderKind::Job, &keys).await;
-    let jobs = jobs.into_iter().filter_map(|(uid, job)| {
-        let namespace = keys.get(&uid)?.0.clone();
-        Some((uid, namespace, job))
-    });
+    let jobs = lookup::by_uid(client, HolderKind::Job, &keys)
+        .await
+        .into_iter()
+        .filter_map(|(uid, job)| {
+            let namespace = keys.get(&uid)?.0.clone();
+            Some((uid, namespace, job))
+        });
     let jobs: Vec<(Uid, Name, Option<RequestInfo>)> = jobs.collect();
 
     let reads = jobs.into_iter().map(|(uid, namespace, job)| async move {
@@ -64,7 +66,7 @@ async fn of_pods(client: &Client, namespace: &Name, job: &Uid, now: Micros) -> O
     });
     listed.await.ok()?;
 
-    let (stall, from) = Stall::of_pods(all.iter().map(|it| &it.view))?;
+    let (stall, from) = Stall::of_pods(all.iter().map(|pod| &pod.view))?;
     // Until the Job is stuck, describe the pod that has the most time left.
     let pod = all.iter().find(|pod| {
         if from <= now {

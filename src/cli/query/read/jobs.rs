@@ -68,8 +68,10 @@ pub(in crate::cli) fn read(
     let view = translate::job(wire, own.copied().unwrap_or(0), priority_max);
 
     let annotations = object.metadata.annotations.clone().unwrap_or_default();
-    let spec = api::request::parse(&annotations).ok().flatten();
-    let requested = spec.and_then(|spec| spec.priority);
+    let requested = api::request::parse(&annotations)
+        .ok()
+        .flatten()
+        .and_then(|spec| spec.priority);
 
     Ok(RequestInfo {
         phase: phase(object, &view).to_owned(),
@@ -83,7 +85,8 @@ pub(in crate::cli) fn read(
         reported: failure(object, &view),
         unscheduled: None,
         other_gates: Vec::new(),
-        unknown_annotation: api::request::unknown_annotation(&annotations).map(|it| it.to_string()),
+        unknown_annotation: api::request::unknown_annotation(&annotations)
+            .map(|unknown| unknown.to_string()),
         rules: None,
         is_annotated_later: false,
         health: Health::default(),
@@ -93,8 +96,10 @@ pub(in crate::cli) fn read(
 
 /// Returns the Job's `Failed` condition, if it is true.
 fn failed(object: &DynamicObject) -> Option<&Value> {
-    let mut conditions = object.data["status"]["conditions"].as_array()?.iter();
-    conditions.find(|it| it["type"] == "Failed" && it["status"] == "True")
+    object.data["status"]["conditions"]
+        .as_array()?
+        .iter()
+        .find(|condition| condition["type"] == "Failed" && condition["status"] == "True")
 }
 
 /// Returns the status of a Job as kubectl prints it.

@@ -41,9 +41,13 @@ pub(in crate::cli) fn read(kind: LimitKind, object: DynamicObject, now: Micros) 
 /// Returns the time of the last status write. The status has no such field, but the API server
 /// records it in `managedFields`.
 fn written_at(object: &DynamicObject) -> Option<Micros> {
-    let fields = object.metadata.managed_fields.iter().flatten();
-    let of_status = fields.filter(|it| it.subresource.as_deref() == Some("status"));
-    let at = of_status.filter_map(|it| it.time.as_ref()).max()?;
+    let of_status = object
+        .metadata
+        .managed_fields
+        .iter()
+        .flatten()
+        .filter(|entry| entry.subresource.as_deref() == Some("status"));
+    let at = of_status.filter_map(|entry| entry.time.as_ref()).max()?;
     u64::try_from(at.0.as_microsecond()).ok().map(Micros)
 }
 
@@ -149,8 +153,9 @@ pub(in crate::cli) async fn find(
     target: &LimitKey,
 ) -> Result<Option<DynamicObject>, CliError> {
     let api = api(&server.client, target);
-    let found = apiserver::get_opt(&api, target.name.as_str()).await;
-    found.map_err(|source| failed(format!("failed to read {target}"), source))
+    apiserver::get_opt(&api, target.name.as_str())
+        .await
+        .map_err(|source| failed(format!("failed to read {target}"), source))
 }
 
 /// Builds the error for a missing limit or lock, with a suggestion.
@@ -243,7 +248,7 @@ async fn meant_as_slot_name(server: &Server, target: &LimitKey) -> Option<String
     let object = find(server, &parent).await.ok()??;
     let names = typed_spec(&parent, &object).ok()?.checked_names().ok()??;
 
-    let is_name = !is_family(&object) && names.names().iter().any(|it| it == name.as_str());
+    let is_name = !is_family(&object) && names.names().iter().any(|listed| listed == name.as_str());
     is_name.then(|| {
         format!(
             "{name} is a slot name of {parent}. A request gets any free name and cannot choose one: use {}",
@@ -299,11 +304,11 @@ async fn find_in_other_namespace(server: &Server, target: &LimitKey) -> Option<L
     let api = connection::api(&server.client, &resource, None);
     let params = ListParams::default().fields(&format!("metadata.name={}", target.name));
     let mut found = Vec::new();
-    let collect = |it: DynamicObject| found.push(translate::limit(target.kind, it));
+    let collect = |object: DynamicObject| found.push(translate::limit(target.kind, object));
     list_pages(&api, &resource.plural, params, collect)
         .await
         .ok()?;
-    found.retain(|it| it.key.namespace != target.namespace);
+    found.retain(|limit| limit.key.namespace != target.namespace);
 
     let own = server.namespace.as_str();
     let mut labels = BTreeMap::new();
@@ -316,23 +321,25 @@ async fn find_in_other_namespace(server: &Server, target: &LimitKey) -> Option<L
     }
 
     let serves = |limit: &LimitObject| {
-        let spec = limit.spec.read();
-        spec.is_some_and(|spec| {
+        limit.spec.read().is_some_and(|spec| {
             spec.admits
                 .admits(&limit.key.namespace, &own.into(), &labels)
         })
     };
-    found.into_iter().find(serves).map(|it| it.key)
+    found.into_iter().find(serves).map(|limit| limit.key)
 }
 
 /// Finds an existing limit or lock with a similar name, and returns it in command-line form.
 async fn find_similar(server: &Server, target: &LimitKey) -> Option<String> {
     let namespace = Some(target.namespace.as_str());
-    let all = list(&server.client, &server.clock, target.kind, namespace);
-    let all = all.await.ok()?;
+    let all = list(&server.client, &server.clock, target.kind, namespace)
+        .await
+        .ok()?;
 
-    let mut keys = all.into_iter().map(|it| it.key);
-    let candidate = keys.find(|it| is_misspelt(target.name.as_str(), it.name.as_str()))?;
+    let candidate = all
+        .into_iter()
+        .map(|limit| limit.key)
+        .find(|key| is_misspelt(target.name.as_str(), key.name.as_str()))?;
     Some(candidate.short())
 }
 
@@ -358,8 +365,9 @@ pub(in crate::cli) async fn merge(
     object: &DynamicObject,
     patch: Value,
 ) -> Result<DynamicObject, CliError> {
-    let patched = merge_in(&server.client, target, object, patch).await;
-    patched.map_err(|source| failed(format!("failed to update {target}"), source))
+    merge_in(&server.client, target, object, patch)
+        .await
+        .map_err(|source| failed(format!("failed to update {target}"), source))
 }
 
 /// Like [`merge`], but returns the raw API error.
@@ -380,8 +388,9 @@ pub(in crate::cli) async fn preview_merge(
     patch: Value,
 ) -> Result<DynamicObject, CliError> {
     let params = PatchParams::default().dry_run();
-    let patched = merge_with(&server.client, target, object, patch, &params).await;
-    patched.map_err(|source| failed(format!("failed to update {target}"), source))
+    merge_with(&server.client, target, object, patch, &params)
+        .await
+        .map_err(|source| failed(format!("failed to update {target}"), source))
 }
 
 async fn merge_with(
@@ -431,8 +440,10 @@ pub(in crate::cli) fn ensure_names_stored(
 
 /// Returns whether a limit selects the namespaces that it serves by label.
 pub(in crate::cli) fn has_namespace_selector(limit: &LimitObject) -> bool {
-    let spec = limit.spec.read();
-    spec.is_some_and(|spec| matches!(spec.admits, Admits::Selector(_)))
+    limit
+        .spec
+        .read()
+        .is_some_and(|spec| matches!(spec.admits, Admits::Selector(_)))
 }
 
 /// Returns whether a limit is a family, which has a separate limit for each worker.

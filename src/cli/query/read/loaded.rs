@@ -44,7 +44,7 @@ impl LoadedLimit {
         if limits::is_family(&object) {
             let namespace = Some(limit.key.namespace.as_str());
             workers = limits::list(&server.client, &server.clock, kind, namespace).await?;
-            workers.retain(|it| family_key(it).as_ref() == Some(&limit.key));
+            workers.retain(|worker| family_key(worker).as_ref() == Some(&limit.key));
         }
         Ok(Self {
             object,
@@ -61,8 +61,12 @@ impl LoadedLimit {
     /// Returns the oldest lease of each holder, oldest first. A holder can have leases in several
     /// workers.
     pub(in crate::cli) fn holders(&self) -> Vec<&Lease> {
-        let entries = self.all().into_iter().flat_map(leases::entries);
-        let mut leases: Vec<&Lease> = entries.map(|(lease, _)| lease).collect();
+        let mut leases: Vec<&Lease> = self
+            .all()
+            .into_iter()
+            .flat_map(leases::entries)
+            .map(|(lease, _)| lease)
+            .collect();
         leases.sort_by_key(|lease| (lease.granted_at, lease.token));
 
         let mut seen = BTreeSet::new();
@@ -72,8 +76,10 @@ impl LoadedLimit {
 
     /// Returns the number of slots held, or the number of holders of a lock.
     pub(in crate::cli) fn held(&self) -> u64 {
-        let held = self.all().into_iter().map(leases::held);
-        held.fold(0, u64::saturating_add)
+        self.all()
+            .into_iter()
+            .map(leases::held)
+            .fold(0, u64::saturating_add)
     }
 
     /// Returns the name of the limit or lock for a message.

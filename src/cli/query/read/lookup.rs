@@ -65,15 +65,16 @@ pub(in crate::cli) async fn by_uid_with_failure(
         HolderKind::Claim | HolderKind::Job => HolderInfo::new(),
     };
 
-    let rest = keys.iter().filter(|it| !found.contains_key(it.0));
+    let rest = keys.iter().filter(|(uid, _)| !found.contains_key(*uid));
     // Clone the keys so that the future is `Send`.
-    let rest = rest.map(|(uid, key)| (uid.clone(), key.clone()));
-    let rest: Vec<(Uid, (Name, Name))> = rest.collect();
+    let rest: Vec<(Uid, (Name, Name))> =
+        rest.map(|(uid, key)| (uid.clone(), key.clone())).collect();
     let reads = rest.into_iter().map(|(uid, (namespace, name))| async move {
         let api = requests::api(client, kind, Some(namespace.as_str()));
-        let object = apiserver::get_opt(&api, name.as_str()).await?;
-        let request = object.and_then(|it| read(kind, &it).ok());
-        let request = request.filter(|it| it.view.uid == uid);
+        let request = apiserver::get_opt(&api, name.as_str())
+            .await?
+            .and_then(|object| read(kind, &object).ok());
+        let request = request.filter(|request| request.view.uid == uid);
         Ok::<_, ReadFailure>((uid, request))
     });
     let results: Vec<_> = stream::iter(reads)
@@ -81,7 +82,9 @@ pub(in crate::cli) async fn by_uid_with_failure(
         .collect()
         .await;
 
-    let failure = results.iter().find_map(|it| it.as_ref().err().cloned());
+    let failure = results
+        .iter()
+        .find_map(|result| result.as_ref().err().cloned());
     found.extend(results.into_iter().flatten());
     (found, failure)
 }

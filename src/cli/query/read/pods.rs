@@ -46,8 +46,11 @@ pub(in crate::cli) fn read_wire(wire: PodWire, priority_max: Option<i32>) -> Req
         None
     };
     let unknown_annotation =
-        api::request::unknown_annotation(&meta.annotations).map(|it| it.to_string());
-    let rules = meta.annotations.get(names::RULES).map(|it| printable(it));
+        api::request::unknown_annotation(&meta.annotations).map(|unknown| unknown.to_string());
+    let rules = meta
+        .annotations
+        .get(names::RULES)
+        .map(|rules| printable(rules));
 
     let owner_info = OwnerInfo::new(&meta.owner_references, Some(&meta.labels));
     let workload = Workload::of(owner_info);
@@ -86,8 +89,12 @@ pub(in crate::cli) fn read_wire(wire: PodWire, priority_max: Option<i32>) -> Req
 /// Returns whether the request was written by a field manager other than the pod's creator, which
 /// is the manager of `spec.containers`. An edit by the creator goes undetected.
 fn is_annotated_later(pod: &DynamicObject) -> bool {
-    let managers = pod.metadata.managed_fields.iter().flatten();
-    let mut managed = managers.filter_map(|it| it.fields_v1.as_ref().map(|fields| &fields.0));
+    let mut managed = pod
+        .metadata
+        .managed_fields
+        .iter()
+        .flatten()
+        .filter_map(|manager| manager.fields_v1.as_ref().map(|fields| &fields.0));
     managed.any(|fields| {
         let annotations = &fields["f:metadata"]["f:annotations"];
         let mut keys = names::ASKING_ANNOTATIONS.iter();
@@ -117,8 +124,10 @@ fn failure(status: &PodStatusWire) -> Option<EventSummary> {
 
 /// Returns the scheduler's message if the pod is unschedulable.
 fn unscheduled(status: &PodStatusWire) -> Option<String> {
-    let mut conditions = status.conditions.iter();
-    let scheduled = conditions.find(|it| it.kind == "PodScheduled")?;
+    let scheduled = status
+        .conditions
+        .iter()
+        .find(|condition| condition.kind == "PodScheduled")?;
     let message = scheduled.message.as_deref().unwrap_or_default();
     (scheduled.reason.as_deref() == Some("Unschedulable")).then(|| printable(message))
 }
@@ -159,7 +168,7 @@ pub(super) async fn listed(client: &Client, keys: &ObjectKeys) -> HolderInfo {
         *count = count.saturating_add(1);
     }
 
-    for (namespace, _) in by_namespace.iter().filter(|it| *it.1 > GETS_MAX) {
+    for (namespace, _) in by_namespace.iter().filter(|(_, count)| **count > GETS_MAX) {
         found.extend(list_holders(client, Some(namespace.as_str()), keys).await);
     }
     found
@@ -190,6 +199,10 @@ pub(super) async fn list_holders(
 
 /// Returns the value of an annotation.
 pub(in crate::cli) fn annotation<'a>(object: &'a DynamicObject, name: &str) -> Option<&'a str> {
-    let annotations = object.metadata.annotations.as_ref()?;
-    annotations.get(name).map(String::as_str)
+    object
+        .metadata
+        .annotations
+        .as_ref()?
+        .get(name)
+        .map(String::as_str)
 }

@@ -22,7 +22,10 @@ pub(in crate::cli) async fn running(
     limits: &[&LimitObject],
     namespace: Option<&str>,
 ) -> Result<Vec<(String, String)>, CliError> {
-    let limits: Vec<_> = limits.iter().filter(|it| !it.released.is_empty()).collect();
+    let limits: Vec<_> = limits
+        .iter()
+        .filter(|limit| !limit.released.is_empty())
+        .collect();
     if limits.is_empty() {
         return Ok(Vec::new());
     }
@@ -39,7 +42,7 @@ pub(in crate::cli) async fn running(
                 let managed = ListParams::default().labels(names::MANAGED);
                 list_matching(&api, plural, managed, is_released, |object| {
                     let uid = Uid::from(object.uid().unwrap_or_default().as_str());
-                    let releasing = limits.iter().filter(|it| it.released.contains(&uid));
+                    let releasing = limits.iter().filter(|limit| limit.released.contains(&uid));
                     found.extend(releasing.filter_map(|limit| {
                         describe(limit, &lookup::read(kind, &object).ok()?.view)
                     }));

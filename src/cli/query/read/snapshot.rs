@@ -98,7 +98,8 @@ impl Snapshot {
         let mut requests = requests?;
         requests.extend(extra);
 
-        let is_uncertain = |it: &RequestInfo| it.raises_priority && !it.view.is_gate_open();
+        let is_uncertain =
+            |request: &RequestInfo| request.raises_priority && !request.view.is_gate_open();
         if requests.iter().any(is_uncertain) {
             visibility.notes.push(
                 "some requests set a higher priority than their PriorityClass (or than 0, for a \
@@ -109,13 +110,18 @@ impl Snapshot {
         }
 
         let now = Micros(server.clock.micros());
-        let views = requests.iter().map(|it| it.view.clone()).collect();
+        let views = requests
+            .iter()
+            .map(|request| request.view.clone())
+            .collect();
         let requests = requests.into_iter().map(Arc::new);
         Ok(Self {
             lock_names,
             controllers,
             visibility,
-            requests: requests.map(|it| (it.view.uid.clone(), it)).collect(),
+            requests: requests
+                .map(|request| (request.view.uid.clone(), request))
+                .collect(),
             ..Self::of(found, views, labels, now)
         })
     }
@@ -227,34 +233,40 @@ impl Snapshot {
 
     /// Returns a limit or lock, followed by its workers if it is a family.
     pub(in crate::cli) fn with_workers(&self, key: &LimitKey) -> Vec<&LimitObject> {
-        let all = self.limits.values();
-        let workers = all.filter(|it| loaded::family_key(it).as_ref() == Some(key));
+        let workers = self
+            .limits
+            .values()
+            .filter(|limit| loaded::family_key(limit).as_ref() == Some(key));
         self.limits.get(key).into_iter().chain(workers).collect()
     }
 
     /// Returns whether the limits and locks in the namespace of `limit` were read.
     pub(in crate::cli) fn has_read(&self, limit: &LimitKey) -> bool {
-        let readable_namespaces = self.visibility.readable_namespaces.as_ref();
-        readable_namespaces.is_none_or(|readable_namespaces| {
-            readable_namespaces.contains(limit.namespace.as_str())
-        })
+        self.visibility
+            .readable_namespaces
+            .as_ref()
+            .is_none_or(|readable_namespaces| {
+                readable_namespaces.contains(limit.namespace.as_str())
+            })
     }
 
     /// Returns whether the queue of `limit` may be incomplete because the user cannot read all
     /// requests.
     pub(in crate::cli) fn is_partly_read(&self, limit: &LimitKey) -> bool {
-        let spec = self.limits.get(limit).and_then(|it| it.spec.read());
+        let spec = self.limits.get(limit).and_then(|limit| limit.spec.read());
         match self.visibility.hidden {
             HiddenRequests::Nothing => false,
-            HiddenRequests::OtherNamespaces => spec.is_some_and(|it| it.admits != Admits::Same),
+            HiddenRequests::OtherNamespaces => spec.is_some_and(|spec| spec.admits != Admits::Same),
             HiddenRequests::All => true,
         }
     }
 }
 
 fn serves_others(limit: &LimitObject) -> bool {
-    let spec = limit.spec.read();
-    spec.is_some_and(|spec| spec.admits != Admits::Same)
+    limit
+        .spec
+        .read()
+        .is_some_and(|spec| spec.admits != Admits::Same)
 }
 
 /// Reads all limits and locks, falling back to `namespaces` if a cluster-wide list is forbidden.

@@ -90,7 +90,7 @@ impl Unhealthy {
     pub(in crate::cli) fn stall(&self) -> Option<Stall> {
         let stall = self.problem.stall;
         // Without a need for proof, the slots are freed after the settling time.
-        stall.filter(|it| *it != Stall::Unconfirmed || self.needs_proof || self.is_unserved)
+        stall.filter(|stall| *stall != Stall::Unconfirmed || self.needs_proof || self.is_unserved)
     }
 
     /// Returns how to free the slots of a stuck holder.
@@ -119,7 +119,7 @@ impl Unhealthy {
     pub(in crate::cli) fn new(limit: &LimitObject, lease: &Lease, problem: Problem) -> Self {
         let is_unreachable = matches!(problem.stall, Some(Stall::NodeLost | Stall::NotTerminating));
         let timeout = if is_unreachable && lease.kind == HolderKind::Pod {
-            limit.spec.read().and_then(|it| it.terminating_timeout)
+            limit.spec.read().and_then(|spec| spec.terminating_timeout)
         } else {
             None
         };
@@ -153,8 +153,9 @@ impl Unhealthy {
 /// Returns the problem of a lease whose claim no longer exists.
 fn deleted_claim(lease: &Lease) -> Problem {
     let stall = Stall::ClaimDeleted;
-    let expiry = lease.describe_expiry();
-    let expiry = expiry.map_or_else(String::new, |it| format!(" (its lease {it})"));
+    let expiry = lease
+        .describe_expiry()
+        .map_or_else(String::new, |expiry| format!(" (its lease {expiry})"));
     Problem::stuck(stall, format!("{}{expiry}", stall.describe()))
 }
 
@@ -181,8 +182,10 @@ pub(in crate::cli) struct Report {
 
 /// Returns whether a limit or lock has `releasePolicy: Confirmed`.
 pub(in crate::cli) fn requires_proof(limit: &LimitObject) -> bool {
-    let spec = limit.spec.read();
-    spec.is_some_and(|it| it.release == ReleasePolicy::Confirmed)
+    limit
+        .spec
+        .read()
+        .is_some_and(|spec| spec.release == ReleasePolicy::Confirmed)
 }
 
 /// Inspects the holders of these limits and locks, and the pods of their claims and Jobs. `only` selects a single holder.
@@ -205,13 +208,21 @@ pub(in crate::cli) async fn inspect_where(
 ) -> Report {
     let mut leases = Vec::new();
     for limit in limits {
-        let held = leases::entries(limit).map(|it| it.0);
-        let held = held.filter(|it| !it.amount.is_rate() && is_selected(it));
+        let held = leases::entries(limit)
+            .map(|(lease, _)| lease)
+            .filter(|lease| !lease.amount.is_rate() && is_selected(lease));
         leases.extend(held.map(|lease| (*limit, lease)));
     }
 
     let mut unhealthy = take_unserved(client, &mut leases).await;
-    let of_kind = |kind| request::keys(leases.iter().map(|it| it.1).filter(|it| it.kind == kind));
+    let of_kind = |kind| {
+        request::keys(
+            leases
+                .iter()
+                .map(|(_, lease)| *lease)
+                .filter(|lease| lease.kind == kind),
+        )
+    };
     let mut keys = of_kind(HolderKind::Pod);
     let claims = of_kind(HolderKind::Claim);
     let jobs = job_health::inspect(client, of_kind(HolderKind::Job), now).await;
@@ -239,24 +250,30 @@ pub(in crate::cli) async fn inspect_where(
 
         let pod_ref = pod_of(&lease.uid);
         let pod = holder_info
-            .get(pod_ref.as_ref().map_or(&lease.uid, |it| &it.0))?
+            .get(pod_ref.as_ref().map_or(&lease.uid, |(uid, _)| uid))?
             .as_ref();
         // A claim is revoked automatically when its pod has terminated or is gone.
-        if pod_ref.is_some() && pod.is_none_or(|it| it.view.end() != End::Live) {
+        if pod_ref.is_some() && pod.is_none_or(|pod| pod.view.end() != End::Live) {
             return None;
         }
 
-        let is_node_ready = pod.and_then(|it| nodes.get(it.view.node.as_ref()?).copied());
+        let is_node_ready = pod.and_then(|pod| nodes.get(pod.view.node.as_ref()?).copied());
         let problem = health::diagnose(pod, is_node_ready, lease.granted_at, now)?;
         Some(Unhealthy {
-            pod_ref: pod_ref.map(|it| it.1),
+            pod_ref: pod_ref.map(|(_, name)| name),
             ..Unhealthy::new(limit, lease, problem)
         })
     });
     unhealthy.extend(diagnosed);
 
     remove_released(client, &holder_info, &mut unhealthy).await;
-    unhealthy.sort_by_key(|it| (!it.needs_proof, it.problem.severity, it.lease.granted_at));
+    unhealthy.sort_by_key(|holder| {
+        (
+            !holder.needs_proof,
+            holder.problem.severity,
+            holder.lease.granted_at,
+        )
+    });
     let unread = keys.len().saturating_sub(holder_info.len());
     Report {
         unhealthy,
@@ -279,7 +296,11 @@ async fn take_unserved(
     let releases = controller_health::releases(client, None)
         .await
         .unwrap_or_default();
-    let is_served = |namespace: &Name| releases.iter().any(|it| it.serves(namespace.as_str()));
+    let is_served = |namespace: &Name| {
+        releases
+            .iter()
+            .any(|release| release.serves(namespace.as_str()))
+    };
     let unserved = leases.extract_if(.., |(limit, lease)| {
         is_served(&limit.key.namespace) && !is_served(&lease.namespace)
     });
@@ -305,9 +326,9 @@ async fn read_pods(client: &Client, keys: &ObjectKeys) -> (HolderInfo, Option<Re
 /// Returns whether the nodes of these pods are ready. Omits nodes that cannot be read.
 async fn read_nodes(client: &Client, holder_info: &HolderInfo) -> BTreeMap<Name, bool> {
     let mut pods: Vec<_> = holder_info.values().flatten().collect();
-    pods.sort_by_key(|it| !(it.view.deleting || it.view.progress.stall.is_some()));
+    pods.sort_by_key(|pod| !(pod.view.deleting || pod.view.progress.stall.is_some()));
     let mut names = BTreeSet::new();
-    for node in pods.into_iter().filter_map(|it| it.view.node.clone()) {
+    for node in pods.into_iter().filter_map(|pod| pod.view.node.clone()) {
         if names.len() < NODES_MAX {
             names.insert(node);
         }
@@ -333,11 +354,13 @@ async fn remove_released(
     holder_info: &HolderInfo,
     unhealthy: &mut Vec<Unhealthy>,
 ) {
-    let is_gone = |it: &Unhealthy| matches!(holder_info.get(&it.lease.uid), Some(None));
+    let is_gone = |holder: &Unhealthy| matches!(holder_info.get(&holder.lease.uid), Some(None));
     let keys: BTreeSet<LimitKey> = unhealthy
         .iter()
-        .filter(|it| it.needs_proof && is_gone(it) || it.stall() == Some(Stall::ClaimDeleted))
-        .map(|it| it.limit.clone())
+        .filter(|holder| {
+            (holder.needs_proof && is_gone(holder)) || holder.stall() == Some(Stall::ClaimDeleted)
+        })
+        .map(|holder| holder.limit.clone())
         .collect();
 
     if !keys.is_empty() {
@@ -349,8 +372,13 @@ async fn remove_released(
             continue;
         };
 
-        let limit = object.map(|it| translate::limit(key.kind, it));
-        let held = request::keys(limit.iter().flat_map(leases::entries).map(|it| it.0));
-        unhealthy.retain(|it| it.limit != key || held.contains_key(&it.lease.uid));
+        let limit = object.map(|object| translate::limit(key.kind, object));
+        let held = request::keys(
+            limit
+                .iter()
+                .flat_map(leases::entries)
+                .map(|(lease, _)| lease),
+        );
+        unhealthy.retain(|holder| holder.limit != key || held.contains_key(&holder.lease.uid));
     }
 }

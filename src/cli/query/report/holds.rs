@@ -37,11 +37,11 @@ impl Hold {
     /// Returns `None` unless the request is a hold.
     pub(in crate::cli) fn of(request: &RequestInfo, now: Micros) -> Option<Self> {
         let view = &request.view;
-        let claim = view.claim.as_ref().filter(|it| it.until.is_some())?;
+        let claim = view.claim.as_ref().filter(|claim| claim.until.is_some())?;
         Some(Self {
             namespace: view.namespace.to_string(),
             name: view.name.to_string(),
-            user: claim.user.as_ref().map(|it| printable(it.as_str())),
+            user: claim.user.as_ref().map(|user| printable(user.as_str())),
             holder: request.holder.clone(),
             until: claim.hold_end(now).map(Time),
         })
@@ -51,7 +51,7 @@ impl Hold {
     pub(in crate::cli) fn summary(&self, now: Micros) -> String {
         let user = self.user.as_deref().unwrap_or("an unknown user");
         let reason = quoted(self.holder.as_deref());
-        match self.until.map(|it| it.0) {
+        match self.until.map(|until| until.0) {
             None => format!("requested by {user}{reason}"),
             Some(end) if end <= now => format!("held by {user} and expiring{reason}"),
             Some(end) => {
@@ -74,8 +74,10 @@ pub(in crate::cli) fn user_and_end(
     request: Option<&RequestInfo>,
     now: Micros,
 ) -> (Option<String>, Option<Time>) {
-    let hold = request.and_then(|it| Hold::of(it, now));
-    hold.map(|it| (it.user, it.until)).unwrap_or_default()
+    request
+        .and_then(|request| Hold::of(request, now))
+        .map(|hold| (hold.user, hold.until))
+        .unwrap_or_default()
 }
 
 /// Formats an end time for a table.
@@ -92,25 +94,34 @@ pub(in crate::cli) fn among<'a>(
     holders: impl Iterator<Item = &'a RequestInfo>,
     now: Micros,
 ) -> Vec<Hold> {
-    let holds = holders.filter_map(|it| Hold::of(it, now));
-    let mut holds: Vec<Hold> = holds.filter(|it| it.until.is_some()).collect();
-    holds.sort_by_key(|it| it.until);
+    let mut holds: Vec<Hold> = holders
+        .filter_map(|holder| Hold::of(holder, now))
+        .filter(|hold| hold.until.is_some())
+        .collect();
+    holds.sort_by_key(|hold| hold.until);
     holds
 }
 
 /// Returns the holds of a limit or lock and of its workers, the first to end first.
 pub(in crate::cli) fn of_limit(snapshot: &Snapshot, key: &LimitKey) -> Vec<Hold> {
-    let leases = snapshot
+    let holders = snapshot
         .with_workers(key)
         .into_iter()
-        .flat_map(leases::entries);
-    let holders = leases.filter_map(|(lease, _)| snapshot.requests.get(&lease.uid));
-    among(holders.map(|it| &**it), snapshot.now)
+        .flat_map(leases::entries)
+        .filter_map(|(lease, _)| snapshot.requests.get(&lease.uid));
+    among(holders.map(|holder| &**holder), snapshot.now)
 }
 
 /// Returns a line for each of the first [`DESCRIBED_MAX`] holds, and one that counts the others.
 pub(in crate::cli) fn lines(holds: &[Hold], now: Micros) -> Vec<String> {
-    let line = |it: &Hold| format!("claim {}/{} is {}", it.namespace, it.name, it.summary(now));
+    let line = |hold: &Hold| {
+        format!(
+            "claim {}/{} is {}",
+            hold.namespace,
+            hold.name,
+            hold.summary(now)
+        )
+    };
     let mut lines: Vec<String> = holds.iter().take(DESCRIBED_MAX).map(line).collect();
 
     let more = holds.len().saturating_sub(DESCRIBED_MAX);

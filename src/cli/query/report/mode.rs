@@ -40,7 +40,7 @@ impl Inactive {
     /// Like [`Self::of`], for the object of `key`, and only if it is `Disabled`.
     pub(in crate::cli) fn disabled(key: &LimitKey, object: &DynamicObject) -> Option<Self> {
         let limit = translate::limit(key.kind, object.clone());
-        Self::of(&limit).filter(|it| it.mode == Mode::Disabled)
+        Self::of(&limit).filter(|inactive| inactive.mode == Mode::Disabled)
     }
 
     /// Like [`Self::of`], with the time of a worker's family.

@@ -94,11 +94,11 @@ fn partition_paused(limit: &LimitObject) -> (Vec<PausedName>, Vec<PausedName>) {
         let (worker, name) = split_paused_key(key.as_str());
         PausedName {
             name: name.to_owned(),
-            worker: worker.map(|it| crate::api::worker::name(it).into_owned()),
+            worker: worker.map(|segment| crate::api::worker::name(segment).into_owned()),
             reason: reason.to_string(),
         }
     });
-    entries.partition(|it| names.is_in_service(&it.name.as_str().into(), u64::MAX))
+    entries.partition(|paused| names.is_in_service(&paused.name.as_str().into(), u64::MAX))
 }
 
 /// Formats names for a message: `amber, birch`, or `0..7`. A long list is truncated.
@@ -181,7 +181,7 @@ pub(in crate::cli) fn paused_table(paused: &[PausedName]) -> String {
         return String::new();
     }
 
-    let has_workers = paused.iter().any(|it| it.worker.is_some());
+    let has_workers = paused.iter().any(|pause| pause.worker.is_some());
     let table = Columns::new(paused)
         .column("PAUSED", |row| {
             Cell::toned(row.name.as_str(), Tone::Notable)
@@ -212,13 +212,15 @@ pub(in crate::cli) fn state_table(limit: &LimitObject) -> String {
     let mut rows = Vec::new();
     for run in slots.chunk_by(is_alike) {
         let [slot, ..] = run else { continue };
-        let names: Vec<String> = run.iter().map(|it| it.name.to_string()).collect();
+        let names: Vec<String> = run.iter().map(|other| other.name.to_string()).collect();
         rows.push((names, slot));
     }
 
     let holders = |slot: &NamedSlot| {
-        let leases = leases::entries(limit).filter(|(lease, _)| slot.holders.contains(&lease.uid));
-        leases.map(|(lease, _)| holder(lease)).collect::<Vec<_>>()
+        leases::entries(limit)
+            .filter(|(lease, _)| slot.holders.contains(&lease.uid))
+            .map(|(lease, _)| holder(lease))
+            .collect::<Vec<_>>()
     };
     let table = Columns::new(&rows)
         .column("SLOT", |(names, _)| summary(names))

@@ -72,12 +72,12 @@ pub(super) fn infer(
 /// Returns when a request received its first lease.
 fn grant_time(snapshot: &Snapshot, uid: &Uid) -> Option<Micros> {
     let demand = snapshot.ledger.demand(uid);
-    let limits = demand
+    demand
         .iter()
-        .filter_map(|(key, _)| snapshot.limits.get(key));
-    let leases = limits.flat_map(leases::entries).map(|(lease, _)| lease);
-    leases
-        .filter(|it| it.uid == *uid)
-        .map(|it| it.granted_at)
+        .filter_map(|(key, _)| snapshot.limits.get(key))
+        .flat_map(leases::entries)
+        .map(|(lease, _)| lease)
+        .filter(|lease| lease.uid == *uid)
+        .map(|lease| lease.granted_at)
         .min()
 }

@@ -7,7 +7,7 @@ use crate::cli::output::table::printable;
 
 /// Returns how to reapply the release that installed an object with these annotations.
 pub(in crate::cli) fn advice(annotations: &BTreeMap<String, String>) -> String {
-    let annotation = |key| annotations.get(key).map(|it| printable(it));
+    let annotation = |key| annotations.get(key).map(|value| printable(value));
     let release = annotation("meta.helm.sh/release-name");
     match release.zip(annotation("meta.helm.sh/release-namespace")) {
         Some((release, namespace)) => format!("run {}", helm_upgrade(&release, &namespace)),

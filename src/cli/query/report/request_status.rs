@@ -69,11 +69,20 @@ pub(in crate::cli) fn read_status(
 /// A controller must serve the request's namespace and the namespaces of all its limits and locks,
 /// so the first unhealthy one wins.
 fn controller_health(snapshot: &Snapshot, uid: &Uid) -> (String, ControllerHealth) {
-    let own = snapshot.requests.get(uid);
-    let own = own.map(|it| it.view.namespace.clone());
+    let own = snapshot
+        .requests
+        .get(uid)
+        .map(|request| request.view.namespace.clone());
     let named = snapshot.ledger.names(uid).into_iter();
-    let all = own.into_iter().chain(named.map(|it| it.namespace.clone()));
-    let mut healths = all.map(|it| (it.to_string(), snapshot.controllers.health_of(it.as_str())));
+    let mut healths = own
+        .into_iter()
+        .chain(named.map(|key| key.namespace.clone()))
+        .map(|namespace| {
+            (
+                namespace.to_string(),
+                snapshot.controllers.health_of(namespace.as_str()),
+            )
+        });
 
     let first = healths.next().unwrap_or_default();
     match first.1 {
@@ -99,7 +108,9 @@ fn observed_status(
 ) -> Option<RequestStatus> {
     let knows_all = |limit: &LimitKey| !snapshot.is_partly_read(limit);
     let status = reader.status(uid, knows_all)?;
-    let reported = snapshot.reported_status(uid).filter(|it| !it.0.is_empty());
+    let reported = snapshot
+        .reported_status(uid)
+        .filter(|(reason, _)| !reason.is_empty());
 
     // The request is invalid, is being deleted, or has other gates, so its limits are irrelevant.
     if status.phase() == RequestPhase::Waiting
@@ -183,8 +194,10 @@ fn quarantined(snapshot: &Snapshot, uid: &Uid, inferred: &RequestStatus) -> Opti
     let demand = snapshot.ledger.demand(uid).into_iter().map(|(key, _)| key);
     demand.chain(snapshot.ledger.names(uid)).find_map(|key| {
         let conditions = &snapshot.limits.get(&key)?.status.read()?.conditions;
-        let condition = conditions.get(ConditionType::Quarantined.as_str());
-        let cause = &condition.filter(|it| it.holds)?.message;
+        let cause = &conditions
+            .get(ConditionType::Quarantined.as_str())
+            .filter(|condition| condition.holds)?
+            .message;
         let brief = format!("{key} is quarantined");
         let message = format!("{brief}: {cause}");
         Some(RequestStatus {
@@ -221,8 +234,11 @@ fn with_pause_time(snapshot: &Snapshot, mut status: RequestStatus) -> RequestSta
 
 /// Returns one of the request's limits or locks that the user cannot read, if any.
 pub(in crate::cli) fn unreadable_limit(snapshot: &Snapshot, uid: &Uid) -> Option<LimitKey> {
-    let names = snapshot.ledger.names(uid);
-    names.into_iter().find(|limit| !snapshot.has_read(limit))
+    snapshot
+        .ledger
+        .names(uid)
+        .into_iter()
+        .find(|limit| !snapshot.has_read(limit))
 }
 
 /// Replaces the reason and message. `reason` is a string because it may come from a newer
@@ -263,19 +279,24 @@ fn is_unresponsive(snapshot: &Snapshot, uid: &Uid, status: &RequestStatus) -> bo
 
     let counts = |limit: &LimitObject| {
         let stored = limit.status.read();
-        stored.is_none_or(|it| it.waiting > 0 || it.entries().any(|lease| lease.uid == *uid))
+        stored.is_none_or(|stored| {
+            stored.waiting > 0 || stored.entries().any(|lease| lease.uid == *uid)
+        })
     };
 
     let demand = snapshot.ledger.demand(uid);
-    let waits_for = |key: &LimitKey| status.limit.as_ref().is_none_or(|it| it == key);
-    let keys = demand.iter().map(|(key, _)| key);
-    let mut limits = keys
+    let waits_for = |key: &LimitKey| status.limit.as_ref().is_none_or(|limit| limit == key);
+    let mut limits = demand
+        .iter()
+        .map(|(key, _)| key)
         .filter(|key| waits_for(key))
         .filter_map(|key| snapshot.limits.get(key))
         .peekable();
 
-    let arrival = snapshot.ledger.arrival(uid);
-    arrival.is_some_and(|it| snapshot.now.since(it) >= COUNTED_WITHIN)
+    snapshot
+        .ledger
+        .arrival(uid)
+        .is_some_and(|arrival| snapshot.now.since(arrival) >= COUNTED_WITHIN)
         && limits.peek().is_some()
         && !limits.any(counts)
 }

@@ -148,7 +148,7 @@ impl HolderRow {
 pub(in crate::cli) fn limit(limit: &LimitObject) -> LimitRow {
     let spec = limit.spec.read();
     let status = limit.status.read();
-    let ready = status.and_then(|it| it.conditions.get("Ready"));
+    let ready = status.and_then(|status| status.conditions.get("Ready"));
     let broken = match (&limit.spec, &limit.status) {
         (Parsed::Broken(error), _) => format!("spec: {error}"),
         (_, Parsed::Broken(error)) => format!("status: {error}"),
@@ -166,7 +166,7 @@ pub(in crate::cli) fn limit(limit: &LimitObject) -> LimitRow {
         key: limit.key.text(),
         name: limit.key.name.to_string(),
         lock_name: None,
-        worker: parent.map(|(_, it)| crate::api::worker::name(it.as_str()).into_owned()),
+        worker: parent.map(|(_, segment)| crate::api::worker::name(segment.as_str()).into_owned()),
         slots: slots(limit),
         rate: spec
             .and_then(|spec| spec.decay)
@@ -177,10 +177,12 @@ pub(in crate::cli) fn limit(limit: &LimitObject) -> LimitRow {
         per_worker: spec.is_some_and(|spec| spec.family.is_some()),
         in_use: family_total(limit).unwrap_or_else(|| leases::used(limit)),
         outside: limit.counted_outside().map(|outside| outside.units),
-        waiting: status.map_or(0, |it| it.waiting),
+        waiting: status.map_or(0, |status| status.waiting),
         mode: spec.map(|spec| spec.mode.as_str()),
-        ready: ready.map(|it| it.holds),
-        reason: ready.map(|it| it.reason.to_string()).unwrap_or_default(),
+        ready: ready.map(|ready| ready.holds),
+        reason: ready
+            .map(|ready| ready.reason.to_string())
+            .unwrap_or_default(),
         message: ready.map_or(broken, |ready| with_cluster_flags(&ready.message)),
     }
 }
@@ -210,7 +212,7 @@ pub(in crate::cli) fn named_limit(object: &LimitObject, names: &LockNames) -> Li
 
 /// Renders a table of limits and locks. `namespaces` adds the NAMESPACE column.
 pub(in crate::cli) fn limit_table(rows: &[LimitRow], namespaces: bool) -> String {
-    let has_rates = rows.iter().any(|it| it.rate.is_some());
+    let has_rates = rows.iter().any(|row| row.rate.is_some());
     Columns::new(rows)
         .column_if(namespaces, "NAMESPACE", |row| row.namespace.as_str())
         .column("KEY", |row| {
@@ -341,11 +343,11 @@ pub(in crate::cli) fn holders(
         let lookup = holder_info.get(&lease.uid);
         let request = lookup.and_then(Option::as_ref);
         let (user, until) = holds::user_and_end(request, now);
-        let renewal = request.and_then(|it| renewal(it, lease));
+        let renewal = request.and_then(|request| renewal(request, lease));
 
         HolderRow {
-            renewed: renewal.map(|it| Time(it.0)),
-            expires: renewal.map(|it| Time(it.1)),
+            renewed: renewal.map(|(renewed, _)| Time(renewed)),
+            expires: renewal.map(|(_, expires)| Time(expires)),
             kind: request::kind(lease.kind),
             namespace: lease.namespace.to_string(),
             name: lease.name.to_string(),
@@ -358,11 +360,13 @@ pub(in crate::cli) fn holders(
             token: lease.token.0,
             attempt: lease.attempt.to_string(),
             adopted,
-            phase: lookup.map(|_| request.map_or_else(|| "Gone".to_owned(), |it| it.phase.clone())),
-            holder: request.and_then(|it| it.holder.clone()),
+            phase: lookup.map(|_| {
+                request.map_or_else(|| "Gone".to_owned(), |request| request.phase.clone())
+            }),
+            holder: request.and_then(|request| request.holder.clone()),
             user,
             until,
-            owner: request.and_then(|it| it.owner.clone()),
+            owner: request.and_then(|request| request.owner.clone()),
         }
     };
     leases::oldest_first(limit).into_iter().map(row).collect()
@@ -370,8 +374,11 @@ pub(in crate::cli) fn holders(
 
 /// Returns the last renewal and the expiry of a claim that a process renews.
 fn renewal(holder: &RequestInfo, lease: &Lease) -> Option<(Micros, Micros)> {
-    let claim = holder.view.claim.as_ref();
-    let claim = claim.filter(|it| it.until.is_none() && it.pod.is_none())?;
+    let claim = holder
+        .view
+        .claim
+        .as_ref()
+        .filter(|claim| claim.until.is_none() && claim.pod.is_none())?;
 
     let renewed = holder
         .health
@@ -495,11 +502,11 @@ fn holder_columns<'a, 'b>(
         })
         .column("PHASE", |(row, _)| phase_cell(row.phase.as_deref()))
         .optional_column("RENEWED", |(row, _)| {
-            row.renewed.map(|it| format::age(now, it.0))
+            row.renewed.map(|renewed| format::age(now, renewed.0))
         })
         .optional_column("EXPIRES", |(row, _)| {
             row.expires
-                .map(|it| format!("in {}", format::age(it.0, now)))
+                .map(|expires| format!("in {}", format::age(expires.0, now)))
         })
         .optional_column("USER", |(row, _)| row.user.as_deref())
         .column_if(has_holds, "UNTIL", |(row, _)| {

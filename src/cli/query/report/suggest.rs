@@ -16,9 +16,9 @@ pub(in crate::cli) fn command(
     uid: &Uid,
     snapshot: &Snapshot,
 ) -> Option<CommandLine> {
-    let view = snapshot.requests.get(uid).map(|it| &it.view);
+    let view = snapshot.requests.get(uid).map(|request| &request.view);
     if reason == Reason::NamespaceNotServed {
-        let waits = view.filter(|it| !it.is_gate_open() && it.kind() != HolderKind::Claim)?;
+        let waits = view.filter(|view| !view.is_gate_open() && view.kind() != HolderKind::Claim)?;
         return Some(changes::ungate(waits.namespace.as_str()));
     }
 
@@ -28,7 +28,7 @@ pub(in crate::cli) fn command(
     }
     let key = status.limit.as_ref()?;
     let limit = snapshot.limits.get(key);
-    let namespace = view.map_or(&key.namespace, |it| &it.namespace);
+    let namespace = view.map_or(&key.namespace, |view| &view.namespace);
 
     match reason {
         Reason::LimitNotFound if snapshot.ledger.is_mistaken(key, namespace) => None,
@@ -39,22 +39,24 @@ pub(in crate::cli) fn command(
                 .iter()
                 .any(|(limit, amount)| limit == key && amount.is_rate());
             // With several limits, the label does not reveal which one is per worker.
-            let limits = demand.iter().filter(|it| it.0.kind == LimitKind::Limit);
-            let has_worker = view.is_some_and(|it| it.labels.get(names::WORKER).is_some());
+            let limits = demand
+                .iter()
+                .filter(|(limit, _)| limit.kind == LimitKind::Limit);
+            let has_worker = view.is_some_and(|view| view.labels.get(names::WORKER).is_some());
             Some(changes::create(
                 key,
                 has_worker && limits.count() == 1,
                 is_rate,
             ))
         }
-        Reason::LimitQuarantined if limit.is_some_and(|it| it.set_aside.is_some()) => {
+        Reason::LimitQuarantined if limit.is_some_and(|limit| limit.set_aside.is_some()) => {
             Some(changes::end_quarantine(key))
         }
         Reason::NamesPaused => {
             let (name, _) = limit?.spec.read()?.paused_names().next()?;
             // A pause for all workers can only be resumed in the family.
             let pauses = |family: &&LimitObject| {
-                named_slots::of(family).is_some_and(|it| it.paused().contains_key(name))
+                named_slots::of(family).is_some_and(|names| names.paused().contains_key(name))
             };
             let family = snapshot.family_of(key).filter(pauses);
             Some(changes::resume_name(
@@ -65,7 +67,7 @@ pub(in crate::cli) fn command(
         }
         Reason::UnnamedHolders => Some(CommandLine::sluice("holders").target(key)),
         Reason::NamesMissing => Some(changes::set_names(
-            snapshot.family_of(key).map_or(key, |it| &it.key),
+            snapshot.family_of(key).map_or(key, |family| &family.key),
         )),
         _ => None,
     }
@@ -74,6 +76,7 @@ pub(in crate::cli) fn command(
 /// Returns whether the controller has a suggestion for a missing limit that is based on objects the
 /// user cannot read.
 fn has_controller_hint(snapshot: &Snapshot, uid: &Uid, missing: &LimitKey, computed: &str) -> bool {
-    let reported = snapshot.missing_limit_message(uid, missing);
-    reported.is_some_and(|reported| reported != computed)
+    snapshot
+        .missing_limit_message(uid, missing)
+        .is_some_and(|reported| reported != computed)
 }

@@ -29,8 +29,10 @@ impl Advice {
             holders::blocking(server, request, snapshot),
         );
 
-        let (outdated, command) = outdated.map(|it| (it.message, it.command)).unzip();
-        let rollout = rollout.map(|it| it.advice);
+        let (outdated, command) = outdated
+            .map(|outdated| (outdated.message, outdated.command))
+            .unzip();
+        let rollout = rollout.map(|rollout| rollout.advice);
         let clauses = outdated.into_iter().chain(rollout).chain(blocking);
         Self {
             clauses: clauses.collect(),

@@ -32,8 +32,10 @@ pub(super) fn classify(pod: &RequestInfo, snapshot: &Snapshot) -> StatusParts {
         let mut text = "it has none of the annotations sluice.dev/slots, sluice.dev/locks and \
              sluice.dev/rate-limits"
             .to_owned();
-        let mut keys = names::ASKING_ANNOTATIONS.iter();
-        if let Some(key) = keys.find(|key| view.labels.get(key).is_some()) {
+        if let Some(key) = names::ASKING_ANNOTATIONS
+            .iter()
+            .find(|key| view.labels.get(key).is_some())
+        {
             text.push_str(&format!("; {key} is a label here: make it an annotation"));
         }
         if let Some(cause) = &pod.unscheduled {
@@ -92,10 +94,11 @@ fn waiting(pod: &RequestInfo, snapshot: &Snapshot) -> StatusParts {
 fn held(pod: &RequestInfo, snapshot: &Snapshot) -> StatusParts {
     let view = &pod.view;
     let entries = entries(snapshot, &view.uid);
-    let held = entries.iter();
-    let held = held.map(|(limit, lease, _)| holds(&limit.key, lease));
-    let mut text: Vec<String> = held.collect();
-    let adopted = entries.iter().any(|it| it.2);
+    let mut text: Vec<String> = entries
+        .iter()
+        .map(|(limit, lease, _)| holds(&limit.key, lease))
+        .collect();
+    let adopted = entries.iter().any(|(_, _, is_adopted)| *is_adopted);
     if adopted {
         text.push(
             "it was adopted while running and exceeds the capacity, so nothing more is granted \
@@ -105,13 +108,19 @@ fn held(pod: &RequestInfo, snapshot: &Snapshot) -> StatusParts {
     }
 
     let counted = |key: &LimitKey| entries.iter().any(|(limit, ..)| limit.key == *key);
-    let granted = pod.view.granted.iter().flat_map(|it| it.leases.iter());
-    let missing = granted
+    let missing = pod
+        .view
+        .granted
+        .iter()
+        .flat_map(|granted| granted.leases.iter())
         .map(|lease| &lease.limit)
         .filter(|key| !counted(key));
     let (started, lost): (Vec<&LimitKey>, Vec<&LimitKey>) = missing.partition(|key| {
-        let spec = snapshot.limits.get(*key).and_then(|it| it.spec.read());
-        spec.is_some_and(|spec| !spec.adopts(view.kind()))
+        snapshot
+            .limits
+            .get(*key)
+            .and_then(|limit| limit.spec.read())
+            .is_some_and(|spec| !spec.adopts(view.kind()))
     });
     text.extend(
         started.iter().map(|key| {
@@ -296,7 +305,7 @@ fn held_by_claim(claim: &ClaimView, holds: &str) -> StatusParts {
 /// Describes a finished claim: its status message, and any slots that are still lingering.
 fn ended_claim(request: &RequestInfo, snapshot: &Snapshot) -> StatusParts {
     let (reason, message) = request.reported.clone().unwrap_or_default();
-    let reason = Some(reason).filter(|it| !it.is_empty());
+    let reason = Some(reason).filter(|reason| !reason.is_empty());
     let mut text = format!("it has finished ({})", request.phase);
     if !message.is_empty() {
         text.push_str(&format!(": {message}"));
@@ -341,8 +350,10 @@ fn holds(key: &LimitKey, lease: &Lease) -> String {
 }
 
 fn is_disabled(limit: &LimitObject) -> bool {
-    let spec = limit.spec.read();
-    spec.is_some_and(|spec| spec.mode == Mode::Disabled)
+    limit
+        .spec
+        .read()
+        .is_some_and(|spec| spec.mode == Mode::Disabled)
 }
 
 fn ended(pod: &RequestInfo, snapshot: &Snapshot) -> StatusParts {
@@ -372,8 +383,10 @@ fn ended(pod: &RequestInfo, snapshot: &Snapshot) -> StatusParts {
         };
 
         let mut reason = "Ended";
-        let event = snapshot.events.get(&pod.view.uid);
-        let event = event.filter(|it| ABANDON_REASONS.contains(&Reason::parse(&it.0)));
+        let event = snapshot
+            .events
+            .get(&pod.view.uid)
+            .filter(|(reason, _)| ABANDON_REASONS.contains(&Reason::parse(reason)));
         let reported = match pod.view.kind() {
             // A Job's status does not reliably show why it stopped waiting.
             HolderKind::Job => event.or(pod.reported.as_ref()),
@@ -400,8 +413,7 @@ pub(super) fn entries<'a>(
     uid: &Uid,
 ) -> Vec<(&'a LimitObject, &'a Lease, bool)> {
     let all = snapshot.limits.values().flat_map(|limit| {
-        let entries = leases::entries(limit);
-        entries.map(move |(lease, adopted)| (limit, lease, adopted))
+        leases::entries(limit).map(move |(lease, adopted)| (limit, lease, adopted))
     });
-    all.filter(|it| it.1.uid == *uid).collect()
+    all.filter(|(_, lease, _)| lease.uid == *uid).collect()
 }

@@ -44,8 +44,10 @@ fn candidates(snapshot: &Snapshot) -> Vec<&RequestInfo> {
                 .as_ref()
                 .is_some_and(|owner| owner.kind == DEPLOYMENT)
         {
-            let templates = running.entry((&pod.view.namespace, &pod.owner));
-            templates.or_default().insert(&pod.template);
+            running
+                .entry((&pod.view.namespace, &pod.owner))
+                .or_default()
+                .insert(&pod.template);
         }
     }
 

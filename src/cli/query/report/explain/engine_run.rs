@@ -24,8 +24,10 @@ struct Run<'a> {
 impl<'a> Run<'a> {
     fn of(pod: &'a RequestInfo) -> Option<Self> {
         let labelled = Workload::labelled(|label| pod.view.labels.get(label));
-        let mut workloads = labelled.into_iter().chain(pod.workload.clone());
-        let workload = workloads.find(Workload::is_engine_run)?;
+        let workload = labelled
+            .into_iter()
+            .chain(pod.workload.clone())
+            .find(Workload::is_engine_run)?;
         Some(Self { workload, pod })
     }
 
@@ -35,7 +37,7 @@ impl<'a> Run<'a> {
             return false;
         }
         if other.view.kind() != HolderKind::Claim {
-            return Run::of(other).is_some_and(|it| it.workload == self.workload);
+            return Run::of(other).is_some_and(|run| run.workload == self.workload);
         }
 
         // A hold has no owner. The recipe in docs/integrations.md names it after the run's UID.
@@ -52,9 +54,11 @@ pub(super) fn own_holders(
 ) -> Option<String> {
     let run = Run::of(pod)?;
     let limit = snapshot.limits.get(full)?;
-    let holders = leases::entries(limit).filter_map(|(lease, _)| snapshot.requests.get(&lease.uid));
-    let holders = holders.map(|it| &**it);
-    let own: Vec<&RequestInfo> = holders.filter(|it| run.contains(it)).collect();
+    let own: Vec<&RequestInfo> = leases::entries(limit)
+        .filter_map(|(lease, _)| snapshot.requests.get(&lease.uid))
+        .map(|holder| &**holder)
+        .filter(|holder| run.contains(holder))
+        .collect();
     if own.is_empty() {
         return None;
     }
@@ -69,7 +73,10 @@ pub(super) fn own_holders(
         return Some(fact);
     }
 
-    let risk = if own.iter().any(|it| it.view.kind() == HolderKind::Claim) {
+    let risk = if own
+        .iter()
+        .any(|holder| holder.view.kind() == HolderKind::Claim)
+    {
         "the hold lasts until the run releases it, which can deadlock: use separate limits or \
          locks for the run and its tasks"
     } else if workload.kind == PIPELINE_RUN {
@@ -93,8 +100,8 @@ pub(super) fn waiting_step(pod: &RequestInfo, state: State, snapshot: &Snapshot)
     let mut claims = snapshot
         .requests
         .values()
-        .filter(|it| it.view.claim.is_some());
-    if let Some(claim) = claims.find(|it| !it.view.is_gate_open() && run.contains(it)) {
+        .filter(|request| request.view.claim.is_some());
+    if let Some(claim) = claims.find(|claim| !claim.view.is_gate_open() && run.contains(claim)) {
         return Some(format!(
             "a claim of {} is waiting: run `{}`",
             run.workload,
@@ -115,9 +122,12 @@ pub(super) fn waiting_step(pod: &RequestInfo, state: State, snapshot: &Snapshot)
 
 /// Lists the first [`DESCRIBED_MAX`] holders, and counts the others.
 fn names(holders: &[&RequestInfo]) -> String {
-    let described = holders.iter().take(DESCRIBED_MAX);
-    let described = described.map(|it| format!("{} {}", it.view.kind().word(), it.view.name));
-    let list = described.collect::<Vec<_>>().join(", ");
+    let list = holders
+        .iter()
+        .take(DESCRIBED_MAX)
+        .map(|holder| format!("{} {}", holder.view.kind().word(), holder.view.name))
+        .collect::<Vec<_>>()
+        .join(", ");
     match holders.len().saturating_sub(DESCRIBED_MAX) {
         0 => list,
         more => format!("{list} and {more} more"),

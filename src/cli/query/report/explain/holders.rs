@@ -19,17 +19,26 @@ pub(super) async fn blocking(
     snapshot: &Snapshot,
 ) -> Vec<String> {
     let uid = &request.view.uid;
-    let full = snapshot.ledger.told(uid, |_| true).and_then(|it| it.limit);
-    let demand = snapshot.ledger.demand(uid);
-    let keys = demand.into_iter().map(|it| it.0).collect();
+    let full = snapshot
+        .ledger
+        .told(uid, |_| true)
+        .and_then(|status| status.limit);
+    let keys = snapshot
+        .ledger
+        .demand(uid)
+        .into_iter()
+        .map(|(key, _)| key)
+        .collect();
     let mut limits = existing(snapshot, &keys);
     let is_full = |key: &LimitKey| full.as_ref() == Some(key);
     // A holder that needs proof will also block the request, even at a limit that is not the
     // current cause.
-    limits.retain(|it| is_full(&it.key) || unhealthy::requires_proof(it));
+    limits.retain(|limit| is_full(&limit.key) || unhealthy::requires_proof(limit));
 
     let mut found = inspect(server, &limits, None).await;
-    found.retain(|it| it.lease.uid != *uid && (it.needs_proof || is_full(&it.limit)));
+    found.retain(|holder| {
+        holder.lease.uid != *uid && (holder.needs_proof || is_full(&holder.limit))
+    });
     unhealthy::messages(&found)
 }
 
@@ -43,20 +52,27 @@ pub(in crate::cli) async fn add_to_holder(
     is_workload: bool,
 ) {
     let uid = &pod.view.uid;
-    let granted = pod.view.granted.iter().flat_map(|it| it.leases.iter());
-    let mut keys: BTreeSet<LimitKey> = granted.map(|it| it.limit.clone()).collect();
+    let mut keys: BTreeSet<LimitKey> = pod
+        .view
+        .granted
+        .iter()
+        .flat_map(|granted| granted.leases.iter())
+        .map(|lease| lease.limit.clone())
+        .collect();
     let held = super::classify::entries(snapshot, uid);
-    keys.extend(held.into_iter().map(|it| it.0.key.clone()));
+    keys.extend(held.into_iter().map(|(limit, ..)| limit.key.clone()));
 
     let only = (!is_workload).then_some(uid);
     let mut found = inspect(server, &existing(snapshot, &keys), only).await;
-    let is_own = |it: &Unhealthy| it.lease.uid == *uid;
-    found.retain(|it| it.needs_proof || is_own(it) && explanation.state == State::Held);
+    let is_own = |holder: &Unhealthy| holder.lease.uid == *uid;
+    found.retain(|holder| {
+        holder.needs_proof || (is_own(holder) && explanation.state == State::Held)
+    });
 
-    let is_unconfirmed = |it: &Unhealthy| it.problem.severity == Severity::Unconfirmed;
+    let is_unconfirmed = |holder: &Unhealthy| holder.problem.severity == Severity::Unconfirmed;
     if found
         .iter()
-        .any(|it| is_own(it) && it.needs_proof && is_unconfirmed(it))
+        .any(|holder| is_own(holder) && holder.needs_proof && is_unconfirmed(holder))
     {
         explanation.reason = Reason::AwaitingProof.as_str().into();
     }
@@ -76,10 +92,13 @@ pub(in crate::cli) async fn add_to_holder(
 /// Describes the leases of a pod that no longer exists.
 pub(in crate::cli) async fn of_missing_pod(server: &Server, name: &str) -> Vec<String> {
     let all = limits::list_visible(server).await;
-    let mut leases = all.iter().flat_map(leases::entries).map(|it| it.0);
-    let lease =
-        leases.find(|it| it.name.as_str() == name && it.namespace.as_str() == server.namespace);
-    let Some(uid) = lease.map(|it| it.uid.clone()) else {
+    let Some(uid) = all
+        .iter()
+        .flat_map(leases::entries)
+        .map(|(lease, _)| lease)
+        .find(|lease| lease.name.as_str() == name && lease.namespace.as_str() == server.namespace)
+        .map(|lease| lease.uid.clone())
+    else {
         return Vec::new();
     };
 
@@ -88,12 +107,14 @@ pub(in crate::cli) async fn of_missing_pod(server: &Server, name: &str) -> Vec<S
 }
 
 fn existing<'a>(snapshot: &'a Snapshot, keys: &BTreeSet<LimitKey>) -> Vec<&'a LimitObject> {
-    let limits = keys.iter().filter_map(|it| snapshot.limits.get(it));
-    limits.collect()
+    keys.iter()
+        .filter_map(|key| snapshot.limits.get(key))
+        .collect()
 }
 
 async fn inspect(server: &Server, limits: &[&LimitObject], only: Option<&Uid>) -> Vec<Unhealthy> {
     let now = Micros(server.clock.micros());
-    let report = unhealthy::inspect(&server.client, limits, only, now).await;
-    report.unhealthy
+    unhealthy::inspect(&server.client, limits, only, now)
+        .await
+        .unhealthy
 }

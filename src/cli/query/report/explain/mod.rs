@@ -109,8 +109,11 @@ impl Explanation {
 
     /// Returns lines that name the requester, and the holds that block the request.
     pub(in crate::cli) fn requester_and_holds(&self, now: Micros) -> Vec<String> {
-        let own = self.own_hold.as_ref().map(|it| it.summary(now));
-        let own = own.or_else(|| Some(format!("requested by {}", self.holder.as_ref()?)));
+        let own = self
+            .own_hold
+            .as_ref()
+            .map(|hold| hold.summary(now))
+            .or_else(|| Some(format!("requested by {}", self.holder.as_ref()?)));
         let rules = self.pod_rules.as_ref().map(|rules| {
             format!(
                 "requested by pod rules: {rules} (a cluster administrator sets them in the \
@@ -189,9 +192,11 @@ pub(in crate::cli) fn explain(pod: &RequestInfo, snapshot: &Snapshot) -> Explana
 
     let view = &pod.view;
     let (user, until) = holds::user_and_end(Some(pod), snapshot.now);
-    let status = snapshot.ledger.told(&view.uid, |_| true);
-    let status = status.filter(|it| is_blocked_by_holders(it.reason()));
-    let full = status.and_then(|it| it.limit);
+    let full = snapshot
+        .ledger
+        .told(&view.uid, |_| true)
+        .filter(|status| is_blocked_by_holders(status.reason()))
+        .and_then(|status| status.limit);
 
     let own_holders = full.as_ref().and_then(|key| {
         own_job_holds(pod, key, snapshot).or_else(|| engine_run::own_holders(pod, key, snapshot))
@@ -250,7 +255,10 @@ fn whole_job(pod: &RequestInfo, state: State, snapshot: &Snapshot) -> Option<Str
 
 /// Reports a pod that is waiting for a limit that its own Job holds as a whole.
 fn own_job_holds(pod: &RequestInfo, key: &LimitKey, snapshot: &Snapshot) -> Option<String> {
-    let job = pod.workload.as_ref().filter(|it| it.kind == "Job")?;
+    let job = pod
+        .workload
+        .as_ref()
+        .filter(|workload| workload.kind == "Job")?;
     let mut leases = snapshot.limits.get(key)?.status.read()?.entries();
     leases.find(|lease| {
         lease.kind == HolderKind::Job
@@ -276,7 +284,7 @@ fn limit_details(pod: &RequestInfo, snapshot: &Snapshot) -> Vec<LimitDetail> {
         requested = wants
             .mentions
             .iter()
-            .map(|it| (it.limit.clone(), it.amount))
+            .map(|mention| (mention.limit.clone(), mention.amount))
             .collect();
     }
     for (limit, lease, _) in &held {
@@ -287,9 +295,12 @@ fn limit_details(pod: &RequestInfo, snapshot: &Snapshot) -> Vec<LimitDetail> {
 
     let detail = |(key, amount): (LimitKey, Amount)| {
         let limit = snapshot.limits.get(&key);
-        let lease = held.iter().find(|it| it.0.key == key).map(|it| it.1);
+        let lease = held
+            .iter()
+            .find(|(limit, ..)| limit.key == key)
+            .map(|(_, lease, _)| *lease);
         let waiters = snapshot.ledger.waiters(&key);
-        let own = waiters.iter().find(|it| it.uid == *uid);
+        let own = waiters.iter().find(|waiter| waiter.uid == *uid);
         let (slots, mode) = format::parts(amount);
 
         LimitDetail {
@@ -301,8 +312,8 @@ fn limit_details(pod: &RequestInfo, snapshot: &Snapshot) -> Vec<LimitDetail> {
             slot_names: lease.map(named_slots::held).unwrap_or_default(),
             mode,
             held: lease.is_some(),
-            token: lease.map(|it| it.token.0),
-            since: lease.map(|it| format::time(it.granted_at)),
+            token: lease.map(|lease| lease.token.0),
+            since: lease.map(|lease| format::time(lease.granted_at)),
             of: limit.and_then(rows::slots),
             in_use: snapshot
                 .has_read(&key)
@@ -310,7 +321,7 @@ fn limit_details(pod: &RequestInfo, snapshot: &Snapshot) -> Vec<LimitDetail> {
             position: if snapshot.is_partly_read(&key) {
                 None
             } else {
-                own.and_then(|it| it.position)
+                own.and_then(|waiter| waiter.position)
             },
         }
     };
@@ -335,7 +346,7 @@ pub(in crate::cli) fn describe_state(
             Tone::Notable,
         ),
         State::Held if pod.phase == "Running" => ("is running".to_owned(), Tone::Good),
-        State::Held if explanation.limits.iter().any(|it| it.held) => {
+        State::Held if explanation.limits.iter().any(|limit| limit.held) => {
             (format!("holds its slots ({})", pod.phase), Tone::Good)
         }
         State::Held => (format!("is not waiting ({})", pod.phase), Tone::Good),

@@ -199,8 +199,10 @@ impl<'a> Inspector<'a> {
                 && owner.kind == DEPLOYMENT
                 && !holder.view.deleting
             {
-                let pods = by_deployment.entry((&lease.namespace, &owner.name));
-                pods.or_default().push((lease, holder));
+                by_deployment
+                    .entry((&lease.namespace, &owner.name))
+                    .or_default()
+                    .push((lease, holder));
             }
         }
 
@@ -276,10 +278,10 @@ impl<'a> Inspector<'a> {
             return false;
         };
         let strategy = match &pod.workload {
-            Some(owner) if owner.kind == DEPLOYMENT => {
-                let deployment = self.deployment(&pod.view.namespace, &owner.name).await;
-                deployment.and_then(Strategy::of)
-            }
+            Some(owner) if owner.kind == DEPLOYMENT => self
+                .deployment(&pod.view.namespace, &owner.name)
+                .await
+                .and_then(Strategy::of),
             Some(_) | None => None,
         };
         strategy.is_none_or(|strategy| {

@@ -23,12 +23,12 @@ impl Strategy {
         let spec = deployment.spec.as_ref()?;
         let replicas = u64::try_from(spec.replicas.unwrap_or(1)).ok()?;
         let strategy = spec.strategy.as_ref();
-        let rolls = strategy.is_none_or(|it| it.type_.as_deref() != Some("Recreate"));
+        let rolls = strategy.is_none_or(|strategy| strategy.type_.as_deref() != Some("Recreate"));
 
-        let rolling = strategy.and_then(|it| it.rolling_update.as_ref());
-        let surge = rolling.and_then(|it| it.max_surge.as_ref());
+        let rolling = strategy.and_then(|strategy| strategy.rolling_update.as_ref());
+        let surge = rolling.and_then(|rolling| rolling.max_surge.as_ref());
         let surge = resolve_pod_count(surge, replicas, u64::div_ceil);
-        let unavailable = rolling.and_then(|it| it.max_unavailable.as_ref());
+        let unavailable = rolling.and_then(|rolling| rolling.max_unavailable.as_ref());
         let unavailable = resolve_pod_count(unavailable, replicas, |all, of| {
             all.checked_div(of).unwrap_or(0)
         });

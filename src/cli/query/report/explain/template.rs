@@ -176,8 +176,10 @@ fn of_pod(pod: &DynamicObject, owner: &Owner, wait: &Wait<'_>) -> Option<Outdate
 fn is_updated_by_deletion(pod: &DynamicObject, set: &DynamicObject) -> bool {
     let revision = pod.labels().get("controller-revision-hash");
     let partition = &set.data["spec"]["updateStrategy"]["rollingUpdate"]["partition"];
-    let ordinal = pod.labels().get("apps.kubernetes.io/pod-index");
-    let ordinal = ordinal.and_then(|it| it.parse::<u64>().ok());
+    let ordinal = pod
+        .labels()
+        .get("apps.kubernetes.io/pod-index")
+        .and_then(|index| index.parse::<u64>().ok());
     revision.map(String::as_str) != set.data["status"]["updateRevision"].as_str()
         && ordinal.unwrap_or(0) >= partition.as_u64().unwrap_or(0)
 }
@@ -220,8 +222,9 @@ fn difference(
     }
     let metadata: &Value = &owner.object.data.pointer(template)?["metadata"];
 
-    let annotations = names::REQUEST_ANNOTATIONS.into_iter();
-    let annotations = annotations.map(|key| (key, waiting.annotations(), "annotations"));
+    let annotations = names::REQUEST_ANNOTATIONS
+        .into_iter()
+        .map(|key| (key, waiting.annotations(), "annotations"));
     // Kubernetes adds labels of its own, such as the Job's name, which no template has.
     let labels = wait
         .labels
@@ -254,11 +257,12 @@ fn without_rules<'a>(waiting: &DynamicObject, key: &str, value: Option<&'a str>)
     } else {
         None
     };
-    let is_added = |entry: &str| record.is_some_and(|it| recorded(it).any(|pair| pair.1 == entry));
+    let is_added =
+        |entry: &str| record.is_some_and(|record| recorded(record).any(|pair| pair.1 == entry));
 
     let entries = value
         .into_iter()
-        .flat_map(|it| it.split(','))
+        .flat_map(|list| list.split(','))
         .map(str::trim);
     entries.filter(|entry| !is_added(entry)).collect()
 }
@@ -304,11 +308,11 @@ fn on_cron_job(cron: &Owner) -> Option<String> {
     let is_in_template = |key: &str| {
         templates
             .iter()
-            .any(|it| it["metadata"]["annotations"][key].is_string())
+            .any(|template| template["metadata"]["annotations"][key].is_string())
     };
-    let mut keys = names::REQUEST_ANNOTATIONS.into_iter();
-    let key =
-        keys.find(|key| cron.object.annotations().contains_key(*key) && !is_in_template(key))?;
+    let key = names::REQUEST_ANNOTATIONS
+        .into_iter()
+        .find(|key| cron.object.annotations().contains_key(*key) && !is_in_template(key))?;
     Some(format!(
         "{} has the annotation {key} in its own metadata, where it has no effect: move it to \
          spec.jobTemplate.spec.template.metadata.annotations",
