@@ -80,16 +80,22 @@ impl Client {
     fn connect(&self, py: Python<'_>) -> PyResult<client::Client> {
         if let Some(embedded) = &self.embedded {
             let store = embedded.get().cloned().ok_or_else(|| forked(py))?;
-            let built = self.options.builder(py)?.store(store).build();
-            return built.map_err(|error| not_connected(py, &error));
+            return self
+                .options
+                .builder(py)?
+                .store(store)
+                .build()
+                .map_err(|error| not_connected(py, &error));
         }
 
         let shutdown = py.import("sluice._shutdown")?;
         let is_default = self.is_default.load(Ordering::Relaxed);
         shutdown.call_method1("before_connect", (is_default,))?;
 
-        let connected = self.options.cluster_builder(py)?.build_before_login();
-        connected.map_err(|error| not_connected(py, &error))
+        self.options
+            .cluster_builder(py)?
+            .build_before_login()
+            .map_err(|error| not_connected(py, &error))
     }
 
     /// Returns the store of an embedded client.

@@ -82,7 +82,7 @@ impl Client {
                 kubeconfig,
                 context,
                 holder,
-                timeout: timeout.map_or(Ok(None), |it| time::limit("timeout", it))?,
+                timeout: timeout.map_or(Ok(None), |timeout| time::limit("timeout", timeout))?,
                 lease: lease.map(time::lease).transpose()?,
                 pod,
                 if_unavailable: if_unavailable
@@ -157,8 +157,10 @@ impl Client {
 
         // The SDK finds the request's claim by its sorted keys.
         keys.sort();
-        let wanted = keys.into_iter().map(|key| Wanted { lock: false, key });
-        let wanted = wanted.collect();
+        let wanted = keys
+            .into_iter()
+            .map(|key| Wanted { lock: false, key })
+            .collect();
 
         let why = async move { client.brief_obstacles(wanted, waited).await };
         Ok(pending(why, |py, why| {
@@ -236,8 +238,8 @@ impl Client {
         Ok(pending(found, |py, (found, has_login_failed)| {
             let found = found
                 .into_iter()
-                .map(|lookup| limit_or_error(py, lookup, has_login_failed));
-            let found = found.collect::<PyResult<Vec<_>>>()?;
+                .map(|lookup| limit_or_error(py, lookup, has_login_failed))
+                .collect::<PyResult<Vec<_>>>()?;
             Ok(PyTuple::new(py, found)?.into_any().unbind())
         }))
     }
@@ -305,8 +307,7 @@ impl Client {
 
         Ok(pending(closed, |py, report| {
             logs::stop(py);
-            let left = report.held.into_iter().chain(report.unreleased);
-            let left: Vec<String> = left.collect();
+            let left: Vec<String> = report.held.into_iter().chain(report.unreleased).collect();
             Ok(PyTuple::new(py, left)?.into_any().unbind())
         }))
     }

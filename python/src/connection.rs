@@ -58,9 +58,9 @@ impl Connection {
                     *early = ForkLocal::new(HashMap::new());
                 }
 
-                let early = early.get_mut();
-                let early =
-                    early.filter(|it| it.len() < EARLY_SPENT_MAX || it.contains_key(&limit));
+                let early = early
+                    .get_mut()
+                    .filter(|early| early.len() < EARLY_SPENT_MAX || early.contains_key(&limit));
                 if let Some(early) = early {
                     let owed = early.entry(limit).or_default();
                     *owed = owed.saturating_add(slots);

@@ -73,9 +73,11 @@ pub(crate) fn not_granted(
 
     let build = || -> PyResult<PyErr> {
         let obstacles = explanation.map(Explanation::obstacles).unwrap_or_default();
-        let limits = obstacles.limits.into_iter().filter(|it| it.found.is_some());
-        let limits: Vec<_> = limits
-            .map(|it| to_py_limit(py, it))
+        let limits: Vec<_> = obstacles
+            .limits
+            .into_iter()
+            .filter(|limit| limit.found.is_some())
+            .map(|limit| to_py_limit(py, limit))
             .collect::<PyResult<_>>()?;
 
         let attributes = PyDict::new(py);
@@ -113,7 +115,9 @@ fn advice(error: &TryAcquireError, context: &ErrorContext) -> Option<&'static st
     };
 
     let has_time_left = match error {
-        AcquireError::Timeout { waited, .. } => context.timeout.is_none_or(|it| *waited < it),
+        AcquireError::Timeout { waited, .. } => {
+            context.timeout.is_none_or(|timeout| *waited < timeout)
+        }
         _ => false,
     };
 

@@ -106,7 +106,7 @@ pub(crate) struct ExitDescriptor {
 impl ExitDescriptor {
     fn __get__(&self, instance: &Bound<'_, PyAny>, _class: &Bound<'_, PyAny>) -> Exit {
         let id = next_id();
-        let owner = Some(instance).filter(|it| !it.is_none());
+        let owner = Some(instance).filter(|instance| !instance.is_none());
         LOOKUP.set(frame(instance.py()).map(|frame| Lookup {
             id,
             frame: frame.as_ptr().addr(),
@@ -158,8 +158,10 @@ impl Exit {
 
         let end = |entry: Option<Entry>| match entry {
             Some(entry) => {
-                let slots = entry.slots.get();
-                slots.end_block(entry.watch.as_deref(), &error, self.is_async)
+                entry
+                    .slots
+                    .get()
+                    .end_block(entry.watch.as_deref(), &error, self.is_async)
             }
             None => Err(not_acquired(&owner)),
         };
@@ -286,8 +288,10 @@ impl Entering {
         {
             // A stack that is discarded after `pop_all()` must release nothing. Only an asynchronous generator can be
             // destroyed without closing its stacks.
-            let site = unpaired.site.as_ref();
-            let is_scoped = site.is_some_and(|site| site.is_in_async_generator(py));
+            let is_scoped = unpaired
+                .site
+                .as_ref()
+                .is_some_and(|site| site.is_in_async_generator(py));
             return Ok(Self {
                 id: lookup.id,
                 is_reserved,

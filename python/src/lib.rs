@@ -123,9 +123,9 @@ fn _key_like(name: &str) -> Option<String> {
 /// Parses a rate such as `100/min` into slots and seconds.
 #[pyfunction]
 fn _rate(text: &str) -> PyResult<(u32, f64)> {
-    let rate = text.parse::<Rate>();
-    let rate =
-        rate.map_err(|why| exception::invalid(format!("invalid rate {}: {why}", quoted(text))))?;
+    let rate = text
+        .parse::<Rate>()
+        .map_err(|why| exception::invalid(format!("invalid rate {}: {why}", quoted(text))))?;
     Ok((rate.slots(), rate.period().as_secs_f64()))
 }
 

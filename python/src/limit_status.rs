@@ -8,8 +8,11 @@ use sluice_client::{AcquireError, Client, LookupKind, OnDemandLock};
 /// Reads the limit with this key, or else the lock with this key or name.
 pub(crate) async fn find(client: &Client, key: &str) -> Lookup {
     let read = async |kind, key: &str| {
-        let mut lookups = client.look_up(kind, vec![key.to_owned()]).await;
-        lookups.pop().unwrap_or_default()
+        client
+            .look_up(kind, vec![key.to_owned()])
+            .await
+            .pop()
+            .unwrap_or_default()
     };
     if let Some(key) = key.strip_prefix("lock/") {
         return read(LookupKind::Lock, key).await;
@@ -24,7 +27,7 @@ pub(crate) async fn find(client: &Client, key: &str) -> Lookup {
 
     let lock = read(LookupKind::Lock, key).await;
     let is_invalid = matches!(limit.error, Some(AcquireError::Invalid(_)));
-    if limit.status.missing || lock.status.found.is_some() || is_invalid && lock.error.is_some() {
+    if limit.status.missing || lock.status.found.is_some() || (is_invalid && lock.error.is_some()) {
         lock
     } else {
         limit

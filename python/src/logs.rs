@@ -180,8 +180,10 @@ pub(crate) fn sync_level(py: Python<'_>) -> PyResult<()> {
     let (logger, cache) = LOGGER.get_or_try_init(py, || -> PyResult<_> {
         let logger = py.import("sluice._log")?.getattr("LOGGER")?;
         // If a future Python removes this private cache, query the logger every time.
-        let cache = logger.getattr("_cache").ok();
-        let cache = cache.and_then(|cache| cache.cast_into::<PyDict>().ok());
+        let cache = logger
+            .getattr("_cache")
+            .ok()
+            .and_then(|cache| cache.cast_into::<PyDict>().ok());
         Ok((logger.unbind(), cache.map(Bound::unbind)))
     })?;
     if let Some(cache) = cache
@@ -191,8 +193,9 @@ pub(crate) fn sync_level(py: Python<'_>) -> PyResult<()> {
     }
 
     let is_enabled = |level: u32| -> PyResult<bool> {
-        let is_enabled = logger.call_method1(py, intern!(py, "isEnabledFor"), (level,))?;
-        is_enabled.is_truthy(py)
+        logger
+            .call_method1(py, intern!(py, "isEnabledFor"), (level,))?
+            .is_truthy(py)
     };
     is_enabled(SENTINEL_LEVEL)?;
     let mut level = u32::MAX;
@@ -240,7 +243,7 @@ impl Subscriber for ToPython {
     fn max_level_hint(&self) -> Option<LevelFilter> {
         let level = LEVEL.load(Ordering::Relaxed);
         let all = [Level::DEBUG, Level::INFO, Level::WARN, Level::ERROR];
-        let lowest = all.into_iter().find(|it| number(it) >= level);
+        let lowest = all.into_iter().find(|candidate| number(candidate) >= level);
         Some(lowest.map_or(LevelFilter::OFF, LevelFilter::from_level))
     }
 

@@ -34,8 +34,8 @@ impl Options {
         builder = with(builder, self.if_unavailable, ClientBuilder::if_unavailable);
 
         if self.pod && std::env::var_os("SLUICE_POD_NAME").is_some() {
-            let pod = Pod::from_env();
-            let pod = pod.map_err(|error| exception(py, "Unavailable", error.to_string()))?;
+            let pod =
+                Pod::from_env().map_err(|error| exception(py, "Unavailable", error.to_string()))?;
             builder = builder.pod(pod);
         }
         Ok(builder)

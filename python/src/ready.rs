@@ -25,8 +25,9 @@ impl Done {
 /// Returns an awaitable that resolves to `None`.
 pub(crate) fn done(py: Python<'_>) -> PyResult<Py<Done>> {
     static DONE: PyOnceLock<Py<Done>> = PyOnceLock::new();
-    let done = DONE.get_or_try_init(py, || Py::new(py, Done))?;
-    Ok(done.clone_ref(py))
+    Ok(DONE
+        .get_or_try_init(py, || Py::new(py, Done))?
+        .clone_ref(py))
 }
 
 /// Returns an awaitable that resolves to `value`. It is a coroutine, because returning from one is

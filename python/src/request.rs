@@ -63,7 +63,7 @@ impl Request {
         Ok(Self {
             client,
             args: RequestArgs::read(py, names, occupy, options)?,
-            kwargs: options.map(|it| it.clone().unbind()),
+            kwargs: options.map(|options| options.clone().unbind()),
         })
     }
 
@@ -109,8 +109,10 @@ impl Request {
             let is_lock = token.lock;
             let key = token.key;
             let held = token.slots.max(1);
-            let mut known = found.iter_mut();
-            match known.find(|it| it.is_lock == is_lock && it.key == key) {
+            match found
+                .iter_mut()
+                .find(|known| known.is_lock == is_lock && known.key == key)
+            {
                 Some(known) => known.held = known.held.saturating_add(held),
                 None => found.push(Overlap {
                     is_lock,
@@ -267,8 +269,12 @@ impl Request {
     /// The keys of the requested locks.
     #[getter(_locks)]
     fn locks(&self) -> Vec<String> {
-        let locks = self.args.options().locks();
-        locks.into_iter().map(|(key, _)| key).collect()
+        self.args
+            .options()
+            .locks()
+            .into_iter()
+            .map(|(key, _)| key)
+            .collect()
     }
 
     /// Waits until everything is granted. Retain the result until you call its `release()`.
@@ -298,8 +304,9 @@ impl Request {
         slf: &Bound<'py, Self>,
         function: &Bound<'py, PyAny>,
     ) -> PyResult<Bound<'py, PyAny>> {
-        let decorator = slf.py().import("sluice._decorator")?;
-        decorator.call_method1("decorate", (slf, function))
+        slf.py()
+            .import("sluice._decorator")?
+            .call_method1("decorate", (slf, function))
     }
 
     /// Supports pickling. The copy makes the same request in another process.
@@ -314,11 +321,16 @@ impl Request {
 
     fn __repr__(&self) -> String {
         let options = self.args.options();
-        let slots = self.args.slots.iter();
-        let slots = slots.map(|(key, slots)| format!("{key}={slots}"));
+        let slots = self
+            .args
+            .slots
+            .iter()
+            .map(|(key, slots)| format!("{key}={slots}"));
         let locks = options.lock.iter().map(|key| format!("lock {key}"));
-        let shared = options.shared.iter();
-        let shared = shared.map(|key| format!("lock {key}:shared"));
+        let shared = options
+            .shared
+            .iter()
+            .map(|key| format!("lock {key}:shared"));
         let parts: Vec<String> = slots.chain(locks).chain(shared).collect();
         format!("<sluice.Request {}>", parts.join(", "))
     }

@@ -101,8 +101,10 @@ fn wanted(names: &Bound<'_, PyAny>, occupy: u32) -> PyResult<Vec<(String, u32)>>
         return Ok(wanted);
     }
 
-    let names = strings(names)?.into_iter();
-    for entry in names.flat_map(|name| limit_entries(name, occupy)) {
+    for entry in strings(names)?
+        .into_iter()
+        .flat_map(|name| limit_entries(name, occupy))
+    {
         if !wanted.contains(&entry) {
             wanted.push(entry);
         }
@@ -122,8 +124,11 @@ impl RequestOptions {
 
             let is_known = options.set(&name, &value);
             if !is_known.map_err(|error| of_option(kwargs.py(), &name, error))? {
-                let options = kwargs.py().import("sluice._options")?;
-                let why: String = options.call_method1("unknown", (name,))?.extract()?;
+                let why: String = kwargs
+                    .py()
+                    .import("sluice._options")?
+                    .call_method1("unknown", (name,))?
+                    .extract()?;
                 return Err(PyTypeError::new_err(why));
             }
         }
@@ -167,8 +172,8 @@ impl RequestOptions {
 
     /// Returns the key and mode of each requested lock.
     pub(crate) fn locks(&self) -> Vec<(String, LockMode)> {
-        let exclusive = self.lock.iter().map(|it| (it, LockMode::Exclusive));
-        let written = exclusive.chain(self.shared.iter().map(|it| (it, LockMode::Shared)));
+        let exclusive = self.lock.iter().map(|name| (name, LockMode::Exclusive));
+        let written = exclusive.chain(self.shared.iter().map(|name| (name, LockMode::Shared)));
         let entries = |(text, mode): (&String, LockMode)| {
             if self.create_lock {
                 let key = OnDemandLock::new(text).key();
@@ -252,11 +257,11 @@ impl RequestArgs {
         let has_locks = !options.lock.is_empty() || !options.shared.is_empty();
         let has_only_locks = has_locks && self.slots.is_empty();
         let has_timeout =
-            options.waits_indefinitely || options.timeout.is_some_and(|it| !it.is_zero());
+            options.waits_indefinitely || options.timeout.is_some_and(|timeout| !timeout.is_zero());
 
         let checks = [
             (
-                occupy != 1 && is_mapping && self.slots.iter().any(|it| it.1 != occupy),
+                occupy != 1 && is_mapping && self.slots.iter().any(|(_, slots)| *slots != occupy),
                 "occupy is ignored because the mapping sets the slots of each limit; remove it",
             ),
             (
@@ -276,13 +281,15 @@ impl RequestArgs {
                 "timeout is ignored because wait=False tries only once; remove one of them",
             ),
             (
-                options.tries_once && options.max_retries.is_some_and(|it| it > 0),
+                options.tries_once && options.max_retries.is_some_and(|retries| retries > 0),
                 "max_retries is ignored because wait=False tries only once; remove one of them",
             ),
         ];
 
-        let ignored = checks.into_iter().filter(|(applies, _)| *applies);
-        ignored.map(|(_, message)| message)
+        checks
+            .into_iter()
+            .filter(|(applies, _)| *applies)
+            .map(|(_, message)| message)
     }
 
     pub(crate) fn options(&self) -> &RequestOptions {
@@ -309,8 +316,10 @@ impl RequestArgs {
             return self.options().locks().contains(&exclusive).then_some(1);
         }
 
-        let mut slots = self.slots.iter();
-        slots.find(|(key, _)| *key == held.key).map(|it| it.1)
+        self.slots
+            .iter()
+            .find(|(key, _)| *key == held.key)
+            .map(|(_, slots)| *slots)
     }
 
     /// Returns the details to include in this request's exceptions.

@@ -41,8 +41,11 @@ pub(crate) fn code_of<'py>(frame: &Bound<'py, PyAny>) -> Option<Bound<'py, PyAny
 
 /// Returns the line that the frame is running.
 pub(crate) fn line_of(frame: &Bound<'_, PyAny>) -> Option<i32> {
-    let line = frame.getattr(intern!(frame.py(), "f_lineno"));
-    line.ok()?.extract().ok()
+    frame
+        .getattr(intern!(frame.py(), "f_lineno"))
+        .ok()?
+        .extract()
+        .ok()
 }
 
 /// Returns whether the frame runs code of `contextlib`.
@@ -52,8 +55,9 @@ pub(crate) fn is_in_contextlib(frame: &Bound<'_, PyAny>) -> bool {
 
 fn is_in_any(frame: &Bound<'_, PyAny>, packages: &[&str]) -> PyResult<bool> {
     let py = frame.py();
-    let globals = frame.getattr(intern!(py, "f_globals"))?;
-    let module = globals.get_item(intern!(py, "__name__"))?;
+    let module = frame
+        .getattr(intern!(py, "f_globals"))?
+        .get_item(intern!(py, "__name__"))?;
     let package = module.cast::<PyString>()?.to_str()?.split('.').next();
     Ok(package.is_some_and(|package| packages.contains(&package)))
 }
@@ -108,9 +112,10 @@ impl Site {
 
     /// Returns whether the line is in an asynchronous generator.
     pub(crate) fn is_in_async_generator(&self, py: Python<'_>) -> bool {
-        let flags = self.code.getattr(py, intern!(py, "co_flags"));
-        let flags = flags.and_then(|flags| flags.extract::<u32>(py));
-        flags.is_ok_and(|flags| flags & ASYNC_GENERATOR != 0)
+        self.code
+            .getattr(py, intern!(py, "co_flags"))
+            .and_then(|flags| flags.extract::<u32>(py))
+            .is_ok_and(|flags| flags & ASYNC_GENERATOR != 0)
     }
 
     /// Emits a `RuntimeWarning` at this line, which has already finished running.

@@ -144,8 +144,9 @@ impl Slots {
 
     /// Returns a [`Pending`] that completes when the slots are lost.
     fn loss(&self, py: Python<'_>) -> PyResult<Pending> {
-        let losing = self.read(client::Slots::lost);
-        let losing = losing.ok_or_else(|| self.not_held(py))?;
+        let losing = self
+            .read(client::Slots::lost)
+            .ok_or_else(|| self.not_held(py))?;
         let held = Arc::downgrade(&self.held);
         Ok(pending(losing, move |py, loss| {
             let loss = Held::describe_loss(&held, &loss);
@@ -192,9 +193,9 @@ impl Slots {
     ///
     /// Raises `ValueError` if several names are held, and otherwise like `names()`.
     fn name(&self, py: Python<'_>, key: &str) -> PyResult<String> {
-        let name = self.read(|slots| slots.name(key));
-        let name = name.ok_or_else(|| self.not_held(py))?;
-        name.map_err(|error| no_name(py, &error))
+        self.read(|slots| slots.name(key))
+            .ok_or_else(|| self.not_held(py))?
+            .map_err(|error| no_name(py, &error))
     }
 
     /// Returns the names of the slots that are held of a limit, such as `("2", "3")`.
@@ -204,8 +205,9 @@ impl Slots {
     /// raises `NoSlotName` if the limit was not requested or granted no names, and `SlotsLost` if
     /// the slots are no longer held.
     fn names<'py>(&self, py: Python<'py>, key: &str) -> PyResult<Bound<'py, PyTuple>> {
-        let names = self.read(|slots| slots.names(key));
-        let names = names.ok_or_else(|| self.not_held(py))?;
+        let names = self
+            .read(|slots| slots.names(key))
+            .ok_or_else(|| self.not_held(py))?;
         PyTuple::new(py, names.map_err(|error| no_name(py, &error))?)
     }
 

@@ -9,8 +9,11 @@ use crate::exception::invalid;
 
 /// Parses anything that `sluice._limits.spec` accepts.
 pub(crate) fn template(value: &Bound<'_, PyAny>) -> PyResult<LimitTemplate> {
-    let limits = value.py().import("sluice._limits")?;
-    let text: String = limits.call_method1("spec", (value,))?.extract()?;
+    let text: String = value
+        .py()
+        .import("sluice._limits")?
+        .call_method1("spec", (value,))?
+        .extract()?;
 
     let failed = |cause: String| invalid(format!("invalid limit {value}: {cause}"));
     let parsed = || -> serde_json::Result<_> {
@@ -60,8 +63,9 @@ fn unknown_field(input: &Value, parsed: &Value, pointer: &str) -> Option<String>
         Value::Array(items) => (0..items.len()).map(|index| index.to_string()).collect(),
         _ => return None,
     };
-    let mut children = children.iter();
-    children.find_map(|child| unknown_field(input, parsed, &format!("{pointer}/{child}")))
+    children
+        .iter()
+        .find_map(|child| unknown_field(input, parsed, &format!("{pointer}/{child}")))
 }
 
 /// Distinguishes an unknown field from a known one that is omitted when empty: no known field accepts a fraction.

@@ -25,7 +25,7 @@ static THREAD_HOLDS: Mutex<Vec<ThreadHold>> = Mutex::new(Vec::new());
 pub(crate) fn record(py: Python<'_>, slots: &Slots) -> PyResult<()> {
     let held = Arc::downgrade(slots.held());
     let thread = this_thread(py)?;
-    let is_live = |it: &ThreadHold| it.held.strong_count() > 0;
+    let is_live = |hold: &ThreadHold| hold.held.strong_count() > 0;
     push_pruning(
         &mut locked(&THREAD_HOLDS),
         ThreadHold { held, thread },
@@ -38,7 +38,7 @@ pub(crate) fn record(py: Python<'_>, slots: &Slots) -> PyResult<()> {
 pub(crate) fn by_this_thread(py: Python<'_>) -> PyResult<Vec<Token>> {
     let thread = this_thread(py)?;
     let acquired = locked(&THREAD_HOLDS);
-    let ours = acquired.iter().filter(|it| it.thread == thread);
+    let ours = acquired.iter().filter(|hold| hold.thread == thread);
     let tokens = ours.filter_map(|hold| {
         let valid =
             |slots: &client::Slots| (slots.state() != LeaseState::Lost).then(|| slots.tokens());

@@ -18,13 +18,16 @@ pub(crate) const LONGEST: Duration = Duration::from_secs(MAX_CLAIM_SECONDS as u6
 pub(crate) fn seconds(name: &str, value: &Bound<'_, PyAny>) -> PyResult<f64> {
     if let Ok(text) = value.cast::<PyString>() {
         let text = text.to_str()?;
-        let time = parse_timeout(text).map(|it| it.as_secs_f64());
-        return time.map_err(|why| invalid(format!("invalid {name} {}: {why}", quoted(text))));
+        return parse_timeout(text)
+            .map(|time| time.as_secs_f64())
+            .map_err(|why| invalid(format!("invalid {name} {}: {why}", quoted(text))));
     }
 
     value.extract().or_else(|error| {
-        let seconds = value.call_method0("total_seconds").map_err(|_| error)?;
-        seconds.extract()
+        value
+            .call_method0("total_seconds")
+            .map_err(|_| error)?
+            .extract()
     })
 }
 
@@ -34,8 +37,7 @@ pub(crate) fn bounded(name: &str, seconds: f64) -> PyResult<Option<Duration>> {
         return Ok(None);
     }
 
-    let time = Duration::try_from_secs_f64(seconds);
-    time.map(Some).map_err(|_| {
+    Duration::try_from_secs_f64(seconds).map(Some).map_err(|_| {
         invalid(format!(
             "invalid {name} {seconds}: expected 0 or more seconds"
         ))
@@ -49,8 +51,8 @@ pub(crate) fn limit(name: &str, value: &Bound<'_, PyAny>) -> PyResult<Option<Dur
 
 /// Parses `max_hold`.
 pub(crate) fn max_hold(value: &Bound<'_, PyAny>) -> PyResult<Option<Duration>> {
-    let time = limit("max_hold", value)?;
-    time.map(|time| round_up(value.py(), "max_hold", time))
+    limit("max_hold", value)?
+        .map(|time| round_up(value.py(), "max_hold", time))
         .transpose()
 }
 

@@ -76,7 +76,9 @@ impl Entry {
 impl Registry {
     /// Returns the IDs under a key, oldest first.
     fn ids(&self, key: Key) -> impl DoubleEndedIterator<Item = u64> {
-        self.index.range((key, 0)..=(key, u64::MAX)).map(|it| it.1)
+        self.index
+            .range((key, 0)..=(key, u64::MAX))
+            .map(|(_, id)| *id)
     }
 
     /// Removes the caller's newest entry, or else the oldest entry of any caller.
@@ -149,8 +151,9 @@ pub(crate) fn release_any<T>(
     let address = owner.as_ptr().addr();
     let remove = |is_reserved| locked(&REGISTRY).remove_for(address, caller, is_reserved);
     let entry = remove(false).or_else(|| {
-        let mut ids = enclosing(owner.py()).into_iter();
-        ids.find_map(|id| remove_if(id, |entry| entry.owner.is(owner)))
+        enclosing(owner.py())
+            .into_iter()
+            .find_map(|id| remove_if(id, |entry| entry.owner.is(owner)))
     });
 
     let released = release(entry.or_else(|| remove(true)));
@@ -171,6 +174,8 @@ fn enclosing(py: Python<'_>) -> Vec<u64> {
 pub(crate) fn enclosing_tokens(py: Python<'_>) -> Vec<Token> {
     let ids = enclosing(py);
     let registry = locked(&REGISTRY);
-    let entries = ids.iter().filter_map(|id| registry.entries.get(id));
-    entries.flat_map(|it| it.slots.get().tokens()).collect()
+    ids.iter()
+        .filter_map(|id| registry.entries.get(id))
+        .flat_map(|entry| entry.slots.get().tokens())
+        .collect()
 }
