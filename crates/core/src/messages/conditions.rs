@@ -51,7 +51,8 @@ pub(crate) type Conditions = BTreeMap<Arc<str>, Condition>;
 /// Why a limit grants nothing, regardless of free slots.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Quarantine {
-    /// Quarantined by an operator: the operator's reason, and the limit that has the annotation.
+    /// Quarantined by an administrator: the administrator's reason, and the limit that has the
+    /// annotation.
     Manual(Arc<str>, LimitKey),
     /// The object is invalid, as the message explains.
     Invalid(Arc<str>),
