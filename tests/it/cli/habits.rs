@@ -68,6 +68,7 @@ async fn lists_have_kubectls_output_flags() {
     fixture.run_kubectl("delete slotclaim demo");
     let names = "sluice -n $NS holders gpu -o name";
     check(&fixture, &[(names, 0, "deleted are omitted", ".dev/demo")]);
+    fixture.run_sluice("release gpu --holder claim/demo --force --reason test");
     fixture.finish().await;
 }
 
