@@ -203,10 +203,16 @@ fn text(details: &Details, target: &LimitKey) -> String {
         ));
     }
 
+    // The row has the name that the user wrote, which can differ from the key.
+    let command = |verb| {
+        CommandLine::sluice(verb)
+            .arg(format::short(row.kind, &row.key))
+            .namespace(&target.namespace)
+    };
     let hint = format!(
         "\nrun `{}` to list the holders, or `{}` to list the queue",
-        CommandLine::sluice("holders").target(target),
-        CommandLine::sluice("queue").target(target)
+        command("holders"),
+        command("queue")
     );
     line(styled(&hint, Tone::Faint));
     out
