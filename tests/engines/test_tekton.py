@@ -17,7 +17,7 @@ def start_run(namespace, run):
     namespace.sluice(*step("hold", run))
 
     task = section("Tekton").split("kind: Task\n")[1].split("```")[0]
-    requests = re.findall(r"(sluice\.dev/[a-z-]+): ([a-z-]+)", task)
+    requests = re.findall(r'(sluice\.dev/[a-z-]+): "([a-z-]+)"', task)
     annotations = [f"--annotations={key}={value}" for key, value in requests]
     annotations.append("--annotations=testenv.sluice.dev/stop-after=600s")
     namespace.kubectl("run", run, "--image=deploy", "--restart=Never", *annotations)
