@@ -53,6 +53,7 @@ pub(crate) use host_name::host_name;
 pub use keys::{Keys, limit_entries, lock_entries};
 pub use lease_state::{LeaseState, Loss};
 pub use limit_status::{Found, HeldBy, LimitStatus, Lookup, Wanted};
+#[cfg(feature = "cluster")]
 pub(crate) use login::PLUGIN_TIMEOUT;
 pub use login::{LoginFailure, login_timed_out, login_timeout};
 pub use obstacles::{Explanation, Obstacles};
