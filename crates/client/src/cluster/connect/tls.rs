@@ -7,7 +7,7 @@ use std::sync::Arc;
 use hyper_rustls::{FixedServerNameResolver, HttpsConnector, HttpsConnectorBuilder};
 use k8s_openapi::ByteString;
 use kube::Config;
-use kube::client::RustlsTlsError;
+use kube::client::{ConfigExt as _, RustlsTlsError};
 use rustls::client::Resumption;
 use rustls::crypto::CryptoProvider;
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
@@ -39,14 +39,20 @@ impl Tls {
     /// Creates the settings without a client certificate.
     pub(super) fn new(server: &Config) -> kube::Result<Self> {
         let provider = crypto_provider();
-        let verifier = server_verifier(server, &provider)
-            .map_err(|error| kube::Error::RustlsTls(RustlsTlsError::AddRootCertificate(error)))?;
-        let config = ClientConfig::builder_with_provider(provider)
-            .with_safe_default_protocol_versions()
-            .map_err(|error| kube::Error::Service(error.into()))?
-            .dangerous()
-            .with_custom_certificate_verifier(verifier)
-            .with_no_client_auth();
+        let has_authority = server.root_cert_file.is_some() || server.root_cert.is_some();
+        let config = match server_verifier(server, &provider) {
+            Ok(verifier) => ClientConfig::builder_with_provider(provider)
+                .with_safe_default_protocol_versions()
+                .map_err(|error| kube::Error::Service(error.into()))?
+                .dangerous()
+                .with_custom_certificate_verifier(verifier)
+                .with_no_client_auth(),
+            Err(_) if !has_authority => bundled_roots(server, &provider)?,
+            Err(error) => {
+                let error = RustlsTlsError::AddRootCertificate(error);
+                return Err(kube::Error::RustlsTls(error));
+            }
+        };
 
         let server_name = server
             .tls_server_name
@@ -87,6 +93,14 @@ impl Tls {
         }
         builder.enable_http1().wrap_connector(connector)
     }
+}
+
+/// Returns kube's own settings, for a system without certificate authorities. If the application has
+/// enabled kube's feature `webpki-roots`, they trust the bundled ones. Otherwise this fails.
+fn bundled_roots(server: &Config, provider: &CryptoProvider) -> kube::Result<ClientConfig> {
+    // kube uses the default provider, and may panic without one. An installed provider is retained.
+    provider.clone().install_default().ok();
+    Config::new(server.cluster_url.clone()).rustls_client_config()
 }
 
 fn decode(base64: &str) -> kube::Result<Vec<u8>> {
