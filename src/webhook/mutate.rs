@@ -40,9 +40,7 @@ pub(super) fn gate(pod: &Value) -> Vec<PatchOperation> {
     if pod.pointer("/spec/nodeName").is_some() {
         patch.push(remove("/spec/nodeName"));
     }
-    if metadata_value(pod, "labels", names::MANAGED) != Some(names::MANAGED_VALUE) {
-        patch.push(set(pod, "labels", names::MANAGED, names::MANAGED_VALUE));
-    }
+    patch.extend(missing_label(pod));
     patch.extend(missing_gate(pod));
     patch
 }
@@ -55,6 +53,13 @@ fn remove_slot_names(pod: &Value) -> impl Iterator<Item = PatchOperation> {
         .flat_map(|all| all.keys())
         .filter(|key| key.starts_with(names::SLOT_NAMES_PREFIX))
         .map(|key| remove(&metadata_path("annotations", key)))
+}
+
+/// Returns an operation that adds the managed label, if the pod or Job lacks it.
+pub(super) fn missing_label(object: &Value) -> Option<PatchOperation> {
+    let is_labelled =
+        metadata_value(object, "labels", names::MANAGED) == Some(names::MANAGED_VALUE);
+    (!is_labelled).then(|| set(object, "labels", names::MANAGED, names::MANAGED_VALUE))
 }
 
 /// Returns an operation that adds the scheduling gate, if the pod lacks it.

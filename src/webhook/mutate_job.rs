@@ -5,7 +5,9 @@
 
 use serde_json::Value;
 
-use super::mutate::{is_edited, metadata_value, raised_attempt as raised, remove_annotations, set};
+use super::mutate::{
+    is_edited, metadata_value, missing_label, raised_attempt as raised, remove_annotations,
+};
 use crate::api::names;
 use crate::controller::translate::{JobWire, add, metadata_path, remove};
 use crate::controller::transport::PatchOperation;
@@ -79,12 +81,6 @@ fn update_copied_labels(old: &Value, job: &Value) -> Vec<PatchOperation> {
         }
     }
     patch
-}
-
-/// Returns an operation that adds the managed label, if the Job lacks it.
-fn missing_label(job: &Value) -> Option<PatchOperation> {
-    let is_labelled = metadata_value(job, "labels", names::MANAGED) == Some(names::MANAGED_VALUE);
-    (!is_labelled).then(|| set(job, "labels", names::MANAGED, names::MANAGED_VALUE))
 }
 
 /// Returns operations that suspend the Job, unless it is already suspended.
