@@ -292,7 +292,7 @@ impl Caller {
         }
     }
 
-    /// Sends the error that matches the reason, unless nobody is left to receive it.
+    /// Sends the error that matches the reason, unless the caller has stopped waiting.
     fn report_give_up(&mut self, why: GiveUpReason) {
         match why {
             GiveUpReason::GuardDropped(Intent::Yield) => self.fail(AcquireError::IdConflict {

@@ -93,7 +93,7 @@ enum ReleaseCause {
     Lost,
 }
 
-/// What the task has been told about the wait, so that each fact is reported once.
+/// The facts about the wait that the task has received, so that each is reported once.
 #[derive(Debug, Default)]
 struct Reported {
     is_blocked: bool,
@@ -735,7 +735,7 @@ impl ClaimLifecycle {
         self.finish(TaskOutcome::Finished)
     }
 
-    /// Deletes a rejected claim once nobody needs to read it. A caller drops its guard when it
+    /// Deletes a rejected claim once its error has been delivered. A caller drops its guard when it
     /// receives the error, and running work has no caller.
     fn delete_rejected(&mut self) {
         let is_error_delivered = self.intent != Intent::Keep || self.params.plan.is_work_running;

@@ -1,7 +1,7 @@
 //! The task's side of `on_loss(Continue)`: work that keeps running after its claim has expired.
 //!
 //! The guard stays valid, and the task queues a new claim so that the limits count the work again.
-//! Nobody is waiting for that claim, so failures are logged and retried.
+//! No caller is waiting for that claim, so failures are logged and retried.
 
 use std::time::Duration;
 

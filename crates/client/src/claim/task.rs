@@ -542,7 +542,7 @@ impl Task {
     }
 
     /// Releases the claim that a late copy of a create has made after ours was gone. The watch
-    /// delivered it to this task, so nobody else knows of it.
+    /// delivered it to this task, so no other task can release it.
     fn reap_late_create(&self) {
         if let Some(ClaimUpdate::Version(version)) = &*self.updates.borrow()
             && version.uid != self.holder_state.uid()

@@ -1,4 +1,4 @@
-//! The lock manager with a key that nobody holds, while the control plane is overloaded.
+//! The lock manager with a free key, while the control plane is overloaded.
 //!
 //! `false` means busy (docs/client-reference.md), so each call must acquire the lock or fail.
 
