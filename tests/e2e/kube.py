@@ -140,6 +140,10 @@ class Cluster:
         conditions = self.request("GET", f"/api/v1/nodes/{node}")["status"]["conditions"]
         return any(it["type"] == "Ready" and it["status"] == "True" for it in conditions)
 
+    def is_tainted_unreachable(self, node: str) -> bool:
+        taints = self.request("GET", f"/api/v1/nodes/{node}")["spec"].get("taints", [])
+        return any(taint["key"] == "node.kubernetes.io/unreachable" for taint in taints)
+
     def on_node(self, node: str, command: str) -> str:
         return run(f"{self._node_exec} {node} {command}").stdout
 
@@ -177,3 +181,5 @@ class Cluster:
             for rule in rules:
                 self.on_node(node, f"iptables -w -t mangle -D {rule}")
             wait_for(f"{node} to be ready", lambda: self.is_ready(node))
+            # The taint outlasts the partition by a few seconds, and would evict the next test's pods.
+            wait_for(f"{node} to lose its taint", lambda: not self.is_tainted_unreachable(node))
