@@ -5,7 +5,7 @@ import re
 import pytest
 import recording
 from installation import NAMESPACE
-from kube import run, wait_for
+from kube import REPOSITORY, run, wait_for
 from workload import Load, container, on, script
 
 from programs import python, sluice_run
@@ -206,16 +206,22 @@ def test_following_the_advice_for_a_lost_node_causes_no_overlap(cluster, install
         create_successor(namespace, holder, node)
 
     def advice(holder):
-        commands = re.findall("run `([^`]+)`", namespace.run(f"sluice why climit/{holder}", check=False))
-        # This command is also suggested for a healthy limit, and changes nothing.
-        return [it for it in commands if not it.startswith("sluice holders")]
+        """Returns the first command in the runbook's section that `sluice why` links to."""
+        report = namespace.run(f"sluice why climit/{holder}", check=False)
+        if not (link := re.search(r"docs/runbook\.md#([a-z-]+)", report)):
+            return None
+        assert f"on node {node}, which" in report
+        heading = link[1].replace("-", " ")
+        runbook = (REPOSITORY / "docs/runbook.md").read_text()
+        command = re.search(rf"^## {heading}$.*?^\$ (.*?)$", runbook, re.IGNORECASE | re.MULTILINE | re.DOTALL)[1]
+        return command.replace("NODE", node)
 
     try:
         with cluster.partitioned(node):
             for marker in markers:
                 marker.touch()
-            [command] = wait_for("advice for the Job", lambda: advice("job"), 120)
-            assert advice("service") == [command]
+            command = wait_for("advice for the Job", lambda: advice("job"), 120)
+            assert advice("service") == command
             run(command)
             namespace.assert_handover("service", "next-service")
             wait_for("the Job's replacement pod", lambda: len(namespace.intervals("job-")) == 2)
