@@ -39,19 +39,16 @@ impl Tls {
     /// Creates the settings without a client certificate.
     pub(super) fn new(server: &Config) -> kube::Result<Self> {
         let provider = crypto_provider();
-        let has_authority = server.root_cert_file.is_some() || server.root_cert.is_some();
-        let config = match server_verifier(server, &provider) {
-            Ok(verifier) => ClientConfig::builder_with_provider(provider)
+        let verifier = server_verifier(server, &provider)
+            .map_err(|error| kube::Error::RustlsTls(RustlsTlsError::AddRootCertificate(error)))?;
+        let config = match verifier {
+            Some(verifier) => ClientConfig::builder_with_provider(provider)
                 .with_safe_default_protocol_versions()
                 .map_err(|error| kube::Error::Service(error.into()))?
                 .dangerous()
                 .with_custom_certificate_verifier(verifier)
                 .with_no_client_auth(),
-            Err(_) if !has_authority => bundled_roots(server, &provider)?,
-            Err(error) => {
-                let error = RustlsTlsError::AddRootCertificate(error);
-                return Err(kube::Error::RustlsTls(error));
-            }
+            None => bundled_roots(server, &provider)?,
         };
 
         let server_name = server

@@ -24,11 +24,12 @@ use crate::data::locked;
 /// A time at which every certificate has expired.
 const END_OF_TIME: UnixTime = UnixTime::since_unix_epoch(Duration::MAX);
 
-/// Returns the verifier for a server. Without a certificate authority, that is the operating system's.
+/// Returns the verifier for a server. Without a certificate authority, that is the operating system's,
+/// or `None` if the system has no usable authority either.
 pub(super) fn server_verifier(
     config: &Config,
     provider: &Arc<CryptoProvider>,
-) -> Result<Arc<dyn ServerCertVerifier>, BoxError> {
+) -> Result<Option<Arc<dyn ServerCertVerifier>>, BoxError> {
     let authority = match (&config.root_cert_file, &config.root_cert) {
         _ if config.accept_invalid_certs => None,
         (Some(file), _) => Some(Authority::read(file)?),
@@ -36,16 +37,17 @@ pub(super) fn server_verifier(
             certificates.iter().cloned().map(Into::into).collect(),
         )?),
         (None, None) => {
-            return Ok(Arc::new(rustls_platform_verifier::Verifier::new(
-                Arc::clone(provider),
-            )?));
+            return match rustls_platform_verifier::Verifier::new(Arc::clone(provider)) {
+                Ok(verifier) => Ok(Some(Arc::new(verifier))),
+                Err(_) => Ok(None),
+            };
         }
     };
-    Ok(Arc::new(Verifier {
+    Ok(Some(Arc::new(Verifier {
         authority: authority.map(Mutex::new),
         file: config.root_cert_file.clone(),
         algorithms: provider.signature_verification_algorithms,
-    }))
+    })))
 }
 
 /// The certificates that a configuration trusts.
