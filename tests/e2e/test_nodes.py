@@ -208,6 +208,8 @@ def test_following_the_advice_for_a_lost_node_causes_no_overlap(cluster, install
     def advice(holder):
         """Returns the first command in the runbook's section that `sluice why` links to."""
         report = namespace.run(f"sluice why climit/{holder}", check=False)
+        # `sluice holders` is also suggested for a healthy limit, and changes nothing.
+        assert re.findall("run `(?!sluice holders)([^`]+)`", report) == []
         if not (link := re.search(r"docs/runbook\.md#([a-z-]+)", report)):
             return None
         assert f"on node {node}, which" in report
