@@ -75,7 +75,8 @@ async fn print_release(server: &Server, release: &Release) -> Result<(), CliErro
 
 /// Describes how the running replicas differ from the Deployment's spec, if they do.
 fn deviation(release: &Release) -> Option<String> {
-    let (ready, desired) = (release.ready_replicas(), release.desired_replicas());
+    let ready = release.ready_replicas();
+    let desired = release.desired_replicas();
     if desired == 0 {
         return Some("it is scaled to zero".to_owned());
     }

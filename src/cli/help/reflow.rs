@@ -11,7 +11,7 @@ const INDENT: &str = "  ";
 const BULLET: &str = "  - ";
 /// The indentation of the further lines of a list item or a command.
 const CONTINUATION: &str = "    ";
-/// The start of an example's description, which stands above its command because interactive zsh
+/// The start of an example's description, which precedes its command because interactive zsh
 /// passes a trailing comment as arguments.
 pub(super) const DESCRIPTION: &str = "  # ";
 /// The end of a line of a shell command that continues on the next line.

@@ -85,7 +85,8 @@ impl Release {
     pub(super) fn replicas(&self) -> Finding {
         let name = self.deployment.name_any();
         let namespace = self.deployment.namespace().unwrap_or_default();
-        let (ready, desired) = (self.ready_replicas(), self.desired_replicas());
+        let ready = self.ready_replicas();
+        let desired = self.desired_replicas();
         if desired == 0 {
             let served = self.served_clause("should serve");
             let found = format!("Deployment {namespace}/{name} is scaled to zero{served}");

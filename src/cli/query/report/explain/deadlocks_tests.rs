@@ -165,7 +165,8 @@ async fn only_a_settled_workload_has_standbys() {
     let parallel = json!({"replicas": 2, "podManagementPolicy": "Parallel"});
     let staged = json!({"replicas": 3, "updateStrategy": {"rollingUpdate": {"partition": 2}}});
     let on_delete = json!({"replicas": 3, "updateStrategy": {"type": "OnDelete"}});
-    let (standby, unfinished) = ("capacity for only 2 of", "has not finished");
+    let standby = "capacity for only 2 of";
+    let unfinished = "has not finished";
     for (kind, spec, pods, expected) in [
         ("Deployment", json!({"replicas": 3}), "nnw", standby),
         ("Deployment", json!({"replicas": 2}), "nnw", unfinished),

@@ -289,7 +289,7 @@ async fn explanation_of_each_reason_does_not_grow_with_its_holders() {
         for stuck in stuck_pods() {
             let explain_with = async |count| {
                 let mut objects = objects(reason, 9);
-                // That limit has no room for another lease.
+                // That limit's lease list is already full.
                 if reason != Reason::LeasesFull {
                     add_holders(&mut objects, count, &stuck);
                 }
@@ -311,7 +311,7 @@ async fn explanation_of_each_reason_does_not_grow_with_its_holders() {
 }
 
 #[tokio::test]
-async fn deadlocked_fix_for_crashing_pods_is_not_told_to_correct_its_template() {
+async fn deadlocked_fix_for_crashing_pods_gets_no_advice_to_correct_its_template() {
     let explain_with = async |count: usize| {
         let mut pod = waiting(
             "web-5d4f8c7b9d-ncvf7",
