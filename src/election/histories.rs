@@ -370,13 +370,6 @@ fn mandates_never_overlap_after_lease_deletion() {
     check_histories(200, true);
 }
 
-#[test]
-#[ignore = "takes seconds; tests/run runs it"]
-fn mandates_never_overlap_in_more_histories() {
-    check_histories(2_000, false);
-    check_histories(2_000, true);
-}
-
 /// Clocks run at 80 to 120 percent, which is safe because the lease duration is 1.5 times the
 /// renew deadline.
 fn check_histories(cases: u32, with_deletions: bool) {
@@ -447,4 +440,15 @@ fn unread_epoch_is_reused_until_a_status_reveals_it() {
     sim.candidates[1].state.need_epoch(3);
     sim.apply(&Action::Advance(20_000));
     assert_eq!(elect(&mut sim, 1), Some(3));
+}
+
+mod long {
+    use super::*;
+
+    #[test]
+    #[ignore = "is slow; .ci/long runs it"]
+    fn mandates_never_overlap_in_more_histories() {
+        check_histories(2_000, false);
+        check_histories(2_000, true);
+    }
 }

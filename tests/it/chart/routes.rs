@@ -108,23 +108,23 @@ async fn helm_3() {
     assert_enforces_limits(Route::Helm3).await;
 }
 
-#[tokio::test]
-async fn client_side_apply() {
-    assert_enforces_limits(Route::ClientSideApply).await;
-}
-
-#[tokio::test]
-async fn helm_template() {
-    assert_enforces_limits(Route::HelmTemplate).await;
-}
-
-#[tokio::test]
-async fn server_side_apply() {
-    assert_enforces_limits(Route::ServerSideApply).await;
-}
-
 mod long {
     use super::*;
+
+    #[tokio::test]
+    async fn client_side_apply() {
+        assert_enforces_limits(Route::ClientSideApply).await;
+    }
+
+    #[tokio::test]
+    async fn helm_template() {
+        assert_enforces_limits(Route::HelmTemplate).await;
+    }
+
+    #[tokio::test]
+    async fn server_side_apply() {
+        assert_enforces_limits(Route::ServerSideApply).await;
+    }
 
     #[tokio::test]
     async fn helm_4() {

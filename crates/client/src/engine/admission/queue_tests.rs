@@ -97,12 +97,6 @@ fn random_operations_preserve_the_admission_invariants() {
     check_random_operations([0, 19]);
 }
 
-#[test]
-#[ignore = "takes seconds; tests/run runs it"]
-fn random_operations_preserve_the_admission_invariants_for_more_seeds() {
-    check_random_operations(1..19);
-}
-
 /// A higher seed also uses more locks.
 fn check_random_operations(seeds: impl IntoIterator<Item = u64>) {
     for seed in seeds {
@@ -185,4 +179,14 @@ fn timed_out_try_once_claim_fails_requests_whose_earlier_attempt_was_waiting() {
     queue.backdate(ranks[99], Duration::from_secs(20));
     queue.report_full(ranks[0]);
     assert_eq!(with_status(&queue, &ranks, Status::Full), [ranks[99]]);
+}
+
+mod long {
+    use super::*;
+
+    #[test]
+    #[ignore = "is slow; .ci/long runs it"]
+    fn random_operations_preserve_the_admission_invariants_for_more_seeds() {
+        check_random_operations(1..19);
+    }
 }

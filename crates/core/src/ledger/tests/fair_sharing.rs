@@ -219,12 +219,6 @@ fn busy_namespaces_converge_to_equal_shares() {
     assert_equal_shares(3);
 }
 
-#[test]
-#[ignore = "takes seconds; tests/run runs it"]
-fn busy_namespaces_converge_to_equal_shares_with_all_seeds() {
-    assert_equal_shares(12);
-}
-
 fn assert_equal_shares(seeds: u64) {
     for seed in 0..seeds {
         let largest = 1 + seed % 3;
@@ -298,4 +292,14 @@ fn request_that_is_observed_after_a_release_does_not_overtake_its_namespace() {
     let waiters = harness.controllers[0].ledger.waiters(&limit("gpu"));
     let names: Vec<&str> = waiters.iter().map(|it| it.name.as_str()).collect();
     assert_eq!(names, ["a-2", "late"]);
+}
+
+mod long {
+    use super::*;
+
+    #[test]
+    #[ignore = "is slow; .ci/long runs it"]
+    fn busy_namespaces_converge_to_equal_shares_with_all_seeds() {
+        assert_equal_shares(12);
+    }
 }

@@ -176,12 +176,6 @@ fn pods_and_allotments_together_respect_the_rate() {
     assert_shared_rate(1, 40);
 }
 
-#[test]
-#[ignore = "takes seconds; tests/run runs it"]
-fn pods_and_allotments_together_respect_the_rate_with_all_seeds() {
-    assert_shared_rate(12, 500);
-}
-
 /// Pods and clients must each take more than `minimum` slots.
 fn assert_shared_rate(seeds: u64, minimum: usize) {
     let (mut by_pods, mut by_clients) = (0, 0);
@@ -235,4 +229,14 @@ fn assert_shared_rate(seeds: u64, minimum: usize) {
         by_pods > minimum && by_clients > minimum as u64,
         "pods took {by_pods}, clients {by_clients}"
     );
+}
+
+mod long {
+    use super::*;
+
+    #[test]
+    #[ignore = "is slow; .ci/long runs it"]
+    fn pods_and_allotments_together_respect_the_rate_with_all_seeds() {
+        assert_shared_rate(12, 500);
+    }
 }

@@ -55,12 +55,6 @@ fn random_faults_never_exceed_the_rate() {
     assert_rate_under_faults(4, 33);
 }
 
-#[test]
-#[ignore = "takes seconds; tests/run runs it"]
-fn random_faults_never_exceed_the_rate_with_all_seeds() {
-    assert_rate_under_faults(60, 500);
-}
-
 /// More than `minimum` takes must be granted.
 fn assert_rate_under_faults(seeds: u64, minimum: usize) {
     let mut total_granted = 0;
@@ -136,4 +130,14 @@ fn assert_rate_under_faults(seeds: u64, minimum: usize) {
         total_granted > minimum,
         "only {total_granted} takes were granted"
     );
+}
+
+mod long {
+    use super::*;
+
+    #[test]
+    #[ignore = "is slow; .ci/long runs it"]
+    fn random_faults_never_exceed_the_rate_with_all_seeds() {
+        assert_rate_under_faults(60, 500);
+    }
 }
