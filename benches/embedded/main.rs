@@ -1,7 +1,8 @@
 //! Acquire/release cycles per second inside one process: `cargo bench --bench embedded`.
 //!
-//! A cycle includes all of the SDK's work: the request, its validation, the ledger, the guard and its release. Rounds of all
-//! kinds are interleaved, so that a load spike affects all kinds equally. The report shows medians.
+//! A cycle includes all of the SDK's work: the request, its validation, the ledger, the guard and its release. The baseline
+//! is tokio's `Semaphore`, which only counts permits. Rounds of both are interleaved, so that a load spike affects them
+//! equally. The report shows medians.
 
 #[expect(
     dead_code,
@@ -10,68 +11,96 @@
 #[path = "../report/mod.rs"]
 mod report;
 
+use std::fmt::Display;
 use std::sync::Barrier;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use futures::executor::block_on;
-use report::{Goal, Report, median, rate};
+use report::{Report, median, rate};
 use sluice::client::{Client, EmbeddedError};
+use tokio::sync::Semaphore;
 
-/// Rounds of each kind.
+/// Rounds of each load.
 const ROUNDS: usize = 5;
 /// Cycles per round.
 const CYCLES: usize = 100_000;
 /// Cycles per round in which threads wait for each other.
 const CYCLES_CONTENDED: usize = 20_000;
 
-/// The kinds of rounds: number of threads, number of slots, cycles, and the goal.
-const KINDS: [(usize, u32, usize, Goal); 4] = [
-    (1, 1, CYCLES, Goal::AtLeast(200_000.0)),
-    (16, 16, CYCLES, Goal::AtLeast(50_000.0)),
-    (16, 4, CYCLES_CONTENDED, Goal::None),
-    (16, 1, CYCLES_CONTENDED, Goal::None),
-];
+/// Threads that share the slots of one limit, and the cycles of a round.
+#[derive(Clone, Copy)]
+struct Load {
+    threads: usize,
+    slots: u32,
+    cycles: usize,
+}
+
+/// Cycles per second in one round.
+struct Rates {
+    sluice: f64,
+    semaphore: f64,
+}
 
 fn main() -> Result<(), EmbeddedError> {
-    let mut rates = [const { Vec::new() }; KINDS.len()];
-    for _ in 0..ROUNDS {
-        for ((threads, slots, cycles, _), rates) in KINDS.iter().zip(&mut rates) {
-            let took = round(*threads, *slots, *cycles)?;
-            rates.push(rate(*cycles, took));
-        }
-    }
     let mut report = Report::default();
-    for ((threads, slots, _, goal), rates) in KINDS.into_iter().zip(rates) {
-        let what = format!("embedded: cycles, {threads} threads on {slots} slots");
-        report.add(what, median(rates), "/s", goal);
+    for (threads, slots, cycles) in [
+        (1, 1, CYCLES),
+        (16, 16, CYCLES),
+        (16, 4, CYCLES_CONTENDED),
+        (16, 1, CYCLES_CONTENDED),
+    ] {
+        let load = Load {
+            threads,
+            slots,
+            cycles,
+        };
+        let rounds: Vec<Rates> = (0..ROUNDS)
+            .map(|_| measure(load))
+            .collect::<Result<_, _>>()?;
+
+        let rates = rounds.iter().map(|round| round.sluice);
+        let ratios = rounds.iter().map(|round| round.semaphore / round.sluice);
+        let mut figures = report.about(format!("embedded, {threads} threads on {slots} slots: "));
+        figures.note("cycles", median(rates), "/s");
+        figures.note("time / tokio's Semaphore", median(ratios), "x");
     }
     report.print();
     Ok(())
 }
 
-/// Runs this many cycles, shared among the threads.
-fn round(threads: usize, slots: u32, cycles: usize) -> Result<Duration, EmbeddedError> {
-    let client = Client::embedded([("gpu", slots)])?;
-    let start = Barrier::new(threads + 1);
-    let mut began = Instant::now();
-    std::thread::scope(|scope| {
-        for _ in 0..threads {
+/// Runs one round with Sluice, and one with the semaphore.
+fn measure(load: Load) -> Result<Rates, EmbeddedError> {
+    let client = Client::embedded([("gpu", load.slots)])?;
+    let semaphore = Semaphore::new(load.slots as usize);
+    Ok(Rates {
+        sluice: cycles_per_second(load, || cycle(client.concurrency("gpu").acquire())),
+        semaphore: cycles_per_second(load, || cycle(semaphore.acquire())),
+    })
+}
+
+/// Runs the load's cycles, shared among its threads.
+fn cycles_per_second(load: Load, run_cycle: impl Fn() + Sync) -> f64 {
+    let start = Barrier::new(load.threads + 1);
+    let started = std::thread::scope(|scope| {
+        for _ in 0..load.threads {
             scope.spawn(|| {
                 start.wait();
-                for _ in 0..cycles / threads {
-                    cycle(&client);
+                for _ in 0..load.cycles / load.threads {
+                    run_cycle();
                 }
             });
         }
+        // Before the barrier, because the semaphore's threads can finish before this one is scheduled again.
+        let started = Instant::now();
         start.wait();
-        began = Instant::now();
+        started
     });
-    Ok(began.elapsed())
+    rate(load.cycles, started.elapsed())
 }
 
-fn cycle(client: &Client) {
-    let slots = block_on(client.concurrency("gpu").acquire());
-    let slots = slots
-        .unwrap_or_else(|error| unreachable!("these requests are granted immediately: {error}"));
-    drop(slots);
+/// Waits for a guard, and drops it.
+fn cycle<Guard, Error: Display>(acquisition: impl Future<Output = Result<Guard, Error>>) {
+    let guard = block_on(acquisition)
+        .unwrap_or_else(|error| unreachable!("these requests cannot fail: {error}"));
+    drop(guard);
 }
