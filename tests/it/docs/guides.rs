@@ -2,7 +2,7 @@
 //! `python/tests/test_example.py` runs their Python blocks.
 
 use crate::chart::running_release::RunningRelease;
-use crate::support::{Fixture, Markdown, Shell, read_page};
+use crate::support::{Fixture, Markdown, Shell, has_shape, read_page, steps};
 
 /// `sleep 60` lasts until the test ends, and `sleep 1` until `sleep 60` has started.
 const SLEEP: &str = r#"if [ "$1" = 60 ]; then : > ~/started; wait_for=~/finished; else wait_for=~/started; fi
@@ -13,39 +13,6 @@ const PROGRAMS: &str =
     "backfill export-reports helm nightly-load notify-send run-model simulate sync-orders";
 /// The commands that set a variable for the rest of a page.
 const ASSIGNMENTS: [&str; 3] = ["PIPELINE=", "NODE=", "export SLUICE_WORKER="];
-
-/// Returns the commands of a page, each with the output that the page displays.
-fn steps(page: &Markdown) -> Vec<(String, String)> {
-    let mut steps: Vec<(String, String)> = Vec::new();
-    for (language, code) in page.all_blocks() {
-        match (language, code.strip_prefix("# ")) {
-            ("sh", _) if !code.starts_with("pip ") => steps.push((code.to_owned(), String::new())),
-            ("yaml", Some(file)) => steps.push((format!("cat <<'END' >{file}END"), String::new())),
-            ("console" | "text", _) if code.starts_with("$ ") => {
-                for line in code.lines() {
-                    match line.strip_prefix("$ ") {
-                        Some(command) => steps.push((command.to_owned(), String::new())),
-                        None => steps.last_mut().unwrap().1.extend([line, "\n"]),
-                    }
-                }
-            }
-            _ => {}
-        }
-    }
-    steps
-}
-
-/// Returns the sorted lines of an output, without generated names, times and tokens.
-fn stable(output: &str) -> Vec<Vec<&str>> {
-    let varies = |word: &str| word.contains(|it: char| it.is_ascii_digit() || it == '-');
-    let is_stable = |word: &&str| !varies(word) || word.parse::<u8>().is_ok();
-    let lines = output
-        .lines()
-        .map(|line| line.split_whitespace().filter(is_stable).collect());
-    let mut lines: Vec<Vec<&str>> = lines.collect();
-    lines.sort();
-    lines
-}
 
 /// Follows one guide in the fixture's namespace with this index. The chart must be installed.
 async fn paste(fixture: &Fixture, index: usize, guide: &Markdown) {
@@ -77,14 +44,14 @@ async fn paste(fixture: &Fixture, index: usize, guide: &Markdown) {
             let matches = async || {
                 let output = shell.run(&format!("{script} || true")).await;
                 println!("{output}");
-                stable(&output) == stable(&expected)
+                has_shape(&output, &expected)
             };
             team.wait_for(&format!("{command} to print\n{expected}"), matches)
                 .await;
         } else {
             let output = shell.run(&script).await;
             assert!(
-                expected.is_empty() || stable(&output) == stable(&expected),
+                expected.is_empty() || has_shape(&output, &expected),
                 "{command}: {output}"
             );
         }
