@@ -140,8 +140,8 @@ async fn readme_manifests_produce_its_lease() {
     let example = read_repository_file("examples/gpu.yaml");
     let [excerpt] = code("README.md", "yaml", "\n\n");
     assert!(example.contains(&excerpt), "{excerpt}");
-    let [tables, status] = code("README.md", "text", "\n\n");
-    assert_eq!(code(GUIDE, "text", "\n\n"), [tables.as_str()]);
+    let [pods, status] = code("README.md", "text", "\n\n");
+    let [limits] = code(GUIDE, "text", "\n\n");
 
     let manifests = Vec::from_iter(example.split("\n---\n"));
     let [limit, lock, train, render, evaluate] = manifests.try_into().unwrap();
@@ -155,12 +155,12 @@ async fn readme_manifests_produce_its_lease() {
     apply_gated(&fixture, evaluate).await;
 
     let shell = Shell::open(fixture.plane(), fixture.namespace()).await;
-    for table in tables.split("$ ").skip(1) {
-        let (command, documented) = table.split_once('\n').unwrap();
+    for table in [pods, limits] {
+        let (command, documented) = table.strip_prefix("$ ").unwrap().split_once('\n').unwrap();
         let matches = async || {
             cells_without_ages(&shell.run(command).await) == cells_without_ages(documented)
         };
-        fixture.wait_for("the README's table", matches).await;
+        fixture.wait_for("the documented table", matches).await;
     }
 
     let (command, documented) = status
