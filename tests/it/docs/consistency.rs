@@ -347,6 +347,19 @@ fn every_link_resolves() {
     assert!(broken.is_empty(), "{broken:#?}");
 }
 
+/// The event of a rollout links to the section for its kind of workload.
+#[test]
+fn sections_that_events_link_to_exist() {
+    let anchors = read_page("docs/workloads.md").anchors();
+    for section in [
+        "deployments-rolling-updates-can-deadlock",
+        "statefulsets",
+        "daemonsets",
+    ] {
+        assert!(anchors.contains(section), "{section}");
+    }
+}
+
 #[test]
 fn site_lists_every_page() {
     let (root, mut pages) = (repository().join("docs"), Vec::new());
