@@ -99,22 +99,6 @@ const MINIMAL_OBJECTS: [(&str, &str); 11] = [
 /// The values of `--server-side` in successive applies of one manifest.
 const ORDERS: [[bool; 3]; 2] = [[false, true, true], [true, false, true]];
 
-#[tokio::test]
-async fn applying_an_example_again_changes_nothing() {
-    let mut objects = example_objects();
-    let is_ours = |object: &Value| object["apiVersion"] == "sluice.dev/v1alpha1";
-    objects.extend(documented_objects().into_iter().filter(is_ours));
-    assert!(objects.len() >= 25, "only {} objects", objects.len());
-
-    for order in ORDERS {
-        // Other errors are expected: a claim is immutable, and Kubernetes reports a conflict for
-        // an atomic field with defaults, such as `fieldRef`.
-        let stderr = apply_repeatedly(&objects, order).await;
-        let has_empty_object = stderr.contains("must be of type object");
-        assert!(!has_empty_object, "{order:?}: {stderr}");
-    }
-}
-
 /// The server may reject an apply that would empty an object, but must not store it.
 #[tokio::test]
 async fn applying_an_empty_object_again_changes_nothing() {
@@ -176,4 +160,24 @@ async fn apply_repeatedly(objects: &[Value], order: [bool; 3]) -> String {
         }
     }
     all_stderr
+}
+
+mod long {
+    use super::*;
+
+    #[tokio::test]
+    async fn applying_an_example_again_changes_nothing() {
+        let mut objects = example_objects();
+        let is_ours = |object: &Value| object["apiVersion"] == "sluice.dev/v1alpha1";
+        objects.extend(documented_objects().into_iter().filter(is_ours));
+        assert!(objects.len() >= 25, "only {} objects", objects.len());
+
+        for order in ORDERS {
+            // Other errors are expected: a claim is immutable, and Kubernetes reports a conflict for
+            // an atomic field with defaults, such as `fieldRef`.
+            let stderr = apply_repeatedly(&objects, order).await;
+            let has_empty_object = stderr.contains("must be of type object");
+            assert!(!has_empty_object, "{order:?}: {stderr}");
+        }
+    }
 }
