@@ -1,11 +1,11 @@
 //! Runs the commands in the README and the quick start verbatim, and checks that each succeeds and
-//! behaves as documented. The troubleshooting page displays the same Job, so its output is compared here too.
+//! behaves as documented.
 //!
 //! Skips the setup that the test environment already provides (kind, Docker, Helm), and
 //! `sluice top`, which needs a terminal.
 
 use super::scenarios::TestNamespace;
-use crate::support::{PodFacts as _, Shell, commands, has_shape, read_page, steps};
+use crate::support::{PodFacts as _, Shell, commands, read_page};
 
 /// Runs every command, then cleans up.
 pub(super) async fn run_documented_commands(ns: &TestNamespace) {
@@ -25,10 +25,6 @@ async fn follow_readme(ns: &TestNamespace, shell: &Shell) {
     wait_for_running_and_gated(ns, 3, 21).await;
     shell.run(&get_pods).await;
     assert_prints(shell, &why, "is full").await;
-    wait_for_documented_output(ns, shell, "README.md", &why).await;
-    for command in [&why, "sluice queue matlab", "sluice version"] {
-        wait_for_documented_output(ns, shell, "docs/troubleshooting.md", command).await;
-    }
     assert_prints(shell, &lock, "deploying").await;
 
     // The Python example must not wait behind those pods, so the CLI requests the same key.
@@ -65,7 +61,6 @@ async fn follow_quick_start(ns: &TestNamespace, shell: &Shell) {
     ns.wait_for("events to report why pods are waiting", has_event)
         .await;
     assert_prints(shell, &why, "is full").await;
-    wait_for_documented_output(ns, shell, "docs/quick-start.md", &why).await;
     shell.run(&queue).await;
 
     shell.run(&scale).await;
@@ -75,22 +70,6 @@ async fn follow_quick_start(ns: &TestNamespace, shell: &Shell) {
     shell.run(&apply_workers).await;
     ns.wait_for_held_and_waiting("build--worker-1", 2, 1).await;
     shell.run(&get_limits).await;
-}
-
-/// Waits until a command's stderr and stdout have the shape that a page displays for it.
-async fn wait_for_documented_output(ns: &TestNamespace, shell: &Shell, page: &str, command: &str) {
-    let (_, documented) = steps(&read_page(page))
-        .into_iter()
-        .find(|(step, _)| step == command)
-        .unwrap_or_else(|| panic!("{page} does not display `{command}`"));
-
-    let matches = async || {
-        let output = shell.run(&format!("{command} 2>&1")).await;
-        println!("{output}");
-        has_shape(&output.replace(ns.namespace(), "default"), &documented)
-    };
-    ns.wait_for(&format!("{command} to print\n{documented}"), matches)
-        .await;
 }
 
 async fn assert_prints(shell: &Shell, line: &str, expected: &str) {

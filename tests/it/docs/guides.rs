@@ -1,8 +1,9 @@
 //! Pastes guides into a shell from top to bottom, and compares each result with the page.
 //! `python/tests/test_example.py` runs their Python blocks.
 
+use super::transcript::{has_shape, steps};
 use crate::chart::running_release::RunningRelease;
-use crate::support::{Fixture, Markdown, Shell, has_shape, read_page, steps};
+use crate::support::{Fixture, Markdown, Shell, TestNamespace, read_page};
 
 /// `sleep 60` lasts until the test ends, and `sleep 1` until `sleep 60` has started.
 const SLEEP: &str = r#"if [ "$1" = 60 ]; then : > ~/started; wait_for=~/finished; else wait_for=~/started; fi
@@ -58,6 +59,40 @@ async fn paste(fixture: &Fixture, index: usize, guide: &Markdown) {
     }
 }
 
+/// The pages that display the example Job's wait, and their commands.
+const DIAGNOSES: [(&str, &str); 5] = [
+    ("README.md", "sluice why job/simulate"),
+    ("docs/quick-start.md", "sluice why job/simulate"),
+    ("docs/troubleshooting.md", "sluice why job/simulate"),
+    ("docs/troubleshooting.md", "sluice queue matlab"),
+    ("docs/troubleshooting.md", "sluice version"),
+];
+
+/// Starts the example Job, and compares the stderr and stdout of each diagnosis with its page.
+async fn compare_diagnoses(team: &TestNamespace) {
+    let shell = Shell::open(team.plane(), team.namespace()).await;
+    shell
+        .run("kubectl apply -f examples/limits.yaml -f examples/job.yaml")
+        .await;
+
+    for (page, command) in DIAGNOSES {
+        let (_, expected) = steps(&read_page(page))
+            .into_iter()
+            .find(|(step, _)| step == command)
+            .unwrap_or_else(|| panic!("{page} does not display `{command}`"));
+        let matches = async || {
+            let output = shell.run(&format!("{command} 2>&1 || true")).await;
+            println!("{output}");
+            has_shape(&output.replace(team.namespace(), "default"), &expected)
+        };
+        team.wait_for(
+            &format!("{command} to print, as in {page},\n{expected}"),
+            matches,
+        )
+        .await;
+    }
+}
+
 #[tokio::test]
 async fn guides_work_when_pasted() {
     let pages = [
@@ -78,7 +113,7 @@ async fn guides_work_when_pasted() {
     guides.extend(sections.filter(|recipe| !steps(recipe).is_empty()));
     assert!(guides.len() > 20, "only {} guides", guides.len());
 
-    let release = RunningRelease::for_namespaces(guides.len(), async |_| {}).await;
+    let release = RunningRelease::for_namespaces(guides.len() + 1, async |_| {}).await;
     for team in ["team-a", "team-b"] {
         release
             .fixture
@@ -88,5 +123,8 @@ async fn guides_work_when_pasted() {
         .iter()
         .enumerate()
         .map(|(index, guide)| paste(&release.fixture, index, guide));
-    futures::future::join_all(pasted).await;
+    tokio::join!(
+        futures::future::join_all(pasted),
+        compare_diagnoses(release.fixture.nth_namespace(guides.len())),
+    );
 }

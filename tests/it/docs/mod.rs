@@ -7,4 +7,5 @@ mod holds;
 mod named_slots;
 mod recipes;
 mod sdk_examples;
+mod transcript;
 mod workers;

@@ -40,7 +40,6 @@ mod slot_names;
 mod snapshot;
 mod state;
 pub(crate) mod tools;
-mod transcript;
 mod watchdog;
 
 pub(crate) use self::actions::dry_run;
@@ -57,7 +56,6 @@ pub(crate) use self::proxy_response::ProxyResponse;
 pub(crate) use self::random_load::RandomLoad;
 pub(crate) use self::shell::{Shell, commands, read_page};
 pub(crate) use self::slot_names::{name_annotations, rule_message, three_names};
-pub(crate) use self::transcript::{has_shape, steps};
 pub(crate) use sluice_testenv::Listener;
 
 /// The default timeout for waits, in seconds. It is generous even on a busy machine. Performance tests set their own, shorter

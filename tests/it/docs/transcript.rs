@@ -1,9 +1,9 @@
 //! Reads the commands of a page with their output, and compares that output with a real one.
 
-use super::Markdown;
+use crate::support::Markdown;
 
 /// Returns the commands of a page, each with the output that the page displays.
-pub(crate) fn steps(page: &Markdown) -> Vec<(String, String)> {
+pub(super) fn steps(page: &Markdown) -> Vec<(String, String)> {
     let mut steps: Vec<(String, String)> = Vec::new();
     for (language, code) in page.all_blocks() {
         match (language, code.strip_prefix("# ")) {
@@ -37,7 +37,7 @@ fn stable(output: &str) -> Vec<Vec<&str>> {
 }
 
 /// Returns whether an output has the documented shape. A last line `...` stands for further lines.
-pub(crate) fn has_shape(output: &str, documented: &str) -> bool {
+pub(super) fn has_shape(output: &str, documented: &str) -> bool {
     let Some(excerpt) = documented.strip_suffix("...\n") else {
         return stable(output) == stable(documented);
     };
