@@ -7,7 +7,11 @@ use sluice::client::Client;
 
 #[tokio::main]
 async fn main() -> Result<()> {
-    Client::try_default().await?.look("db").await?;
+    let limits = Client::try_default().await?.look("db").await;
+    ensure!(
+        limits.iter().any(|limit| limit.found.is_some()),
+        "failed to read limit db"
+    );
 
     let provider = CryptoProvider::get_default().context("no provider was installed")?;
     // ring has no post-quantum key exchange.
