@@ -68,7 +68,9 @@ impl HelmCluster {
         let expected = [
             "Deployment sluice 2",
             "ValidatingAdmissionPolicy sluice-claim-hint 2",
+            "ValidatingAdmissionPolicy sluice-edit-hint 2",
             "ValidatingAdmissionPolicy sluice-hint 2",
+            "ValidatingAdmissionPolicy sluice-job-hint 2",
         ];
         assert_eq!(changed, expected);
     }
