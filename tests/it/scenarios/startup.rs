@@ -6,6 +6,62 @@ use serde_json::json;
 use crate::support::{Fixture, PodFacts as _};
 
 #[tokio::test]
+async fn unschedulable_pod_times_out_and_unblocks_the_next() {
+    let fixture = Fixture::new("startup-timeout").await;
+    let created = fixture.run_sluice("create warmup --slots 1 --until-ready");
+    assert!(
+        created.ends_with("with 1 slot for starting pods\n"),
+        "{created}"
+    );
+    fixture
+        .pod("stuck")
+        .slots("warmup")
+        .fits_no_node()
+        .create()
+        .await;
+    fixture.wait_for_granted("stuck").await;
+    fixture
+        .create_deployment("web", 3, fixture.pod("web").slots("warmup"))
+        .await;
+    fixture.pod("next").slots("warmup").create().await;
+    fixture.wait_for_queue_length("warmup", 4).await;
+    let why = fixture.run_sluice("why next");
+    let rule = "a pod releases its slots when it is Ready, or after 10m";
+    assert!(
+        why.contains("held by starting pods") && why.contains(rule),
+        "{why}"
+    );
+
+    fixture
+        .edit_limit("warmup", json!({"startup": {"timeoutSeconds": 5}}))
+        .await;
+    let event = fixture.wait_for_event("stuck", "StartupTimeout").await;
+    assert!(event.starts_with("pod was not Ready within 5s"), "{event}");
+    fixture.run_kubectl("rollout status deployment/web --timeout=60s");
+    fixture.wait_for_running("next").await;
+    fixture.wait_for_holders("warmup", []).await;
+    let why = fixture.run_sluice("why next");
+    assert!(why.contains("is running: SlotsGranted"), "{why}");
+    assert!(why.contains("counts pods only during startup"), "{why}");
+    for kind in ["ready", "timeout"] {
+        fixture
+            .wait_for_metric(&format!("sluice_releases_total{{kind=\"{kind}\"}}"))
+            .await;
+    }
+    let log = std::fs::read_to_string(fixture.controllers()[0].log()).unwrap();
+    assert!(
+        log.lines()
+            .any(|it| it.contains("sluice::history") && it.contains("\"ready\""))
+    );
+
+    // Ready pods hold nothing, so the surge pod does not wait for them.
+    fixture.run_kubectl("rollout restart deployment/web");
+    fixture.run_kubectl("rollout status deployment/web --timeout=60s");
+    fixture.run_kubectl("delete deployment web");
+    fixture.finish().await;
+}
+
+#[tokio::test]
 async fn replica_that_waits_for_its_siblings_gets_no_advice_to_scale_down() {
     let fixture = Fixture::new("startup-advice").await;
     fixture
@@ -60,64 +116,4 @@ async fn stateful_set_replacement_with_a_higher_priority_starts_first() {
     assert_eq!(fixture.get_pod("db-0").await.phase(), "Running");
     fixture.run_kubectl("delete statefulset db");
     fixture.finish().await;
-}
-
-mod long {
-    use super::*;
-
-    #[tokio::test]
-    async fn unschedulable_pod_times_out_and_unblocks_the_next() {
-        let fixture = Fixture::new("startup-timeout").await;
-        let created = fixture.run_sluice("create warmup --slots 1 --until-ready");
-        assert!(
-            created.ends_with("with 1 slot for starting pods\n"),
-            "{created}"
-        );
-        fixture
-            .pod("stuck")
-            .slots("warmup")
-            .fits_no_node()
-            .create()
-            .await;
-        fixture.wait_for_granted("stuck").await;
-        fixture
-            .create_deployment("web", 3, fixture.pod("web").slots("warmup"))
-            .await;
-        fixture.pod("next").slots("warmup").create().await;
-        fixture.wait_for_queue_length("warmup", 4).await;
-        let why = fixture.run_sluice("why next");
-        let rule = "a pod releases its slots when it is Ready, or after 10m";
-        assert!(
-            why.contains("held by starting pods") && why.contains(rule),
-            "{why}"
-        );
-
-        fixture
-            .edit_limit("warmup", json!({"startup": {"timeoutSeconds": 5}}))
-            .await;
-        let event = fixture.wait_for_event("stuck", "StartupTimeout").await;
-        assert!(event.starts_with("pod was not Ready within 5s"), "{event}");
-        fixture.run_kubectl("rollout status deployment/web --timeout=60s");
-        fixture.wait_for_running("next").await;
-        fixture.wait_for_holders("warmup", []).await;
-        let why = fixture.run_sluice("why next");
-        assert!(why.contains("is running: SlotsGranted"), "{why}");
-        assert!(why.contains("counts pods only during startup"), "{why}");
-        for kind in ["ready", "timeout"] {
-            fixture
-                .wait_for_metric(&format!("sluice_releases_total{{kind=\"{kind}\"}}"))
-                .await;
-        }
-        let log = std::fs::read_to_string(fixture.controllers()[0].log()).unwrap();
-        assert!(
-            log.lines()
-                .any(|it| it.contains("sluice::history") && it.contains("\"ready\""))
-        );
-
-        // Ready pods hold nothing, so the surge pod does not wait for them.
-        fixture.run_kubectl("rollout restart deployment/web");
-        fixture.run_kubectl("rollout status deployment/web --timeout=60s");
-        fixture.run_kubectl("delete deployment web");
-        fixture.finish().await;
-    }
 }
