@@ -351,12 +351,13 @@ fn every_link_resolves() {
 #[test]
 fn sections_that_events_link_to_exist() {
     let anchors = read_page("docs/workloads.md").anchors();
-    for section in [
-        "deployments-rolling-updates-can-deadlock",
-        "statefulsets",
-        "daemonsets",
-    ] {
-        assert!(anchors.contains(section), "{section}");
+    let source = read_repository_file("crates/core/src/messages/long_running.rs");
+    let field_and_section = regex::Regex::new(r#"\("spec\.\w+", "([^"]+)"\)"#).unwrap();
+    let links: Vec<_> = field_and_section.captures_iter(&source).collect();
+
+    assert!(links.len() >= 3, "{links:?}");
+    for link in links {
+        assert!(anchors.contains(&link[1]), "{link:?}");
     }
 }
 
