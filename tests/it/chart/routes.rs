@@ -6,6 +6,7 @@ use super::helm::{Helm, NAMESPACE};
 use super::running_release::{
     RunningRelease, fixture, run_hook, start_cluster, wait_for_running_pod,
 };
+use crate::support::transcript::{documented_output, has_shape};
 use crate::support::{PodFacts as _, Shell, read_repository_file};
 
 const HELM_4: &str = "4.2.0";
@@ -56,6 +57,13 @@ fn documented(page: &str, prefix: &str) -> String {
     line.expect(prefix).to_owned()
 }
 
+/// Runs a command of the install page, and compares its output with the page.
+async fn assert_prints_as_documented(shell: &Shell, command: &str) {
+    let expected = documented_output("docs/install.md", command);
+    let output = shell.run(command).await;
+    assert!(has_shape(&output, &expected), "{command}: {output}");
+}
+
 async fn assert_enforces_limits(route: Route) {
     let (audit, plane, nodes) = start_cluster().await;
     let helm = Helm::on(&plane).await;
@@ -66,6 +74,7 @@ async fn assert_enforces_limits(route: Route) {
     let shell = Shell::open(&plane, "default").await;
     shell.install("helm", &format!("exec '{}' \"$@\"", program.display()));
 
+    assert_prints_as_documented(&shell, "sluice check --pre").await;
     let [install, reapply] = route.commands();
     shell.run(&install).await;
     let list_jobs =
@@ -87,7 +96,7 @@ async fn assert_enforces_limits(route: Route) {
     let second = team.pod("second").ungated().slots("gpu").create().await;
     assert!(second.is_gated());
     team.wait_for_held_and_waiting("gpu", 1, 1).await;
-    shell.run("sluice check").await;
+    assert_prints_as_documented(&shell, "sluice check").await;
 
     shell.run("sluice switch-off").await;
     team.wait_for_running("second").await;

@@ -1,8 +1,8 @@
 //! Pastes guides into a shell from top to bottom, and compares each result with the page.
 //! `python/tests/test_example.py` runs their Python blocks.
 
-use super::transcript::{has_shape, steps};
 use crate::chart::running_release::RunningRelease;
+use crate::support::transcript::{documented_output, has_shape, steps};
 use crate::support::{Fixture, Markdown, Shell, TestNamespace, read_page};
 
 /// `sleep 60` lasts until the test ends, and `sleep 1` until `sleep 60` has started.
@@ -76,10 +76,7 @@ async fn compare_diagnoses(team: &TestNamespace) {
         .await;
 
     for (page, command) in DIAGNOSES {
-        let (_, expected) = steps(&read_page(page))
-            .into_iter()
-            .find(|(step, _)| step == command)
-            .unwrap_or_else(|| panic!("{page} does not display `{command}`"));
+        let expected = documented_output(page, command);
         let matches = async || {
             let output = shell.run(&format!("{command} 2>&1 || true")).await;
             println!("{output}");

@@ -7,5 +7,4 @@ mod holds;
 mod named_slots;
 mod recipes;
 mod sdk_examples;
-mod transcript;
 mod workers;

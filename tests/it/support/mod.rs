@@ -40,6 +40,7 @@ mod slot_names;
 mod snapshot;
 mod state;
 pub(crate) mod tools;
+pub(crate) mod transcript;
 mod watchdog;
 
 pub(crate) use self::actions::dry_run;

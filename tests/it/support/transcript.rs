@@ -1,9 +1,9 @@
 //! Reads the commands of a page with their output, and compares that output with a real one.
 
-use crate::support::Markdown;
+use super::{Markdown, read_page};
 
 /// Returns the commands of a page, each with the output that the page displays.
-pub(super) fn steps(page: &Markdown) -> Vec<(String, String)> {
+pub(crate) fn steps(page: &Markdown) -> Vec<(String, String)> {
     let mut steps: Vec<(String, String)> = Vec::new();
     for (language, code) in page.all_blocks() {
         match (language, code.strip_prefix("# ")) {
@@ -23,11 +23,27 @@ pub(super) fn steps(page: &Markdown) -> Vec<(String, String)> {
     steps
 }
 
+/// Returns the output that a page displays for a command.
+pub(crate) fn documented_output(page: &str, command: &str) -> String {
+    let (_, output) = steps(&read_page(page))
+        .into_iter()
+        .find(|(step, _)| step == command)
+        .unwrap_or_else(|| panic!("{page} does not display `{command}`"));
+    output
+}
+
+/// Returns whether a word is the same in every run, unlike a generated name, a time or a token.
+fn is_stable(word: &&str) -> bool {
+    let is_count = word.parse::<u8>().is_ok();
+    let is_header = word
+        .split('-')
+        .all(|part| !part.is_empty() && part.chars().all(|letter| letter.is_ascii_uppercase()));
+    let varies = word.contains(|letter: char| letter.is_ascii_digit() || letter == '-');
+    is_count || is_header || !varies
+}
+
 /// Returns the sorted lines of an output, without generated names, times and tokens.
 fn stable(output: &str) -> Vec<Vec<&str>> {
-    let varies =
-        |word: &str| word.contains(|letter: char| letter.is_ascii_digit() || letter == '-');
-    let is_stable = |word: &&str| !varies(word) || word.parse::<u8>().is_ok();
     let lines = output
         .lines()
         .map(|line| line.split_whitespace().filter(is_stable).collect());
@@ -37,7 +53,7 @@ fn stable(output: &str) -> Vec<Vec<&str>> {
 }
 
 /// Returns whether an output has the documented shape. A last line `...` stands for further lines.
-pub(super) fn has_shape(output: &str, documented: &str) -> bool {
+pub(crate) fn has_shape(output: &str, documented: &str) -> bool {
     let Some(excerpt) = documented.strip_suffix("...\n") else {
         return stable(output) == stable(documented);
     };
@@ -65,4 +81,5 @@ fn shape_ignores_generated_names_but_not_words_or_counts() {
     ));
     assert!(!has_shape("pod a-y2 waits for 20s\n", documented));
     assert!(!has_shape("3 slots\nmore\n", "3 slots\n"));
+    assert!(!has_shape("NAME HELD-BY\n", "NAME IN-USE\n"));
 }
