@@ -12,7 +12,7 @@
 mod report;
 
 use std::fmt::Display;
-use std::sync::Barrier;
+use std::sync::{Barrier, OnceLock};
 use std::time::Instant;
 
 use futures::executor::block_on;
@@ -80,22 +80,22 @@ fn measure(load: Load) -> Result<Rates, EmbeddedError> {
 
 /// Runs the load's cycles, shared among its threads.
 fn cycles_per_second(load: Load, run_cycle: impl Fn() + Sync) -> f64 {
-    let start = Barrier::new(load.threads + 1);
-    let started = std::thread::scope(|scope| {
+    let start = Barrier::new(load.threads);
+    // The first worker starts the clock, because a round of the semaphore is not much longer than starting the threads.
+    let started = OnceLock::new();
+    std::thread::scope(|scope| {
         for _ in 0..load.threads {
             scope.spawn(|| {
                 start.wait();
+                started.get_or_init(Instant::now);
                 for _ in 0..load.cycles / load.threads {
                     run_cycle();
                 }
             });
         }
-        // Before the barrier, because the semaphore's threads can finish before this one is scheduled again.
-        let started = Instant::now();
-        start.wait();
-        started
     });
-    rate(load.cycles, started.elapsed())
+    let elapsed = started.get().map(Instant::elapsed);
+    rate(load.cycles, elapsed.unwrap_or_default())
 }
 
 /// Waits for a guard, and drops it.
