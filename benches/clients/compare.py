@@ -4,7 +4,7 @@
     python benches/clients/compare.py RUST_WORKER
 
 RUST_WORKER is the executable from `cargo bench --no-run --bench client-worker`. Needs `redis-server`, `kubectl`,
-and a KUBECONFIG for `sluice-testenv up --fsync`, with Sluice installed and a controller running.
+and the control plane of docs/internals/benchmarks.md#a-control-plane-for-the-scripts.
 
 Each contender runs in two worker processes. A worker reads `COMMAND KEY` lines, where the command is `acquire`,
 `release`, `cycle` or `take`, and prints the start and end time of each. Contenders take turns, sample by sample.
@@ -182,7 +182,7 @@ def measure(title: str, contenders: list[Contender], sample: Callable[[Contender
     for name, samples in times.items():
         median, p99 = statistics.median(samples), sorted(samples)[math.ceil(0.99 * len(samples)) - 1]
         mean = statistics.mean(samples)
-        figures = f"median {1e3 * median:8.2f} ms, p99 {1e3 * p99:8.2f} ms, mean {1e3 * mean:8.2f} ms"
+        figures = f"median {1e3 * median:8.3f} ms, p99 {1e3 * p99:8.3f} ms, mean {1e3 * mean:8.3f} ms"
         print(f"  {name:8} {figures}; Prefect takes {baseline / median:.1f} times as long", flush=True)
 
 
