@@ -49,6 +49,8 @@ async fn follow_quick_start(ns: &TestNamespace, shell: &Shell) {
         lock,
         apply_workers,
         get_limits,
+        _create_guide_namespace,
+        _select_guide_namespace,
     ] = commands("docs/quick-start.md").try_into().unwrap();
     for line in [apply_limits, delete_job, apply_job] {
         shell.run(&line).await;

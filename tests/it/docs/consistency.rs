@@ -331,7 +331,12 @@ fn link_resolves(link: &str, document: &Path) -> bool {
         _ => document.parent().unwrap().join(target),
     };
     let has_heading = || parse(&target).anchors().contains(anchor);
-    target.exists() && (anchor.is_empty() || has_heading())
+    // mdBook renders the manual's README.md as index.html, but does not rewrite links to it.
+    let manual = repository().join("docs");
+    let is_broken_on_site = document.starts_with(&manual)
+        && target.canonicalize().ok() == manual.join("README.md").canonicalize().ok()
+        && !document.ends_with("SUMMARY.md");
+    target.exists() && !is_broken_on_site && (anchor.is_empty() || has_heading())
 }
 
 #[test]
@@ -379,4 +384,6 @@ fn broken_link_is_detected() {
     assert!(link_resolves("../CONTRIBUTING.md#add-a-rule", &document));
     assert!(!link_resolves("../CONTRIBUTING.md#add-no-rule", &document));
     assert!(!link_resolves("no-such-page.md", &document));
+    assert!(!link_resolves("README.md", &document));
+    assert!(link_resolves("../README.md", &document));
 }
