@@ -54,6 +54,11 @@ impl EventSender {
         self.enqueue_new(event);
     }
 
+    /// Returns whether any event is queued behind the one in flight.
+    pub(super) fn has_backlog(&self) -> bool {
+        self.pending.capacity() < self.pending.max_capacity()
+    }
+
     /// Enqueues an event, or drops it if the queue is full.
     pub(super) fn enqueue_new(&self, event: NewEvent) {
         if self.pending.try_send(event).is_err() {

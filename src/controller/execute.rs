@@ -68,6 +68,11 @@ impl Executor {
         }
     }
 
+    /// Returns whether events are waiting to be sent.
+    pub(super) fn has_event_backlog(&self) -> bool {
+        self.runner.events.has_backlog()
+    }
+
     /// Starts an effect, whose result is sent to the reconciler's queue.
     ///
     /// The ledger has at most one outstanding effect per limit and per request, which bounds the

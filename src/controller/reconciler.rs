@@ -99,6 +99,8 @@ impl Reconciler {
             }
 
             let now = self.now(start);
+            self.ledger
+                .set_event_backlog(self.executor.has_event_backlog());
             if batch.is_empty() {
                 self.ledger.handle(now, Command::Tick);
             }

@@ -1,28 +1,25 @@
 //! Emits Kubernetes events, with rate limiting and deduplication. Events never delay a grant.
 //!
-//! A waiting pod gets an event after two seconds, and another only when the cause changes, a holder
-//! gets stuck or recovers, or the end of a hold moves. One token bucket limits all events.
-//! Suppressed events are summarised in an event on the limit. The messages are in
-//! `messages/events.rs` and are formatted only for events that are emitted.
+//! One token bucket limits all events except renewals. Suppressed events are summarised in an event
+//! on the limit. `wait_events.rs` and `event_renewal.rs` decide when a waiting request gets an event.
+//! The messages are in `messages/events.rs`.
 
 use std::collections::BTreeMap;
 
 use super::Ledger;
 use super::timers::Timer;
-use crate::data::bounds::{
-    EVENT_SUMMARY_EVERY, EVENTS_BURST, EVENTS_PER_SECOND, RECHECK_EVERY, WAIT_CHECKS_PER_SECOND,
-    WAIT_EVENT_DELAY,
-};
-use crate::data::{About, Effect, Event, LimitKey, Span, Tick, Uid};
+use crate::data::bounds::{EVENT_SUMMARY_EVERY, EVENTS_BURST, EVENTS_PER_SECOND};
+use crate::data::{About, Effect, Event, LimitKey, Tick, Uid};
 use crate::limit::Limit;
-use crate::messages::{BlockingServices, Cause, EventMessage};
+use crate::messages::EventMessage;
+use crate::request::LatestEvent;
 
 /// Maximum length of an event note, in bytes. The API server rejects notes over 1 kB.
 const NOTE_BYTES_MAX: usize = 1_000;
 /// Tokens that an event about a waiting request leaves for other events.
-const RESERVED_FROM_WAITS: u64 = 1;
-/// Tokens that an update about holders leaves, so that it never displaces a request's first event.
-const RESERVED_FROM_UPDATES: u64 = EVENTS_BURST / 2;
+pub(super) const RESERVED_FROM_WAITS: u64 = 1;
+/// Tokens that an update or renewal leaves, so that it never displaces a request's first event.
+pub(super) const RESERVED_FROM_UPDATES: u64 = EVENTS_BURST / 2;
 
 /// Rate-limiting state for events.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -61,11 +58,30 @@ impl TokenBucket {
 }
 
 impl Ledger {
+    /// Returns whether an event can be emitted without using the last `reserved` tokens.
+    pub(super) fn has_spare_event_token(&self, reserved: u64) -> bool {
+        let bucket = &self.event_recorder.bucket;
+        bucket.has_spare_token(reserved, self.context.now.tick)
+    }
+
     /// Emits an event if the rate limit allows it. Returns `true` if it was emitted.
     pub(super) fn emit(&mut self, about: About, message: EventMessage) -> bool {
         if !self.options.events || !self.event_recorder.bucket.take(self.context.now.tick) {
             self.stats.events_held_back = self.stats.events_held_back.saturating_add(1);
             return false;
+        }
+        self.enqueue_event(about, message);
+        true
+    }
+
+    /// Emits an event regardless of the token bucket.
+    pub(super) fn enqueue_event(&mut self, about: About, message: EventMessage) {
+        if let About::Request { uid, .. } = &about
+            && let Some(request) = self.requests.get_mut(uid)
+            && let Some(latest) = LatestEvent::of(&message, self.context.now.tick)
+        {
+            request.record_event(latest);
+            self.renewals.remove(uid);
         }
 
         let warning = message.is_warning();
@@ -79,7 +95,6 @@ impl Ledger {
                 reason,
                 note,
             })));
-        true
     }
 
     /// Emits an event about a limit, if the limit exists.
@@ -91,121 +106,25 @@ impl Ledger {
         self.emit(About::Limit { key, uid }, message)
     }
 
-    /// Emits an event about a pod or claim.
+    /// Emits an event about a pod, Job or claim.
     pub(super) fn emit_for_request(&mut self, uid: &Uid, message: EventMessage) -> bool {
-        let Some(request) = self.requests.get(uid) else {
-            return false;
-        };
-        let view = request.view();
-        let about = About::Request {
+        self.event_target(uid)
+            .is_some_and(|about| self.emit(about, message))
+    }
+
+    /// Returns the reference to a request that its events contain.
+    pub(super) fn event_target(&self, uid: &Uid) -> Option<About> {
+        let view = self.requests.get(uid)?.view();
+        Some(About::Request {
             kind: view.kind(),
             uid: uid.clone(),
             namespace: view.namespace.clone(),
             name: view.name.clone(),
-        };
-        self.emit(about, message)
-    }
-
-    /// Schedules an event that reports why a request is waiting, if it is still waiting by then.
-    pub(super) fn schedule_wait_event(&mut self, uid: &Uid) {
-        if self.options.events {
-            let at = self.context.now.tick.after(WAIT_EVENT_DELAY);
-            self.work_queue.set_timer(at, Timer::WaitEvent(uid.clone()));
-        }
-    }
-
-    /// Emits an event that reports why a request is waiting, unless that cause and the state of
-    /// the holders were already reported.
-    pub(super) fn emit_wait_event(&mut self, uid: &Uid) {
-        let now = self.context.now.tick;
-        let Some(request) = self.requests.get(uid) else {
-            return;
-        };
-
-        // A failing request already has an event that reports why, which must remain the latest.
-        let is_failing = request.is_failing() || request.is_reported_failing();
-        if !request.is_waiting() || is_failing || !self.options.events {
-            return;
-        }
-
-        // The cause can change without any update to the request, so recheck it periodically. The
-        // interval grows with the number of requests.
-        let waiting = u64::try_from(self.requests.len()).unwrap_or(u64::MAX);
-        let interval = Span::seconds(waiting / WAIT_CHECKS_PER_SECOND).max(RECHECK_EVERY);
-        self.work_queue
-            .set_timer(now.after(interval), Timer::WaitEvent(uid.clone()));
-        let state = request.queue_state();
-        let Some(cause) = self.context.wait_cause(state) else {
-            return;
-        };
-
-        let reported = request.reported_cause();
-        // A separate event reports that the grant cannot be aborted, and it must remain the latest.
-        if request.is_abort_stuck(now).is_some() {
-            return;
-        }
-        if cause == Cause::RequestDeleting {
-            return;
-        }
-
-        let bucket = &self.event_recorder.bucket;
-        if reported.is_some_and(|previous| is_redundant(previous, &cause)) {
-            let namespace = &request.view().namespace;
-            let notices = || self.context.holders(&cause, namespace).notices();
-            let has_become_unreachable =
-                || !request.is_reported_unreachable() && self.blocking_services(uid).is_some();
-            if !is_transient(&cause)
-                && bucket.has_spare_token(RESERVED_FROM_UPDATES, now)
-                && (request.has_new_notices(now, notices) || has_become_unreachable())
-            {
-                self.report_wait(uid, cause, true);
-            }
-        } else if bucket.has_spare_token(RESERVED_FROM_WAITS, now) {
-            self.report_wait(uid, cause, false);
-        } else {
-            // A request without a shape is not in any queue, so it is excluded from the summary of
-            // the limit it names.
-            self.record_suppressed(state.shape().and(cause.limit()).cloned());
-        }
-    }
-
-    /// Reports why a request is waiting, in an event and in a claim's status. `is_update` is whether
-    /// only the state of the holders has changed.
-    fn report_wait(&mut self, uid: &Uid, cause: Cause, is_update: bool) {
-        let Some(request) = self.requests.get(uid) else {
-            return;
-        };
-        let state = request.queue_state();
-        let namespace = &request.view().namespace;
-        let holders = self.context.holders(&cause, namespace);
-        let notices = holders.notices();
-        let reserver = self.reserver(request, &cause);
-        let ahead = self.context.ahead_of(state, &cause);
-        let note = self
-            .context
-            .explain_among(state, namespace, &cause, &holders, ahead, reserver);
-        let blocking = self.blocking_services(uid);
-        let notice = self
-            .old_pods_notice(uid)
-            .or_else(|| blocking.as_ref().map(BlockingServices::notice));
-        let text = match notice {
-            Some(notice) => format!("{}. {notice}", note.text),
-            None => note.text.clone(),
-        };
-        if self.emit_for_request(uid, EventMessage::Waiting(cause.clone(), text)) {
-            self.with_request(uid, |request, context, actions| {
-                if blocking.is_some() {
-                    request.mark_reported_unreachable();
-                }
-                request.explain(cause.reason(), &note, context, actions);
-                request.set_reported_cause(cause);
-                request.record_notices(notices, is_update, context.now.tick);
-            });
-        }
+        })
     }
 
     /// Counts a suppressed event towards the summary of its limit.
-    fn record_suppressed(&mut self, limit: Option<LimitKey>) {
+    pub(super) fn record_suppressed(&mut self, limit: Option<LimitKey>) {
         let Some(key) = limit else { return };
         let count = self.event_recorder.suppressed.entry(key).or_default();
         if *count == 0 {
@@ -259,17 +178,6 @@ impl Ledger {
             .map_or(EventMessage::QuarantineEnded, EventMessage::Quarantined);
         self.emit_for_limit(key, message);
     }
-}
-
-/// Returns `true` if the new cause needs no event: it is unchanged or transient, or the request is
-/// still waiting for capacity.
-fn is_redundant(reported: &Cause, current: &Cause) -> bool {
-    let is_capacity = |cause: &Cause| matches!(cause, Cause::NoRoom(_) | Cause::Reserved(_));
-    reported == current || is_transient(current) || (is_capacity(reported) && is_capacity(current))
-}
-
-fn is_transient(cause: &Cause) -> bool {
-    matches!(cause, Cause::Unsettled | Cause::NotCounted(_))
 }
 
 #[cfg(test)]

@@ -25,6 +25,8 @@ pub(super) enum Timer {
     Unwatched(LimitKey),
     /// Report why a request is waiting, if needed.
     WaitEvent(Uid),
+    /// Renew the event of a waiting request.
+    EventRenewal,
     /// Emit summaries of suppressed events.
     Summary,
     /// Start a list that was delayed or has failed.
@@ -50,6 +52,7 @@ impl Timer {
             | Self::Level(_)
             | Self::Reservation(_)
             | Self::Unwatched(_)
+            | Self::EventRenewal
             | Self::Summary
             | Self::Listing => None,
         }

@@ -1,7 +1,6 @@
 //! Messages of Kubernetes events on limits, pods and claims.
 //!
-//! `ledger/event_recorder.rs` decides whether to emit an event, and formats the message only if it
-//! does.
+//! `ledger/event_recorder.rs` decides whether to emit an event.
 
 use super::conditions::mode_effect;
 use super::text::duration;

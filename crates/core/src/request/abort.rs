@@ -268,6 +268,14 @@ impl Request {
         }
     }
 
+    /// Returns the API server's latest message about the patch of an abort in progress.
+    pub(crate) fn abort_rejection(&self) -> Option<&str> {
+        match &self.phase {
+            Phase::Aborting(abort) => Some(abort.retry.message.as_deref().unwrap_or_default()),
+            Phase::Waiting | Phase::Acquiring(_) | Phase::OpeningGate(..) | Phase::Held => None,
+        }
+    }
+
     /// Returns whether the abort has been failing for so long that nothing should wait for it, or
     /// `None` if no abort is in progress.
     pub(crate) fn is_abort_stuck(&self, now: Tick) -> Option<bool> {

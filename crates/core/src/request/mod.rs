@@ -103,6 +103,7 @@ use presence::Presence;
 use resolve::ResolveInput;
 use stuck::StallState;
 use wait_report::WaitReport;
+pub(crate) use wait_report::{EventSubject, LatestEvent, Notices};
 
 /// Why a request is not granted again before a deadline.
 #[derive(Clone, PartialEq, Eq, Debug)]

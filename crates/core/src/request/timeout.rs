@@ -180,6 +180,12 @@ impl Request {
         Some(context.explain(&self.queue_state, &self.view.namespace, &cause))
     }
 
+    /// Returns the message for a request that keeps waiting, if its timeout has elapsed.
+    pub(crate) fn elapsed_timeout_message(&self, context: &Context) -> Option<String> {
+        let timeout = self.parsed()?.timeout?;
+        (self.waited(context.now) >= timeout).then(|| self.explain_timeout(context).text)
+    }
+
     pub(super) fn explain_timeout(&self, context: &Context) -> WaitMessage {
         let is_final_attempt = self.view.attempt == Some(Attempt::TimedOut);
         let (detail, ahead) = if is_final_attempt {

@@ -1,28 +1,109 @@
-//! Tracks what events have reported about a request's wait, so that they are not repeated.
+//! Tracks what events have reported about a request's wait, so that they are repeated only when due.
 //!
-//! Tested in `ledger/tests/wait_events.rs`.
+//! Tested in `ledger/tests/wait_events.rs` and `ledger/tests/event_renewal.rs`.
+
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 
 use super::Request;
-use crate::data::bounds::{HOLDER_EVENT_BACKOFF_MAX, RECHECK_EVERY};
+use crate::data::bounds::{
+    EVENT_CHANGED_RENEWAL_AGE, EVENT_RENEWAL_CHECK_EVERY, HOLDER_EVENT_BACKOFF_MAX, RECHECK_EVERY,
+};
 use crate::data::{Span, Tick};
-use crate::messages::HolderNotice;
+use crate::messages::{EventMessage, HolderNotice};
 
 /// In-memory state for the events of a waiting request.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) struct WaitReport {
-    /// The notices about holders in the latest event.
-    notices: Vec<HolderNotice>,
-    /// The earliest time at which a change in the notices is reported.
+    latest: Option<LatestEvent>,
+    /// The earliest time at which the latest event is checked for a renewal.
+    next_renewal_check_at: Tick,
+    /// The notices in the latest event about the wait.
+    notices: Notices,
+    /// The earliest time at which an event that has become wrong is replaced.
     next_update_at: Tick,
-    /// The delay after the latest change. It doubles, because a crashing holder changes its state
-    /// with every restart.
+    /// The delay after the latest update. It doubles, because a crashing holder changes its state
+    /// with every restart, and two busy limits take turns in blocking a request.
     backoff: Span,
-    /// Whether an event has reported that the request cannot fit beside long-running workloads.
-    unreachable_reported: bool,
     /// Why the request was waiting when it timed out.
     pub(super) timeout_cause: Option<String>,
     /// Whether an event has reported that the request fails.
     pub(super) failure_reported: bool,
+}
+
+/// The hash of a message. Thousands of requests may be waiting, so the message is not stored.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+struct Digest(u64);
+
+impl Digest {
+    fn of(text: &str) -> Self {
+        let mut hasher = DefaultHasher::new();
+        text.hash(&mut hasher);
+        Self(hasher.finish())
+    }
+}
+
+/// The parts of an event whose change causes an update.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub(crate) struct Notices {
+    holders: Vec<HolderNotice>,
+    /// The sentence about old pods or long-running workloads.
+    workloads: Option<Digest>,
+}
+
+impl Notices {
+    pub(crate) fn new(holders: Vec<HolderNotice>, workloads: Option<String>) -> Self {
+        Self {
+            holders,
+            workloads: workloads.map(|sentence| Digest::of(&sentence)),
+        }
+    }
+}
+
+/// What an event reports about a request that keeps waiting.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum EventSubject {
+    /// The cause of the wait.
+    Wait,
+    /// The timeout has elapsed.
+    Timeout,
+    /// The API server rejects the patch that cancels the grant.
+    RejectedAbort,
+}
+
+/// The latest event that explains a request's wait.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct LatestEvent {
+    subject: EventSubject,
+    emitted: Tick,
+    text: Digest,
+}
+
+impl LatestEvent {
+    /// Returns the record of an event, if it explains a wait.
+    pub(crate) fn of(message: &EventMessage, emitted: Tick) -> Option<Self> {
+        let (subject, text) = if let EventMessage::Waiting(_, text) = message {
+            (EventSubject::Wait, text)
+        } else if let EventMessage::TimedOut(text) = message {
+            (EventSubject::Timeout, text)
+        } else if let EventMessage::AbortRefused(text) = message {
+            (EventSubject::RejectedAbort, text)
+        } else {
+            return None;
+        };
+        Some(Self {
+            subject,
+            emitted,
+            text: Digest::of(text),
+        })
+    }
+
+    pub(crate) fn subject(&self) -> EventSubject {
+        self.subject
+    }
+
+    pub(crate) fn emitted(&self) -> Tick {
+        self.emitted
+    }
 }
 
 impl Request {
@@ -31,40 +112,43 @@ impl Request {
         self.wait_report.failure_reported
     }
 
-    /// Returns `true` if an event has reported that long-running workloads block the request.
-    pub(crate) fn is_reported_unreachable(&self) -> bool {
-        self.wait_report.unreachable_reported
+    pub(crate) fn latest_event(&self) -> Option<&LatestEvent> {
+        self.wait_report.latest.as_ref()
     }
 
-    /// Records such an event.
-    pub(crate) fn mark_reported_unreachable(&mut self) {
-        self.wait_report.unreachable_reported = true;
+    pub(crate) fn record_event(&mut self, event: LatestEvent) {
+        self.wait_report.next_renewal_check_at = event.emitted.after(EVENT_CHANGED_RENEWAL_AGE);
+        self.wait_report.latest = Some(event);
     }
 
-    /// Returns `true` if an event should report that the notices have changed. `current` is called
-    /// only once the backoff has elapsed.
-    pub(crate) fn has_new_notices(
-        &self,
-        now: Tick,
-        current: impl FnOnce() -> Vec<HolderNotice>,
-    ) -> bool {
-        now >= self.wait_report.next_update_at && current() != self.wait_report.notices
-    }
-
-    /// Records the notices that an event reported. `is_update` is whether the event was emitted only
-    /// because they changed.
-    pub(crate) fn record_notices(
-        &mut self,
-        notices: Vec<HolderNotice>,
-        is_update: bool,
-        now: Tick,
-    ) {
-        let report = &mut self.wait_report;
-        report.notices = notices;
-        if is_update {
-            let doubled = report.backoff.plus(report.backoff);
-            report.backoff = doubled.clamp(RECHECK_EVERY, HOLDER_EVENT_BACKOFF_MAX);
-            report.next_update_at = now.after(report.backoff);
+    /// Returns `true` if the latest event should be checked for a renewal, and delays the next check.
+    pub(crate) fn start_renewal_check(&mut self, now: Tick) -> bool {
+        let next_at = &mut self.wait_report.next_renewal_check_at;
+        let is_due = now >= *next_at;
+        if is_due {
+            *next_at = now.after(EVENT_RENEWAL_CHECK_EVERY);
         }
+        is_due
+    }
+
+    pub(crate) fn reported_notices(&self) -> &Notices {
+        &self.wait_report.notices
+    }
+
+    pub(crate) fn record_notices(&mut self, notices: Notices) {
+        self.wait_report.notices = notices;
+    }
+
+    /// Returns `true` if the backoff since the latest update has elapsed.
+    pub(crate) fn is_update_allowed(&self, now: Tick) -> bool {
+        now >= self.wait_report.next_update_at
+    }
+
+    /// Doubles the delay before the next update.
+    pub(crate) fn back_off_updates(&mut self, now: Tick) {
+        let report = &mut self.wait_report;
+        let doubled = report.backoff.plus(report.backoff);
+        report.backoff = doubled.clamp(RECHECK_EVERY, HOLDER_EVENT_BACKOFF_MAX);
+        report.next_update_at = now.after(report.backoff);
     }
 }

@@ -91,9 +91,15 @@ impl Ledger {
         (!others.is_empty()).then(|| BlockingServices::new(key.clone(), others.iter()))
     }
 
+    /// Returns the sentence about old pods or long-running workloads for a waiting request's event.
+    pub(in crate::ledger) fn workload_notice(&self, uid: &Uid) -> Option<String> {
+        self.old_pods_notice(uid)
+            .or_else(|| Some(self.blocking_services(uid)?.notice()))
+    }
+
     /// Returns a sentence for the event of a waiting pod, if it does not fit into a limit that old
     /// pods of its own workload hold. An old pod was created earlier, from another template.
-    pub(in crate::ledger) fn old_pods_notice(&self, uid: &Uid) -> Option<String> {
+    fn old_pods_notice(&self, uid: &Uid) -> Option<String> {
         let request = self.requests.get(uid)?;
         let pod = request.view();
         let own = workload_of(pod)?;

@@ -274,3 +274,21 @@ fn event_mentions_no_rollout_unless_old_pods_keep_the_slots() {
         assert!(!event.contains("scale"), "{event}");
     }
 }
+
+#[test]
+fn event_stops_naming_old_pods_once_a_job_has_their_slot() {
+    let mut harness = harness(&[("gpu", 1)]);
+    let old = deployment_pod(&mut harness, "web-1");
+    create(&mut harness, pod("batch", "gpu"));
+    deployment_pod(&mut harness, "web-2");
+    harness.settle_seconds(5);
+    assert!(harness.events.last().unwrap().contains("Old pods"));
+
+    terminate(&mut harness, &old);
+    harness.settle_seconds(15);
+    let latest = harness.events.last().unwrap();
+    assert!(
+        latest.ends_with("held in this namespace by batch"),
+        "{latest}"
+    );
+}

@@ -7,6 +7,7 @@ mod copies;
 mod cost;
 mod deleted_limits;
 mod downtime;
+mod event_renewal;
 mod fair_sharing;
 mod family_authority;
 mod fault_isolation;
