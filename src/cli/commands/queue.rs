@@ -129,9 +129,8 @@ pub(in crate::cli) struct QueueRow {
 
 pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
     let (server, key) = arguments.named.open(&arguments.scope).await?;
-    let namespaces = BTreeSet::from([server.namespace.clone(), key.namespace.to_string()]);
-    let mut snapshot =
-        Snapshot::read(&server, &namespaces, Vec::new(), arguments.max_priority).await?;
+    let keys = BTreeSet::from([key.clone()]);
+    let mut snapshot = Snapshot::read(&server, &keys, Vec::new(), arguments.max_priority).await?;
 
     let waiters = snapshot.ledger.waiters(&key);
     let overdue: Vec<_> = waiters

@@ -4,7 +4,6 @@
 mod limit;
 mod lookup;
 
-use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
 use crate::cli::args::Scope;
@@ -20,7 +19,7 @@ use crate::cli::query::read::snapshot::Snapshot;
 pub(in crate::cli) use crate::cli::query::report::explain::Explanation;
 use crate::cli::query::report::explain::advice::Advice;
 use crate::cli::query::report::explain::{State, describe_state, explain, holders, template};
-use crate::ledger::{Ask, HolderKind};
+use crate::ledger::HolderKind;
 use lookup::Found;
 
 /// Arguments of `sluice why`.
@@ -80,10 +79,10 @@ pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
         }
     };
 
-    let namespaces = relevant_namespaces(&request, &server.namespace);
+    let keys = request.limit_keys().cloned().collect();
     let mut extra = vec![request.clone()];
     extra.extend(lookup::finished_whole_job(&server, &request).await);
-    let mut snapshot = Snapshot::read(&server, &namespaces, extra, arguments.max_priority).await?;
+    let mut snapshot = Snapshot::read(&server, &keys, extra, arguments.max_priority).await?;
     if request.view.kind() != HolderKind::Claim && !request.view.is_gate_open() {
         let pod = (request.view.uid.clone(), request.view.namespace.clone());
         snapshot.load_events(&server, [pod]).await;
@@ -115,23 +114,6 @@ pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
     arguments
         .output
         .one(&explanation, || text(&explanation, &snapshot, &request))
-}
-
-/// Returns `current` plus the namespaces of all limits and locks that a request names or was
-/// granted.
-fn relevant_namespaces(request: &RequestInfo, current: &str) -> BTreeSet<String> {
-    let mut namespaces = BTreeSet::from([current.to_owned()]);
-    if let Ask::Wants(wants) = &request.view.ask {
-        let all = wants.mentions.iter();
-        namespaces.extend(all.map(|mention| mention.limit.namespace.to_string()));
-    }
-    let granted = request
-        .view
-        .granted
-        .iter()
-        .flat_map(|granted| granted.leases.iter());
-    namespaces.extend(granted.map(|lease| lease.limit.namespace.to_string()));
-    namespaces
 }
 
 fn text(explanation: &Explanation, snapshot: &Snapshot, request: &RequestInfo) -> String {

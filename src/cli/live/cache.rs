@@ -11,7 +11,7 @@ use super::history::History;
 use super::rates::ObservedLimit;
 use crate::cli::api_error;
 use crate::cli::query::model::lock_names::LockNames;
-use crate::cli::query::model::request::{EventSummary, RequestInfo};
+use crate::cli::query::model::request::{LatestEvent, RequestInfo};
 use crate::cli::query::read::controller_health::Controllers;
 use crate::cli::query::read::unhealthy::Unhealthy;
 use crate::cli::query::report::explain::advice::Advice;
@@ -103,7 +103,7 @@ impl ObjectCache {
 #[derive(Default)]
 pub(super) struct DetailCache {
     /// The latest event of each pod or Job.
-    pub(super) events: BTreeMap<Uid, EventSummary>,
+    pub(super) events: BTreeMap<Uid, LatestEvent>,
     /// Advice to append to the message of each pod.
     pub(super) advice: BTreeMap<Uid, Advice>,
     /// The inspected holders that have a problem.
@@ -126,7 +126,7 @@ impl DetailCache {
     }
 
     /// Stores the latest events. Returns whether any of them changed.
-    pub(super) fn update_events(&mut self, latest: BTreeMap<Uid, EventSummary>) -> bool {
+    pub(super) fn update_events(&mut self, latest: BTreeMap<Uid, LatestEvent>) -> bool {
         let is_new = latest
             .iter()
             .any(|(uid, summary)| self.events.get(uid) != Some(summary));

@@ -3,8 +3,9 @@
 //! For a pod or Job, the details are the latest controller event and advice about its workload.
 //! Pods that Sluice does not manage are not watched, so they are read here too; a search finds them
 //! only by their full name. For the overview, the details are the pods whose updates the API server
-//! rejects, which only events reveal, the stuck holders that the watches do not reveal, and
-//! deadlocked rollouts. A healthy cluster without waiting requests needs no read. Tested in
+//! rejects or whose limits the user cannot read, which only events explain, the stuck holders that
+//! the watches do not reveal, and deadlocked rollouts. A healthy cluster without waiting requests
+//! needs no read. Tested in
 //! `tests/it/cli/live.rs`, `tests/it/cli/ui.rs` and `tests/it/cli/request_status.rs`.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -16,6 +17,7 @@ use tokio::time::Instant;
 
 use super::cache::{ObjectCache, ObjectKey};
 use super::live_snapshot::LiveSnapshot;
+use super::problems;
 use super::views::Route;
 use super::watches::Live;
 use crate::apiserver;
@@ -74,6 +76,7 @@ impl DetailLoader {
                 tokio::spawn(async move {
                     tokio::join!(
                         live.load_rejections(),
+                        live.load_unreadable_waits(&snapshot),
                         live.load_stuck_holders(&snapshot),
                         live.load_deadlocks(&snapshot)
                     )
@@ -144,12 +147,7 @@ impl Live {
             return;
         }
 
-        let mut latest = match events::rejected(&self.client, None).await {
-            Some(latest) => latest,
-            None => events::rejected(&self.client, Some(&self.namespace))
-                .await
-                .unwrap_or_default(),
-        };
+        let mut latest = events::rejected(&self.client, &self.namespace).await;
         latest.retain(|uid, _| waiting.contains_key(uid));
 
         // A newer event may show that the rejection is over and the pod is waiting for slots again.
@@ -158,6 +156,13 @@ impl Live {
             .filter(|(uid, _)| latest.contains_key(uid));
         let last = events::last(&self.client, rejected).await;
         latest.extend(last);
+        self.update_cache(|cache| cache.details.update_events(latest));
+    }
+
+    /// Loads the latest events of requests whose limits the user cannot read.
+    async fn load_unreadable_waits(&self, snapshot: &LiveSnapshot) {
+        let requests = problems::with_unreadable_limit(&snapshot.cluster);
+        let latest = events::last(&self.client, requests).await;
         self.update_cache(|cache| cache.details.update_events(latest));
     }
 

@@ -18,7 +18,7 @@ use crate::cli::query::read::snapshot::Snapshot;
 use crate::cli::query::read::unhealthy::{self, DESCRIBED_MAX, Group, Unhealthy};
 use crate::cli::query::report::explain::advice::beside_services;
 use crate::cli::query::report::mode::Inactive;
-use crate::cli::query::report::request_status::request_status;
+use crate::cli::query::report::request_status::{is_reported_only_by_controller, request_status};
 use crate::cli::query::report::{named_slots, suggest};
 use crate::ledger::{
     BlockedRequests, BlockingServices, Condition, LimitKey, LimitObject, Mode, Name, Reason,
@@ -109,6 +109,16 @@ pub(in crate::cli) fn problems(
     let unreported = limits.filter(|object| !is_reported(&object.key));
     problems.extend(unreported.filter_map(|object| limit(snapshot, object)));
     problems
+}
+
+/// Returns the first pod or Job of each group that waits for a limit which the user cannot read. Only
+/// their events reveal whether the wait is a problem.
+pub(in crate::cli) fn with_unreadable_limit(cluster: &Snapshot) -> Vec<(Uid, Name)> {
+    let groups = cluster.ledger.troubles().into_iter();
+    groups
+        .filter(|group| is_reported_only_by_controller(cluster, &group.first))
+        .map(|group| (group.first, group.namespace))
+        .collect()
 }
 
 /// Returns the first groups of stuck holders of each limit, according to the watches and the last inspection.
@@ -441,6 +451,13 @@ fn request_problem(snapshot: &LiveSnapshot, group: &BlockedRequests) -> Option<P
         return None;
     }
 
+    // The ledger takes an unreadable limit for a missing one, so only an event can reveal a problem.
+    let reason = status.reason();
+    let is_paused = matches!(reason, Reason::LimitPaused | Reason::NamesPaused);
+    if !is_paused && !reason.needs_attention() && !status.needs_attention {
+        return None;
+    }
+
     let row = request_row::found(snapshot, first);
     let who = match group.requests {
         1 => format!("{} {}/{}", row.kind, row.namespace, row.name),
@@ -457,9 +474,10 @@ fn request_problem(snapshot: &LiveSnapshot, group: &BlockedRequests) -> Option<P
         command = None;
     }
     let command = command.unwrap_or_else(|| why(&row));
-    let kind = match status.reason() {
-        Reason::NamesPaused => ProblemKind::Pause,
-        _ => ProblemKind::Requests,
+    let kind = if is_paused {
+        ProblemKind::Pause
+    } else {
+        ProblemKind::Requests
     };
 
     Some(ProblemRow {

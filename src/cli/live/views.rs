@@ -79,7 +79,7 @@ pub(in crate::cli) struct All {
     pub(in crate::cli) limits: Vec<LiveLimitRow>,
     /// The number of limits and locks omitted because of [`ROWS_MAX`].
     pub(in crate::cli) more: usize,
-    /// The command that creates a first limit. Only if there is none.
+    /// The command that creates a first limit. Only if there is none, and nothing is waiting.
     #[serde(skip_serializing_if = "Option::is_none")]
     create: Option<String>,
 }
@@ -189,15 +189,15 @@ fn all(snapshot: &LiveSnapshot, namespace: Option<&str>) -> All {
         .map(|(request, _)| request.arrival)
         .collect();
 
+    // Waiting requests use a limit that the user cannot read, or have a problem of their own.
+    let is_unused = limits.is_empty() && arrivals.is_empty();
     let mut trouble = problems(snapshot, &watched_holders(snapshot), namespace);
     trouble.truncate(ROWS_MAX);
     All {
         waiting: arrivals.len(),
         since: arrivals.into_iter().min().map(Time),
         trouble,
-        create: limits
-            .is_empty()
-            .then(|| changes::create_example(namespace).to_string()),
+        create: is_unused.then(|| changes::create_example(namespace).to_string()),
         limits,
         more,
     }

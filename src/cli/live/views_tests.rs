@@ -244,7 +244,10 @@ fn rejected_pod_updates_are_listed_as_problems() {
     ] {
         let event = (reason.to_owned(), "policy 'labels' denied it".to_owned());
         let uid = format!("uid-{name}");
-        snapshot.cluster.events.insert(uid.as_str().into(), event);
+        snapshot
+            .cluster
+            .events
+            .insert(uid.as_str().into(), event.into());
     }
     let problems = all(&snapshot).trouble;
     let problems: Vec<_> = problems.iter().map(|it| (&*it.who, &*it.message)).collect();

@@ -144,7 +144,7 @@ async fn tenant_output_respects_its_permissions() {
     own.pod("b").slots("gpu").create().await;
     own.wait_for_queue_length("gpu", 1).await;
     let (out, stderr) = run("queue gpu");
-    assert!(stderr.contains("claims in namespace"), "{stderr}");
+    assert!(stderr.contains("claims and Jobs in namespace"), "{stderr}");
     assert!(out.contains("limit") && out.contains("is full"), "{out}");
     let (out, _) = run("holders gpu");
     assert!(out.contains("Running") || out.contains("Pending"), "{out}");
@@ -158,7 +158,7 @@ async fn tenant_output_respects_its_permissions() {
     assert!(out.contains(&denied), "{out}");
     assert!(
         stderr.contains(&format!(
-            "you do not have permission to read limits and locks in namespace {}",
+            "you do not have permission to read limits, locks, pods, claims and Jobs in namespace {}",
             other.namespace()
         )),
         "{stderr}"

@@ -86,10 +86,14 @@ impl ControllerOptions {
         if !self.guarded {
             command.env("SLUICE_ADMISSION_POLICIES", "");
         }
-        if self.leader_election {
-            command.args(["--lease-namespace", self.scope()]);
-        } else {
+        let has_lease_namespace = self
+            .flags
+            .iter()
+            .any(|flag| flag.starts_with("--lease-namespace"));
+        if !self.leader_election {
             command.arg("--leader-elect=false");
+        } else if !has_lease_namespace {
+            command.args(["--lease-namespace", self.scope()]);
         }
         command.envs(self.faults.iter().map(|fault| fault.variable()));
         command

@@ -371,6 +371,10 @@ fn detail(
             None if may_be_pending_worker(limit) => {
                 Some(format!("{} has not been created yet", limit.what))
             }
+            // The controller is about to report a reason, so the missing permission is no problem.
+            None if !limit.missing && limit.found.is_none() && waited < COUNTED_WITHIN => {
+                Some(format!("{}: not granted yet", limit.what))
+            }
             _ => status(limit, paused(index)),
         });
     let mut parts: Vec<String> = parts.collect();
@@ -676,7 +680,11 @@ mod tests {
             );
         }
         assert_eq!(
-            detail(SHORT_WAIT, &[hidden], None),
+            detail(SHORT_WAIT, std::slice::from_ref(&hidden), None),
+            "limit own/api: not granted yet"
+        );
+        assert_eq!(
+            detail(COUNTED_WITHIN, &[hidden], None),
             "permission denied reading limit own/api, and the controller has not reported a reason yet"
         );
     }

@@ -109,55 +109,48 @@ impl Cause {
         self.code().as_str()
     }
 
-    /// Returns the machine-readable reason.
-    pub const fn code(&self) -> Reason {
-        self.kind().0
-    }
-
     /// Returns whether a user or administrator must act before the request can be granted.
     pub const fn needs_attention(&self) -> bool {
-        self.kind().1
+        self.code().needs_attention()
     }
 
-    /// Returns the reason and whether the cause needs attention.
-    const fn kind(&self) -> (Reason, bool) {
+    /// Returns the machine-readable reason.
+    pub const fn code(&self) -> Reason {
         match self {
-            Self::Unsettled => (Reason::Pending, false),
-            Self::NoRoom(_) => (Reason::WaitingForSlots, false),
-            Self::Reserved(_) => (Reason::SlotsReserved, false),
-            Self::NotFound(_) => (Reason::LimitNotFound, true),
+            Self::Unsettled => Reason::Pending,
+            Self::NoRoom(_) => Reason::WaitingForSlots,
+            Self::Reserved(_) => Reason::SlotsReserved,
+            Self::NotFound(_) => Reason::LimitNotFound,
             // Clients already handle this reason, and these causes mean the same to them.
             Self::ExceedsLimit(_) | Self::ExceedsShare(_) | Self::TooManyNames(_) => {
-                (Reason::ExceedsLimit, true)
+                Reason::ExceedsLimit
             }
-            Self::NoDecay(_) => (Reason::NoDecay, true),
-            Self::Paused(_) => (Reason::LimitPaused, false),
-            Self::BackingOff(_) => (Reason::BackingOff, false),
-            Self::NamesPaused(_) => (Reason::NamesPaused, false),
-            Self::UnnamedHolders(_) => (Reason::UnnamedHolders, false),
-            Self::NamesMissing(_) => (Reason::NamesMissing, true),
-            Self::NamespaceFull(_) => (Reason::NamespaceFull, false),
-            Self::Forbidden(_) => (Reason::NamespaceNotAllowed, true),
-            Self::PodsOnly(_) | Self::NamedForPods(_) | Self::StartupForPods(_) => {
-                (Reason::PodsOnly, true)
-            }
-            Self::Deleting(_) => (Reason::LimitDeleting, false),
-            Self::NotCounted(_) => (Reason::LimitNotCounted, false),
-            Self::Quarantined(_) => (Reason::LimitQuarantined, true),
-            Self::LeasesFull(_) => (Reason::LeasesFull, true),
-            Self::WorkerUnknown(..) => (Reason::WorkerUnknown, true),
-            Self::TooManyWorkers(_) => (Reason::TooManyWorkers, true),
-            Self::ChildPending(_) => (Reason::LimitPending, false),
-            Self::ChildRefused(..) => (Reason::LimitNotCreated, true),
-            Self::NameTaken(_) => (Reason::NameTaken, true),
-            Self::TooManyRequests => (Reason::TooManyRequests, true),
-            Self::ForeignGate => (Reason::OtherGates, false),
-            Self::BadAnnotation(_) => (Reason::BadAnnotation, true),
-            Self::RequestDeleting => (Reason::Deleting, false),
-            Self::RevealRefused(_) => (Reason::RevealRefused, true),
-            Self::TimedOut => (Reason::SlotTimeout, false),
-            Self::Superseded => (Reason::Superseded, false),
-            Self::Endless => (Reason::ControllerError, true),
+            Self::NoDecay(_) => Reason::NoDecay,
+            Self::Paused(_) => Reason::LimitPaused,
+            Self::BackingOff(_) => Reason::BackingOff,
+            Self::NamesPaused(_) => Reason::NamesPaused,
+            Self::UnnamedHolders(_) => Reason::UnnamedHolders,
+            Self::NamesMissing(_) => Reason::NamesMissing,
+            Self::NamespaceFull(_) => Reason::NamespaceFull,
+            Self::Forbidden(_) => Reason::NamespaceNotAllowed,
+            Self::PodsOnly(_) | Self::NamedForPods(_) | Self::StartupForPods(_) => Reason::PodsOnly,
+            Self::Deleting(_) => Reason::LimitDeleting,
+            Self::NotCounted(_) => Reason::LimitNotCounted,
+            Self::Quarantined(_) => Reason::LimitQuarantined,
+            Self::LeasesFull(_) => Reason::LeasesFull,
+            Self::WorkerUnknown(..) => Reason::WorkerUnknown,
+            Self::TooManyWorkers(_) => Reason::TooManyWorkers,
+            Self::ChildPending(_) => Reason::LimitPending,
+            Self::ChildRefused(..) => Reason::LimitNotCreated,
+            Self::NameTaken(_) => Reason::NameTaken,
+            Self::TooManyRequests => Reason::TooManyRequests,
+            Self::ForeignGate => Reason::OtherGates,
+            Self::BadAnnotation(_) => Reason::BadAnnotation,
+            Self::RequestDeleting => Reason::Deleting,
+            Self::RevealRefused(_) => Reason::RevealRefused,
+            Self::TimedOut => Reason::SlotTimeout,
+            Self::Superseded => Reason::Superseded,
+            Self::Endless => Reason::ControllerError,
         }
     }
 

@@ -124,6 +124,26 @@ impl Reason {
         matches!(self, Self::WaitingForSlots | Self::SlotsReserved)
     }
 
+    /// Returns whether a user or administrator must act before a request that a controller
+    /// reports with this reason can be granted.
+    pub const fn needs_attention(self) -> bool {
+        matches!(
+            self,
+            Self::LimitNotFound
+                | Self::ExceedsLimit
+                | Self::NoDecay
+                | Self::NamesMissing
+                | Self::NamespaceNotAllowed
+                | Self::PodsOnly
+                | Self::LimitQuarantined
+                | Self::LeasesFull
+                | Self::WorkerUnknown
+                | Self::TooManyWorkers
+                | Self::NameTaken
+                | Self::BadAnnotation
+        ) || self.is_controller_only()
+    }
+
     /// Returns whether only a controller can know this reason, because it cannot be derived from
     /// the limits and requests on the API server.
     pub const fn is_controller_only(self) -> bool {

@@ -3,12 +3,11 @@
 
 use std::collections::BTreeMap;
 
-use super::finding::{CheckStatus, read_failure};
 use super::{CheckContext, Finding, holders};
 use crate::cli::args::Server;
 use crate::cli::live::history::History;
 use crate::cli::live::live_snapshot::LiveSnapshot;
-use crate::cli::live::problems::{ProblemKind, ProblemRow, problems};
+use crate::cli::live::problems::{ProblemKind, ProblemRow, problems, with_unreadable_limit};
 use crate::cli::query::model::visibility::HiddenRequests;
 use crate::cli::query::read::events;
 use crate::cli::query::read::snapshot::Snapshot;
@@ -20,18 +19,16 @@ const REQUESTS: &str = "requests";
 const SERVICES: &str = "services";
 
 /// Returns a warning for each problem, and a finding for any part that could not be read.
-pub(super) async fn check(context: &CheckContext, limits: &[LimitObject]) -> Vec<Finding> {
+pub(super) async fn check(
+    context: &CheckContext,
+    server: &Server,
+    mut snapshot: Snapshot,
+    limits: &[LimitObject],
+) -> Vec<Finding> {
     let (stuck, unread) = holders::inspect(context, limits).await;
-    let server = Server {
-        client: context.client.clone(),
-        clock: context.clock.clone(),
-        namespace: context.client.default_namespace().to_owned(),
-    };
-    let mut snapshot = match Snapshot::read_cluster(&server).await {
-        Ok(snapshot) => snapshot,
-        Err(error) => return vec![read_failure(REQUESTS, &error)],
-    };
-    load_rejections(&server, &mut snapshot).await;
+    load_rejections(server, &mut snapshot).await;
+    let unreadable = with_unreadable_limit(&snapshot);
+    snapshot.load_events(server, unreadable).await;
 
     let snapshot = LiveSnapshot {
         deadlocks: deadlocks::find(&server.client, &snapshot).await,
@@ -42,19 +39,14 @@ pub(super) async fn check(context: &CheckContext, limits: &[LimitObject]) -> Vec
 
     let visibility = &snapshot.cluster.visibility;
     if visibility.hidden != HiddenRequests::Nothing {
-        findings.push(Finding {
-            result: CheckStatus::Unknown,
-            ..Finding::ok(REQUESTS, visibility.notes.join("; "))
-        });
+        findings.push(Finding::unknown(REQUESTS, visibility.notes.join("; ")));
     }
     findings
 }
 
 /// Loads the latest events of the waiting requests whose updates the API server has rejected.
 async fn load_rejections(server: &Server, snapshot: &mut Snapshot) {
-    let mut rejected = events::rejected(&server.client, None)
-        .await
-        .unwrap_or_default();
+    let mut rejected = events::rejected(&server.client, &server.namespace).await;
     rejected.retain(|uid, _| {
         snapshot
             .requests

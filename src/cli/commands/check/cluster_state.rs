@@ -10,14 +10,16 @@ use super::finding::{join_truncated, read_failure};
 use super::{CheckContext, Finding, ignored_limits};
 use crate::api::{self, names, served};
 use crate::apiserver;
+use crate::cli::args::Server;
 use crate::cli::command_line::{CommandLine, changes};
 use crate::cli::objects::list_as;
 use crate::cli::output::format;
-use crate::cli::query::read::controller_health::{ControllerHealth, Controllers, unserved_message};
-use crate::cli::query::read::snapshot::{self, Snapshot};
-use crate::cli::query::read::{limits, requests};
+use crate::cli::query::model::leases;
+use crate::cli::query::read::controller_health::{ControllerHealth, unserved_message};
+use crate::cli::query::read::snapshot::Snapshot;
+use crate::cli::query::read::{objects, requests};
 use crate::controller::translate::{self, PodWire};
-use crate::ledger::{HolderKind, LimitObject, Micros, RequestView, Uid};
+use crate::ledger::{Ask, HolderKind, LimitObject, Micros, RequestView, Uid};
 
 /// The version of this binary, and of the CRDs in the matching chart.
 const VERSION: &str = env!("CARGO_PKG_VERSION");
@@ -88,44 +90,54 @@ pub(super) async fn crds(context: &CheckContext) -> Finding {
 
 /// Finds quarantined limits and locks, CRDs that are too old for the controller, pods waiting in
 /// unserved namespaces, and running pods that no limit counts.
-pub(super) async fn limits_and_pods(context: &CheckContext) -> Vec<Finding> {
-    let found = match limits::list_both(&context.client, &context.clock, None).await {
-        Ok(found) => found,
-        Err(error) => return vec![read_failure("limits", &error)],
-    };
-
-    let mut holders = BTreeSet::new();
-    for status in found.iter().filter_map(|limit| limit.status.read()) {
-        holders.extend(status.entries().map(|lease| lease.uid.clone()));
+pub(super) async fn limits_and_pods(
+    context: &CheckContext,
+    server: &Server,
+    snapshot: Snapshot,
+) -> Vec<Finding> {
+    let readable = snapshot.visibility.readable_namespaces.as_ref();
+    if readable.is_some_and(BTreeSet::is_empty) {
+        return vec![Finding::unknown(
+            "limits",
+            snapshot.visibility.notes.join("; "),
+        )];
     }
+    let only = readable.map(|_| server.namespace.as_str());
+    let found: Vec<LimitObject> = snapshot.limits.values().cloned().collect();
 
-    let mut findings = vec![limits(&found)];
     // No controller updates the conditions of a limit in an unserved namespace.
-    let controllers = Controllers::read(&context.client, &context.clock).await;
     let is_served = |limit: &&LimitObject| {
-        controllers.health_of(limit.key.namespace.as_str()) != ControllerHealth::Unserved
+        snapshot.controllers.health_of(limit.key.namespace.as_str()) != ControllerHealth::Unserved
     };
     let unguarded = found.iter().filter(is_served).find_map(unguarded);
+    let of_pods = pods(context, &snapshot, &found, only).await;
+
+    let mut findings = vec![limits(&found, only)];
     findings.extend(super::aftermath::disabled(&found));
     findings.extend(super::families::unmatched_settings(&found));
-    findings.extend(super::attention::check(context, &found).await);
+    findings.extend(super::attention::check(context, server, snapshot, &found).await);
     findings.extend(super::holders::released(context, &found).await);
-    findings.extend(pods(context, found, &holders).await);
+    findings.extend(of_pods);
     findings.extend(unguarded);
     findings
 }
 
-fn limits(limits: &[LimitObject]) -> Finding {
+/// Returns a message suffix that names the only namespace that was checked.
+fn scope_clause(only: Option<&str>) -> String {
+    only.map_or_else(String::new, |namespace| {
+        format!(" in namespace {namespace}")
+    })
+}
+
+fn limits(limits: &[LimitObject], only: Option<&str>) -> Finding {
     let quarantined: Vec<String> = limits
         .iter()
         .filter(|limit| is_quarantined(limit))
         .map(|limit| format!("{}/{}", limit.key.namespace, limit.key.short()))
         .collect();
     if quarantined.is_empty() {
-        let found = format!(
-            "{}, none quarantined",
-            format::limits_and_locks(limits.len())
-        );
+        let count = format::limits_and_locks(limits.len());
+        let found = format!("{count}{}, none quarantined", scope_clause(only));
         return Finding::ok("limits", found);
     }
     Finding::failed(
@@ -176,18 +188,26 @@ fn unguarded(limit: &LimitObject) -> Option<Finding> {
     ))
 }
 
+/// Checks the running pods of the cluster, or of the namespace `only`. A snapshot has only those with
+/// our label.
 async fn pods(
     context: &CheckContext,
-    found: Vec<LimitObject>,
-    holders: &BTreeSet<Uid>,
+    snapshot: &Snapshot,
+    found: &[LimitObject],
+    only: Option<&str>,
 ) -> Vec<Finding> {
     let live = ListParams::default().fields("status.phase!=Succeeded,status.phase!=Failed");
-    let controllers = Controllers::read(&context.client, &context.clock).await;
+    let controllers = &snapshot.controllers;
+    let holders: &BTreeSet<Uid> = &found
+        .iter()
+        .flat_map(leases::entries)
+        .map(|(lease, _)| lease.uid.clone())
+        .collect();
 
     let mut uncounted = Vec::new();
     let mut optional = Vec::new();
     let mut unserved = BTreeSet::new();
-    let api = requests::api(&context.client, HolderKind::Pod, None);
+    let api = requests::api(&context.client, HolderKind::Pod, only);
     let listed = list_as(&api, "pods", live, |pod: PodWire| {
         let namespace = pod.metadata.namespace.clone();
         if controllers.health_of(&namespace) == ControllerHealth::Unserved {
@@ -205,23 +225,34 @@ async fn pods(
         }
     });
     let listed = listed.await;
+    // A limit that the user cannot read may count the pod.
+    uncounted.retain(|pod| match &pod.ask {
+        Ask::Wants(wants) => wants
+            .mentions
+            .iter()
+            .all(|mention| snapshot.has_read(&mention.limit)),
+        Ask::Bad(_) => true,
+    });
 
     let mut findings = Vec::new();
     if !unserved.is_empty() {
         findings.push(gated_in_unserved(&unserved));
     }
-    findings.extend(ignored_limits::finding(&found, &optional));
+    findings.extend(ignored_limits::finding(found, &optional));
     if let Err(error) = listed {
         findings.push(read_failure("pods", &error));
     } else if !uncounted.is_empty() {
         // Without the labels, namespace selectors match nothing.
-        let labels = snapshot::labels(&context.client).await.unwrap_or_default();
+        let labels = objects::labels(&context.client).await.unwrap_or_default();
         let now = Micros(context.clock.micros());
-        let snapshot = Snapshot::of(found, uncounted.clone(), labels, now);
+        let snapshot = Snapshot::of(found.to_vec(), uncounted.clone(), labels, now);
         findings.extend(bypassed_admission(&snapshot, &uncounted));
     }
     if findings.is_empty() {
-        findings.push(Finding::ok("pods", COUNTED));
+        findings.push(Finding::ok(
+            "pods",
+            format!("{COUNTED}{}", scope_clause(only)),
+        ));
     }
     findings
 }
@@ -391,7 +422,7 @@ mod tests {
         limit.data["status"]["conditions"] = json!([{"type": "Quarantined", "status": "True", "reason": "WritesRefused",
             "message": "why", "lastTransitionTime": "2026-11-21T09:00:00Z"}]);
         assert_eq!(
-            limits(&[fixtures::read(&limit)]).remedy.unwrap(),
+            limits(&[fixtures::read(&limit)], None).remedy.unwrap(),
             "run `sluice get KEY -n NAMESPACE` for the cause and the fix"
         );
     }

@@ -9,24 +9,36 @@ use crate::cli::command_line::{CommandLine, changes};
 use crate::cli::objects::namespaced_name;
 use crate::cli::output::format;
 pub(super) use crate::cli::query::read::controller_health::Release;
-use crate::cli::query::read::controller_health::{self, ControllerHealth};
+use crate::cli::query::read::controller_health::{self, ControllerHealth, DEFAULT_LEASE};
 use crate::cli::query::read::controller_rollout::IncompleteRollout;
 use crate::ledger::Micros;
 
-/// Finds the releases. Fails if there is none, or if two of them serve the same namespace.
+const CHECK_LOGS: &str = "nothing is granted until a leader is elected; check the controller logs";
+
+/// Finds the releases: all, or those in `namespace`, or else the one that serves it. Fails if there
+/// is none, or if two of them serve the same namespace.
 pub(super) async fn find(
     context: &CheckContext,
     namespace: Option<&str>,
 ) -> Result<Vec<Release>, Finding> {
-    let found = controller_health::releases(&context.client, namespace)
-        .await
-        .map_err(|error| Finding::from_error("controller", &error))?;
+    let list = async |namespace| {
+        controller_health::releases(&context.client, namespace)
+            .await
+            .map_err(|error| Finding::from_error("controller", &error))
+    };
+
+    let mut found = list(namespace).await?;
+    if let Some(namespace) = namespace
+        && found.is_empty()
+    {
+        found = serving(list(None).await?, namespace)?;
+    }
     if found.is_empty() {
-        let scope = namespace.map_or_else(String::new, |namespace| {
-            format!(" in namespace {namespace}")
-        });
-        let found = format!("no controller found{scope}");
-        return Err(Finding::failed("controller", found, "install the chart"));
+        return Err(Finding::failed(
+            "controller",
+            "no controller found",
+            "install the chart",
+        ));
     }
 
     match overlap(&found) {
@@ -38,6 +50,57 @@ pub(super) async fn find(
              release. To check a single release, use --namespace",
         )),
     }
+}
+
+/// Returns the releases that serve a namespace. Fails if only other namespaces are served.
+fn serving(mut releases: Vec<Release>, namespace: &str) -> Result<Vec<Release>, Finding> {
+    let is_installed = !releases.is_empty();
+    releases.retain(|release| release.serves(namespace));
+    if is_installed && releases.is_empty() {
+        let remedy = "to use Sluice there, add it to that value of an existing release";
+        let found = controller_health::unserved_message(namespace);
+        return Err(Finding::failed("controller", found, remedy));
+    }
+    Ok(releases)
+}
+
+/// Checks the leader for a user who cannot list Deployments, with the Lease's default location.
+pub(super) async fn default_leader(context: &CheckContext) -> Finding {
+    let (namespace, name) = DEFAULT_LEASE;
+    match controller_health::default_health(&context.client, &context.clock).await {
+        Ok(Some(health)) => leader(context, health, DEFAULT_LEASE, CHECK_LOGS),
+        Ok(None) => Finding::unknown(
+            "leader",
+            format!("the release does not use the default Lease {namespace}/{name}"),
+        ),
+        Err(error) => Finding::from_error("leader", &error),
+    }
+}
+
+/// Reports the health of the Lease with this namespace and name. `remedy` applies without a leader.
+fn leader(
+    context: &CheckContext,
+    health: ControllerHealth,
+    (namespace, name): (&str, &str),
+    remedy: &str,
+) -> Finding {
+    let found = match health {
+        ControllerHealth::Leader(holder, term) => {
+            return Finding::ok("leader", format!("{holder} is the leader in term {term}"));
+        }
+        ControllerHealth::NoLeader(Some(since)) => {
+            let age = format::age(Micros(context.clock.micros()), since);
+            format!("no leader is elected: Lease {namespace}/{name} was last renewed {age} ago")
+        }
+        ControllerHealth::NoLeader(None) => {
+            format!("no leader has been elected yet: Lease {namespace}/{name} does not exist")
+        }
+        ControllerHealth::Unknown | ControllerHealth::Unserved => {
+            let found = "leader election is disabled (--leader-elect=false)";
+            return Finding::ok("leader", found);
+        }
+    };
+    Finding::failed("leader", found, remedy)
 }
 
 /// Describes the first two releases that serve the same namespace.
@@ -135,31 +198,15 @@ impl Release {
 
     /// Checks which replica is the leader.
     pub(super) async fn leader(&self, context: &CheckContext) -> Finding {
-        let (namespace, name) = self.lease();
-        let found = match self.health(&context.client, &context.clock).await {
-            Ok(ControllerHealth::Leader(holder, term)) => {
-                return Finding::ok("leader", format!("{holder} is the leader in term {term}"));
-            }
-            Ok(ControllerHealth::NoLeader(Some(since))) => {
-                let age = format::age(Micros(context.clock.micros()), since);
-                format!("no leader is elected: Lease {namespace}/{name} was last renewed {age} ago")
-            }
-            Ok(ControllerHealth::NoLeader(None)) => {
-                format!("no leader has been elected yet: Lease {namespace}/{name} does not exist")
-            }
-            Ok(ControllerHealth::Unknown | ControllerHealth::Unserved) => {
-                let found = "leader election is disabled (--leader-elect=false)";
-                return Finding::ok("leader", found);
-            }
-            Err(error) => return Finding::from_error("leader", &error),
-        };
-
         let remedy = if self.desired_replicas() == 0 {
             "nothing is granted until the controller is scaled up"
         } else {
-            "nothing is granted until a leader is elected; check the controller logs"
+            CHECK_LOGS
         };
-        Finding::failed("leader", found, remedy)
+        match self.health(&context.client, &context.clock).await {
+            Ok(health) => leader(context, health, self.lease(), remedy),
+            Err(error) => Finding::from_error("leader", &error),
+        }
     }
 }
 
@@ -174,6 +221,23 @@ mod tests {
         let deployment = json!({"metadata": {"name": "sluice", "namespace": "ops"}, "spec": {"selector": {},
             "template": {"spec": {"containers": [{"name": "controller", "args": [argument]}]}}}});
         Release::of(serde_json::from_value(deployment).unwrap())
+    }
+
+    #[test]
+    fn namespace_without_a_release_selects_the_one_that_serves_it() {
+        let releases = || Vec::from(["--namespaces=a", "--namespaces=b,c"].map(release));
+        let found = serving(releases(), "c").unwrap();
+        assert_eq!(found.len(), 1);
+        assert_eq!(found[0].namespaces(), ["b", "c"]);
+
+        let unserved = serving(releases(), "d").err().unwrap();
+        assert!(
+            unserved
+                .found
+                .starts_with("no controller serves namespace d")
+        );
+        assert!(!unserved.remedy.unwrap().contains("install"));
+        assert!(serving(Vec::new(), "d").unwrap().is_empty());
     }
 
     #[test]

@@ -34,6 +34,9 @@ pub(in crate::cli) struct Finding {
     /// Suggested fix. Absent if no action is needed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) remedy: Option<String>,
+    /// Whether the API server denied the check's request.
+    #[serde(skip)]
+    pub(super) is_denied: bool,
 }
 
 impl Finding {
@@ -43,6 +46,7 @@ impl Finding {
             check,
             found: found.into(),
             remedy: None,
+            is_denied: false,
         }
     }
 
@@ -69,17 +73,26 @@ impl Finding {
         }
     }
 
+    pub(super) fn unknown(check: &'static str, found: impl Into<String>) -> Self {
+        Self {
+            result: CheckStatus::Unknown,
+            ..Self::ok(check, found)
+        }
+    }
+
     /// Creates a finding for a failed API request: `Unknown` if permission was denied, otherwise
     /// `Failed`.
     pub(super) fn from_error(check: &'static str, error: &kube::Error) -> Self {
         let message = api_error::describe(error);
-        let result = if api_error::is_forbidden(error) {
+        let is_denied = api_error::is_forbidden(error);
+        let result = if is_denied {
             CheckStatus::Unknown
         } else {
             CheckStatus::Failed
         };
         Self {
             result,
+            is_denied,
             ..Self::ok(check, message)
         }
     }
@@ -101,9 +114,29 @@ pub(super) fn join_truncated(names: &[String]) -> String {
     }
 }
 
+/// Replaces several denied checks with one last row. The JSON output has the message of each.
+fn merge_denied(findings: &[Finding]) -> Vec<Finding> {
+    let (denied, mut rows): (Vec<_>, Vec<_>) = findings
+        .iter()
+        .cloned()
+        .partition(|finding| finding.is_denied);
+    if denied.len() <= 1 {
+        return findings.to_vec();
+    }
+
+    let mut checks: Vec<&str> = denied.iter().map(|finding| finding.check).collect();
+    checks.dedup();
+    let found = format!(
+        "you do not have permission to check {}; -o json has the details",
+        checks.join(", ")
+    );
+    rows.push(Finding::unknown("others", found));
+    rows
+}
+
 /// Renders a table with one row per finding.
 pub(super) fn table(findings: &[Finding]) -> String {
-    Columns::new(findings)
+    Columns::new(&merge_denied(findings))
         .column("RESULT", |finding| match finding.result {
             CheckStatus::Ok => Cell::toned("ok", Tone::Good),
             CheckStatus::Warning => Cell::toned("warning", Tone::Notable),

@@ -1,6 +1,6 @@
 //! Reports holders that are stuck or are waiting for proof of termination. Tested in `tests/it/cli/unhealthy.rs`.
 
-use super::finding::{CheckStatus, read_failure};
+use super::finding::read_failure;
 use super::{CheckContext, Finding};
 use crate::cli::output::format;
 use crate::cli::query::read::released;
@@ -27,10 +27,7 @@ pub(super) async fn inspect(
     let unread = report.unread.map(|(count, failure)| {
         let pods = format::counted(count, "pod");
         let found = format!("failed to read {pods} holding slots that may be stuck: {failure}");
-        Finding {
-            result: CheckStatus::Unknown,
-            ..Finding::ok(CHECK, found)
-        }
+        Finding::unknown(CHECK, found)
     });
     (report.unhealthy, unread)
 }

@@ -21,14 +21,15 @@ mod rbac;
 
 use kube::Client;
 
-use crate::cli::args::{Connection, Namespace};
+use crate::cli::args::{Connection, Namespace, Server};
 use crate::cli::error::CliError;
 use crate::cli::output::Output;
+use crate::cli::query::read::snapshot::Snapshot;
 use crate::client::ServerClock;
 
 pub(super) use admission::blocks_new_pods;
 pub(in crate::cli) use finding::Finding;
-use finding::{CheckStatus, table};
+use finding::{CheckStatus, read_failure, table};
 
 /// The namespace that the documentation installs the chart into.
 const DEFAULT_NAMESPACE: &str = "sluice-system";
@@ -44,6 +45,7 @@ cannot fit beside pods that do not finish), `disabled` (a limit has mode Disable
 replicas share a node) and `policies`.
 `rules` appears once for each pod rule.
 Multiple releases are checked in turn and must serve different namespaces.
+Without cluster-wide access, it checks the leader and your namespace.
 
 Examples:
   # Before installing, check the server version, how pods will be gated, and your permissions
@@ -56,7 +58,8 @@ pub(in crate::cli) struct Arguments {
     /// Check the prerequisites for installing Sluice.
     #[arg(long)]
     pre: bool,
-    /// Namespace of the release. Defaults to all releases, or to sluice-system with --pre.
+    /// Namespace of the release, or one that it serves. Defaults to all releases, or to
+    /// sluice-system with --pre.
     #[arg(short, long, value_name = "NAME")]
     namespace: Option<Namespace>,
     #[command(flatten)]
@@ -94,7 +97,16 @@ pub(in crate::cli) async fn run(arguments: Arguments) -> Result<u8, CliError> {
 /// Runs all checks of an existing installation, starting with the CRDs because everything else
 /// depends on them.
 async fn check_installation(context: &CheckContext, namespace: Option<&str>) -> Vec<Finding> {
+    let server = Server {
+        client: context.client.clone(),
+        clock: context.clock.clone(),
+        namespace: namespace
+            .unwrap_or_else(|| context.client.default_namespace())
+            .to_owned(),
+    };
     let mut findings = vec![cluster_state::crds(context).await];
+    let snapshot = Snapshot::read_cluster(&server).await;
+
     match deployment::find(context, namespace).await {
         Ok(releases) => {
             for release in &releases {
@@ -105,16 +117,25 @@ async fn check_installation(context: &CheckContext, namespace: Option<&str>) -> 
                 findings.extend(placement::check(context, release).await);
                 findings.push(release.leader(context).await);
                 findings.push(rbac::check_controller(context, release).await);
-                findings.extend(pod_rules::check(context, release).await);
+                findings.extend(pod_rules::check(context, release, snapshot.as_ref()).await);
             }
         }
         Err(finding) => {
             findings.extend(admission::check(context, None).await);
+            let is_denied = finding.result == CheckStatus::Unknown;
             findings.push(finding);
+            if is_denied {
+                findings.push(deployment::default_leader(context).await);
+            }
         }
     }
 
-    findings.extend(cluster_state::limits_and_pods(context).await);
+    match snapshot {
+        Ok(snapshot) => {
+            findings.extend(cluster_state::limits_and_pods(context, &server, snapshot).await)
+        }
+        Err(error) => findings.push(read_failure("limits", &error)),
+    }
     findings.extend(aftermath::backoffs(context).await);
     findings
 }

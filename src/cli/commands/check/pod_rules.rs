@@ -19,8 +19,8 @@ use crate::cli::command_line::{CommandLine, manual};
 use crate::cli::error::CliError;
 use crate::cli::objects::list_matching;
 use crate::cli::output::format;
-use crate::cli::query::read::snapshot::{self, Snapshot};
-use crate::cli::query::read::{limits, pods, requests};
+use crate::cli::query::read::snapshot::Snapshot;
+use crate::cli::query::read::{objects, pods, requests};
 use crate::controller::translate::MetaWire;
 use crate::ledger::{HolderKind, LimitKey, LimitKind, LimitObject, Micros, RequestView};
 use crate::webhook::PodRules;
@@ -63,7 +63,11 @@ fn variable<'a>(release: &'a Release, name: &str) -> Option<&'a str> {
 }
 
 /// Returns the findings of each pod rule.
-pub(super) async fn check(context: &CheckContext, release: &Release) -> Vec<Finding> {
+pub(super) async fn check(
+    context: &CheckContext,
+    release: &Release,
+    cluster: Result<&Snapshot, &CliError>,
+) -> Vec<Finding> {
     let rules = match variable(release, PodRules::VARIABLE).map(str::parse::<PodRules>) {
         None => return Vec::new(),
         Some(Ok(rules)) => rules,
@@ -74,7 +78,17 @@ pub(super) async fn check(context: &CheckContext, release: &Release) -> Vec<Find
         }
     };
 
-    evaluate_all(context, release, &rules)
+    let cluster = match cluster {
+        Ok(cluster) => cluster,
+        Err(error) => return vec![read_failure(CHECK, error)],
+    };
+    if cluster.visibility.readable_namespaces.is_some() {
+        let found = "you do not have permission to list limits and locks in all namespaces";
+        return vec![Finding::unknown(CHECK, found)];
+    }
+
+    let limits = cluster.limits.values().cloned().collect();
+    evaluate_all(context, release, &rules, limits)
         .await
         .unwrap_or_else(|error| vec![read_failure(CHECK, &error)])
 }
@@ -83,9 +97,9 @@ async fn evaluate_all(
     context: &CheckContext,
     release: &Release,
     rules: &PodRules,
+    limits: Vec<LimitObject>,
 ) -> Result<Vec<Finding>, CliError> {
-    let limits = limits::list_both(&context.client, &context.clock, None).await?;
-    let labels = snapshot::labels(&context.client).await?;
+    let labels = objects::labels(&context.client).await?;
     let mut pods = list_pods(context, release, &labels).await?;
     let waiting = pods
         .values()
@@ -124,7 +138,7 @@ async fn evaluate_all(
 async fn list_pods(
     context: &CheckContext,
     release: &Release,
-    labels: &snapshot::Labels,
+    labels: &objects::Labels,
 ) -> Result<BTreeMap<String, RulePods>, CliError> {
     // An earlier chart does not record the selectors.
     let selectors: BTreeMap<String, Selectors> = variable(release, SELECTORS)

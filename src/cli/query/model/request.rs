@@ -11,13 +11,32 @@ use crate::cli::args::kind::matches_kind;
 use crate::cli::output::format;
 use crate::cli::output::table::printable;
 use crate::controller::translate::PodWire;
-use crate::ledger::{ClaimPhase, HolderKind, Lease, Micros, Name, PodPhase, RequestView, Uid};
+use crate::ledger::{
+    Ask, ClaimPhase, HolderKind, Lease, LimitKey, Micros, Name, PodPhase, RequestView, Uid,
+};
 
 /// Container waiting reasons that are part of a normal start.
 const STARTING: [&str; 2] = ["ContainerCreating", "PodInitializing"];
 
 /// A CamelCase reason and a message.
 pub(in crate::cli) type EventSummary = (String, String);
+
+/// The latest event that a controller emitted for a pod or Job.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(in crate::cli) struct LatestEvent {
+    pub(in crate::cli) summary: EventSummary,
+    pub(in crate::cli) time: Option<Micros>,
+}
+
+#[cfg(test)]
+impl From<EventSummary> for LatestEvent {
+    fn from(summary: EventSummary) -> Self {
+        Self {
+            summary,
+            time: None,
+        }
+    }
+}
 
 /// A parsed pod, claim or Job.
 #[derive(Clone, Debug)]
@@ -53,6 +72,21 @@ pub(in crate::cli) struct RequestInfo {
     pub(in crate::cli) is_annotated_later: bool,
     /// Symptoms of a pod that is not doing its work.
     pub(in crate::cli) health: Health,
+}
+
+impl RequestInfo {
+    /// Iterates over the limits and locks that the request names or was granted.
+    pub(in crate::cli) fn limit_keys(&self) -> impl Iterator<Item = &LimitKey> {
+        let mentions = match &self.view.ask {
+            Ask::Wants(wants) => wants.mentions.iter(),
+            Ask::Bad(_) => [].iter(),
+        };
+        let granted = self.view.granted.iter();
+        let leases = granted.flat_map(|granted| granted.leases.iter());
+        mentions
+            .map(|mention| &mention.limit)
+            .chain(leases.map(|lease| &lease.limit))
+    }
 }
 
 /// The details of a pod or claim that the controller does not read.

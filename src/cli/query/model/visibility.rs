@@ -27,6 +27,43 @@ pub(in crate::cli) struct Visibility {
     pub(in crate::cli) lacks_labels: bool,
 }
 
+/// The reads that were denied, which one note describes together.
+#[derive(Clone, Debug, Default)]
+pub(in crate::cli) struct Denials {
+    /// Each location, such as `in namespace a`, with the kinds that could not be read there.
+    by_location: Vec<(String, Vec<&'static str>)>,
+}
+
+impl Denials {
+    pub(in crate::cli) fn record(&mut self, kind: &'static str, location: String) {
+        let mut known = self.by_location.iter_mut();
+        match known.find(|(other, _)| *other == location) {
+            Some((_, denied)) => denied.push(kind),
+            None => self.by_location.push((location, vec![kind])),
+        }
+    }
+
+    /// Returns the note, if any read was denied.
+    pub(in crate::cli) fn note(&self) -> Option<String> {
+        let denied = self
+            .by_location
+            .iter()
+            .map(|(location, kinds)| format!("{} {location}", join_with_and(kinds)))
+            .reduce(|list, next| format!("{list}, or {next}"))?;
+        Some(format!(
+            "you do not have permission to read {denied}, so some waiting requests may not be \
+             shown or counted"
+        ))
+    }
+}
+
+fn join_with_and(words: &[&str]) -> String {
+    match words {
+        [first @ .., last] if !first.is_empty() => format!("{} and {last}", first.join(", ")),
+        _ => words.concat(),
+    }
+}
+
 impl Visibility {
     /// Records that some requests may be missing, with a note for the user.
     pub(in crate::cli) fn mark_hidden(&mut self, hidden: HiddenRequests, note: String) {

@@ -29,7 +29,7 @@ const LABELS: &str = "app.kubernetes.io/component=controller";
 /// An environment variable that the chart always sets for the controller.
 const CONTROLLER_VARIABLE: &str = "SLUICE_ADMISSION_POLICIES";
 /// The namespace and name of the Lease if the chart is installed as documented.
-const DEFAULT_LEASE: (&str, &str) = ("sluice-system", "sluice");
+pub(in crate::cli) const DEFAULT_LEASE: (&str, &str) = ("sluice-system", "sluice");
 /// The grace period added to a Lease's duration, to allow for clock skew and one-second resolution.
 const CLOCK_SKEW_SECONDS: u64 = 2;
 
@@ -62,10 +62,8 @@ impl Controllers {
     pub(in crate::cli) async fn read(client: &Client, clock: &ServerClock) -> Self {
         let found = releases(client, None).await.unwrap_or_default();
         if found.is_empty() {
-            let health = match lease(client, DEFAULT_LEASE.0, DEFAULT_LEASE.1).await {
-                Ok(Some(record)) => evaluate_lease(Some(&record), Micros(clock.micros())),
-                Ok(None) | Err(_) => ControllerHealth::Unknown,
-            };
+            let health = default_health(client, clock).await;
+            let health = health.ok().flatten().unwrap_or_default();
             return Self {
                 releases: vec![(Vec::new(), health)],
                 is_complete: false,
@@ -207,6 +205,15 @@ fn is_controller(deployment: &Deployment) -> bool {
         .flat_map(|pod| &pod.containers)
         .flat_map(|container| container.env.iter().flatten());
     has_chart_label(deployment) || variables.any(|variable| variable.name == CONTROLLER_VARIABLE)
+}
+
+/// Returns the health according to the Lease at its default location, if that exists.
+pub(in crate::cli) async fn default_health(
+    client: &Client,
+    clock: &ServerClock,
+) -> kube::Result<Option<ControllerHealth>> {
+    let record = lease(client, DEFAULT_LEASE.0, DEFAULT_LEASE.1).await?;
+    Ok(record.map(|record| evaluate_lease(Some(&record), Micros(clock.micros()))))
 }
 
 /// Reads an election Lease. Returns `None` if it does not exist or cannot be parsed.

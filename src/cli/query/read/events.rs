@@ -14,13 +14,16 @@ use kube::api::{Api, ListParams};
 use super::requests::READS_MAX;
 use crate::api::names;
 use crate::cli::output::table::printable;
-use crate::cli::query::model::request::EventSummary;
-use crate::ledger::{Name, Reason, Uid};
+use crate::cli::query::model::request::LatestEvent;
+use crate::ledger::{Micros, Name, Reason, Uid};
 
 /// The maximum number of pods to read events for in one call. Each pod costs one API request.
 const PODS_MAX: usize = 32;
 /// The maximum number of events to list per reason.
 const LISTED_MAX: u32 = 500;
+
+/// The reason of the event about a misspelt annotation key.
+const UNKNOWN_ANNOTATION: &str = "UnknownAnnotation";
 
 /// The reasons for writes that the API server rejected. Only events have the server's message.
 pub(in crate::cli) const REJECTION_REASONS: [Reason; 3] = [
@@ -29,12 +32,11 @@ pub(in crate::cli) const REJECTION_REASONS: [Reason; 3] = [
     Reason::LimitNotCreated,
 ];
 
-/// Returns the latest event of each pod, omitting pods with no readable event. The API server
-/// retains events for about an hour.
+/// Returns the latest event of each pod, omitting pods with no readable event.
 pub(in crate::cli) async fn last(
     client: &Client,
     pods: impl IntoIterator<Item = (Uid, Name)>,
-) -> BTreeMap<Uid, EventSummary> {
+) -> BTreeMap<Uid, LatestEvent> {
     let reads = pods
         .into_iter()
         .take(PODS_MAX)
@@ -45,19 +47,26 @@ pub(in crate::cli) async fn last(
             Some((uid, newest(found.items)?))
         });
 
-    let summaries: Vec<Option<(Uid, EventSummary)>> = stream::iter(reads)
+    let summaries: Vec<Option<(Uid, LatestEvent)>> = stream::iter(reads)
         .buffer_unordered(READS_MAX)
         .collect()
         .await;
     summaries.into_iter().flatten().collect()
 }
 
-/// Returns the pods with a rejected-write event, in `namespace` or cluster-wide. Returns `None` if
-/// the events cannot be listed.
-pub(in crate::cli) async fn rejected(
+/// Returns the pods with a rejected-write event: cluster-wide, or else in the namespace `own`.
+pub(in crate::cli) async fn rejected(client: &Client, own: &str) -> BTreeMap<Uid, LatestEvent> {
+    match rejected_in(client, None).await {
+        Some(found) => found,
+        None => rejected_in(client, Some(own)).await.unwrap_or_default(),
+    }
+}
+
+/// Returns `None` if the events cannot be listed.
+async fn rejected_in(
     client: &Client,
     namespace: Option<&str>,
-) -> Option<BTreeMap<Uid, EventSummary>> {
+) -> Option<BTreeMap<Uid, LatestEvent>> {
     let api: Api<Event> = match namespace {
         Some(namespace) => Api::namespaced(client.clone(), namespace),
         None => Api::all(client.clone()),
@@ -86,19 +95,28 @@ pub(in crate::cli) async fn rejected(
     )
 }
 
-fn newest(events: Vec<Event>) -> Option<EventSummary> {
-    // `Pending` carries no information, so it must not hide an earlier event.
+fn newest(events: Vec<Event>) -> Option<LatestEvent> {
+    // These do not explain a wait, so they must not hide an earlier event.
+    let is_uninformative =
+        |reason: &str| Reason::parse(reason) == Reason::Pending || reason == UNKNOWN_ANNOTATION;
     let ours = events
         .into_iter()
         .filter(|event| event.reporting_component.as_deref() == Some(names::REPORTER))
-        .filter(|event| event.reason.as_deref().map(Reason::parse) != Some(Reason::Pending));
-    let last = ours.max_by_key(|event| {
-        let precise = event.event_time.as_ref().map(|at| at.0);
-        precise.or_else(|| event.last_timestamp.as_ref().map(|at| at.0))
-    })?;
+        .filter(|event| !event.reason.as_deref().is_some_and(is_uninformative));
+    let last = ours.max_by_key(time_of)?;
 
+    let time = time_of(&last);
     let message = printable(&last.message.unwrap_or_default());
-    Some((last.reason?, message))
+    Some(LatestEvent {
+        summary: (last.reason?, message),
+        time,
+    })
+}
+
+fn time_of(event: &Event) -> Option<Micros> {
+    let precise = event.event_time.as_ref().map(|at| at.0);
+    let time = precise.or_else(|| event.last_timestamp.as_ref().map(|at| at.0))?;
+    u64::try_from(time.as_microsecond()).ok().map(Micros)
 }
 
 #[cfg(test)]
@@ -120,10 +138,12 @@ mod tests {
             event("RevealRefused", 9, names::REPORTER),
             event("WaitingForSlots", 2, names::REPORTER),
             event("Pending", 20, names::REPORTER),
+            event("UnknownAnnotation", 25, names::REPORTER),
             event("FailedScheduling", 30, "default-scheduler"),
         ];
         let summary = ("RevealRefused".to_owned(), "why\\u{7}".to_owned());
-        assert_eq!(newest(events), Some(summary));
+        let time = Some(Micros(1_795_255_209_000_000));
+        assert_eq!(newest(events), Some(LatestEvent { summary, time }));
         assert_eq!(newest(Vec::new()), None);
     }
 }

@@ -8,6 +8,7 @@
 //! - [`controller_health`]: whether a leader is elected, and which namespaces it serves.
 //!   [`controller_rollout`]: whether its replicas run the current pod template.
 //! - [`snapshot`]: everything that determines grant order, loaded into a dry-run ledger.
+//!   [`objects`] lists them, within the [`reach`] that a query needs.
 //! - [`unhealthy`], [`job_health`]: holders that are stuck. [`released`]: holders that are still
 //!   running after a forced release.
 
@@ -21,7 +22,9 @@ pub(in crate::cli) mod jobs;
 pub(in crate::cli) mod limits;
 pub(in crate::cli) mod loaded;
 pub(in crate::cli) mod lookup;
+pub(in crate::cli) mod objects;
 pub(in crate::cli) mod pods;
+mod reach;
 pub(in crate::cli) mod released;
 pub(in crate::cli) mod requests;
 pub(in crate::cli) mod snapshot;

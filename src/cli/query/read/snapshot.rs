@@ -2,34 +2,24 @@
 //!
 //! Queue order and wait reasons come from the same ledger code that the controller runs. The ledger
 //! is fed the objects and made leader, and its effects are discarded. A request that it would grant
-//! immediately is reported as being granted. Pods and claims are read only where they can matter:
-//! in the queried namespaces, or cluster-wide if any limit serves other namespaces.
+//! immediately is reported as being granted. [`objects`](super::objects) reads the objects.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use k8s_openapi::api::core::v1::Namespace;
-use kube::Client;
-use kube::api::{Api, ApiResource, DynamicObject};
-
 use super::controller_health::Controllers;
-use super::waiting::Reader;
-use super::{events, limits, loaded};
-use crate::apiserver;
+use super::objects::{Labels, Objects, Query};
+use super::reach::Reach;
+use super::{events, loaded};
 use crate::cli::args::Server;
 use crate::cli::error::CliError;
-use crate::cli::objects::list_all;
 use crate::cli::query::model::lock_names::LockNames;
-use crate::cli::query::model::request::{EventSummary, RequestInfo};
+use crate::cli::query::model::request::{EventSummary, LatestEvent, RequestInfo};
 use crate::cli::query::model::visibility::{HiddenRequests, Visibility};
-use crate::controller::translate::label_map;
 use crate::ledger::{
     Admits, ClaimOptions, Command, Ledger, LimitKey, LimitKind, LimitObject, MemoryBounds, Micros,
     Name, Now, Options, Reason, RequestView, Tick, Uid,
 };
-
-/// Labels by namespace.
-pub(in crate::cli) type Labels = Vec<(Name, BTreeMap<Name, Name>)>;
 
 /// The cluster state at one point in time.
 pub(in crate::cli) struct Snapshot {
@@ -46,56 +36,52 @@ pub(in crate::cli) struct Snapshot {
     /// The pods, claims and Jobs that were read.
     pub(in crate::cli) requests: BTreeMap<Uid, Arc<RequestInfo>>,
     /// The latest event of each request, where loaded.
-    pub(in crate::cli) events: BTreeMap<Uid, EventSummary>,
+    pub(in crate::cli) events: BTreeMap<Uid, LatestEvent>,
 }
 
 impl Snapshot {
-    /// Reads everything relevant to `namespaces`. `extra` holds requests that the caller has
-    /// already read.
+    /// Reads everything that affects the queues of the limits and locks `keys`. `extra` holds
+    /// requests that the caller has already read.
     pub(in crate::cli) async fn read(
         server: &Server,
-        namespaces: &BTreeSet<String>,
+        keys: &BTreeSet<LimitKey>,
         extra: Vec<RequestInfo>,
         priority_max: Option<i32>,
     ) -> Result<Self, CliError> {
-        let reader = Reader {
+        let query = Query {
             server,
-            namespaces,
-            cluster_wide: false,
+            keys,
             priority_max,
         };
-        Self::read_with(reader, extra).await
+        Self::read_with(query, Reach::Namespaces, extra).await
     }
 
-    /// Reads the limits, locks and requests of all namespaces.
+    /// Reads the limits, locks and requests of all namespaces, or else of the current one.
     pub(in crate::cli) async fn read_cluster(server: &Server) -> Result<Self, CliError> {
-        let namespaces = BTreeSet::from([server.namespace.clone()]);
-        let reader = Reader {
+        let query = Query {
             server,
-            namespaces: &namespaces,
-            cluster_wide: true,
+            keys: &BTreeSet::new(),
             priority_max: None,
         };
-        Self::read_with(reader, Vec::new()).await
+        Self::read_with(query, Reach::Cluster, Vec::new()).await
     }
 
-    async fn read_with(mut reader: Reader<'_>, extra: Vec<RequestInfo>) -> Result<Self, CliError> {
-        let server = reader.server;
-        let namespaces = reader.namespaces;
-
-        let mut visibility = Visibility::default();
-        let mut lock_names = LockNames::default();
-        let found = read_limits(server, namespaces, &mut visibility, &mut lock_names).await?;
-        let labels = if found.iter().any(limits::has_namespace_selector) {
-            read_labels(server, namespaces, &mut visibility).await?
-        } else {
-            Labels::new()
-        };
-
-        reader.cluster_wide |= found.iter().any(serves_others);
+    /// Reads at least as far as `reach`.
+    pub(super) async fn read_with(
+        query: Query<'_>,
+        reach: Reach,
+        extra: Vec<RequestInfo>,
+    ) -> Result<Self, CliError> {
+        let server = query.server;
         let controllers = Controllers::read(&server.client, &server.clock);
-        let (requests, controllers) = tokio::join!(reader.all(&mut visibility), controllers);
-        let mut requests = requests?;
+        let (objects, controllers) = tokio::join!(query.read(reach), controllers);
+        let Objects {
+            limits,
+            lock_names,
+            labels,
+            mut requests,
+            mut visibility,
+        } = objects?;
         requests.extend(extra);
 
         let is_uncertain =
@@ -122,7 +108,7 @@ impl Snapshot {
             requests: requests
                 .map(|request| (request.view.uid.clone(), request))
                 .collect(),
-            ..Self::of(found, views, labels, now)
+            ..Self::of(limits, views, labels, now)
         })
     }
 
@@ -204,7 +190,8 @@ impl Snapshot {
     /// request's status.
     pub(in crate::cli) fn reported_status(&self, uid: &Uid) -> Option<&EventSummary> {
         let in_status = || self.requests.get(uid)?.reported.as_ref();
-        self.events.get(uid).or_else(in_status)
+        let in_event = self.events.get(uid).map(|event| &event.summary);
+        in_event.or_else(in_status)
     }
 
     /// Returns the controller's message about a missing limit or lock, if the user cannot read
@@ -260,87 +247,4 @@ impl Snapshot {
             HiddenRequests::All => true,
         }
     }
-}
-
-fn serves_others(limit: &LimitObject) -> bool {
-    limit
-        .spec
-        .read()
-        .is_some_and(|spec| spec.admits != Admits::Same)
-}
-
-/// Reads all limits and locks, falling back to `namespaces` if a cluster-wide list is forbidden.
-async fn read_limits(
-    server: &Server,
-    namespaces: &BTreeSet<String>,
-    visibility: &mut Visibility,
-    names: &mut LockNames,
-) -> Result<Vec<LimitObject>, CliError> {
-    match limits::list_both_named(&server.client, &server.clock, None, names).await {
-        Err(error) if error.is_forbidden() => {}
-        found => return found,
-    }
-
-    let mut found = Vec::new();
-    let mut readable_namespaces = BTreeSet::new();
-    for namespace in namespaces {
-        match limits::list_both_named(&server.client, &server.clock, Some(namespace), names).await {
-            Ok(more) => {
-                found.extend(more);
-                readable_namespaces.insert(namespace.clone());
-            }
-            // Requests for these limits are then reported without a known cause.
-            Err(error) if error.is_forbidden() => visibility.notes.push(format!(
-                "you do not have permission to read limits and locks in namespace {namespace}"
-            )),
-            Err(error) => return Err(error),
-        }
-    }
-
-    visibility.readable_namespaces = Some(readable_namespaces);
-    Ok(found)
-}
-
-/// Reads the labels of all namespaces.
-pub(in crate::cli) async fn labels(client: &Client) -> Result<Labels, CliError> {
-    let resource = ApiResource::erase::<Namespace>(&());
-    let api: Api<DynamicObject> = Api::all_with(client.clone(), &resource);
-    let objects = list_all(&api, "namespaces", |_| true).await?;
-
-    let labels = objects.into_iter().map(|namespace| {
-        let meta = namespace.metadata;
-        (meta.name.unwrap_or_default().into(), label_map(meta.labels))
-    });
-    Ok(labels.collect())
-}
-
-/// Reads the labels of all namespaces, falling back to the readable ones among `namespaces` if the
-/// list is forbidden.
-async fn read_labels(
-    server: &Server,
-    namespaces: &BTreeSet<String>,
-    visibility: &mut Visibility,
-) -> Result<Labels, CliError> {
-    match labels(&server.client).await {
-        Err(error) if error.is_forbidden() => {}
-        found => return found,
-    }
-
-    let api: Api<Namespace> = Api::all(server.client.clone());
-    let mut found = Labels::new();
-    for name in namespaces {
-        // A Role in a namespace is enough to read that namespace's labels.
-        if let Ok(Some(namespace)) = apiserver::get_opt(&api, name).await {
-            let labels = label_map(namespace.metadata.labels);
-            found.push((name.as_str().into(), labels));
-        }
-    }
-
-    visibility.lacks_labels = found.len() < namespaces.len();
-    visibility.notes.push(
-        "you do not have permission to read the labels of all namespaces, so requests from \
-         other namespaces may be missing for limits with a namespace selector"
-            .to_owned(),
-    );
-    Ok(found)
 }

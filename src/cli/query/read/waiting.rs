@@ -6,7 +6,7 @@ use super::{claims, jobs, pods, requests};
 use crate::cli::args::Server;
 use crate::cli::error::CliError;
 use crate::cli::query::model::request::RequestInfo;
-use crate::cli::query::model::visibility::{HiddenRequests, Visibility};
+use crate::cli::query::model::visibility::{Denials, HiddenRequests, Visibility};
 use crate::ledger::HolderKind;
 
 /// A reader for waiting requests.
@@ -25,8 +25,11 @@ impl Reader<'_> {
     pub(super) async fn all(
         &self,
         visibility: &mut Visibility,
+        denials: &mut Denials,
     ) -> Result<Vec<RequestInfo>, CliError> {
-        let mut found = self.read(HolderKind::Pod, "pods", visibility).await?;
+        let mut found = self
+            .read(HolderKind::Pod, "pods", visibility, denials)
+            .await?;
 
         for (kind, plural, not_found_note) in [
             (
@@ -41,7 +44,7 @@ impl Reader<'_> {
             ),
         ] {
             let api = requests::api(&self.server.client, kind, None);
-            match self.read(kind, plural, visibility).await {
+            match self.read(kind, plural, visibility, denials).await {
                 Ok(more) => found.extend(more),
                 Err(error) if error.is_unserved(&api).await => {
                     let note = format!("{not_found_note}, so there are no {plural}");
@@ -61,20 +64,15 @@ impl Reader<'_> {
     async fn read(
         &self,
         kind: HolderKind,
-        plural: &str,
+        plural: &'static str,
         visibility: &mut Visibility,
+        denials: &mut Denials,
     ) -> Result<Vec<RequestInfo>, CliError> {
-        let missing = |of: &str| {
-            format!(
-                "you do not have permission to read {plural} in {of}; any that are waiting are not shown or counted"
-            )
-        };
-
         if self.cluster_wide {
             match self.list(kind, None, &mut visibility.notes).await {
                 Err(error) if error.is_forbidden() => {
-                    visibility
-                        .mark_hidden(HiddenRequests::OtherNamespaces, missing("other namespaces"));
+                    visibility.hidden = visibility.hidden.max(HiddenRequests::OtherNamespaces);
+                    denials.record(plural, "in other namespaces".to_owned());
                 }
                 found => return found,
             }
@@ -86,11 +84,11 @@ impl Reader<'_> {
                 .list(kind, Some(namespace), &mut visibility.notes)
                 .await
             {
-                // The note about other namespaces was added above.
+                // The denial for other namespaces was recorded above.
                 Err(error) if error.is_forbidden() => {
                     if !self.cluster_wide || *namespace == self.server.namespace {
-                        let note = missing(&format!("namespace {namespace}"));
-                        visibility.mark_hidden(HiddenRequests::All, note);
+                        visibility.hidden = HiddenRequests::All;
+                        denials.record(plural, format!("in namespace {namespace}"));
                     }
                 }
                 more => found.extend(more?),
@@ -163,7 +161,8 @@ mod tests {
                 priority_max: None,
             };
             let mut visibility = Visibility::default();
-            assert!(reader.all(&mut visibility).await.unwrap().is_empty());
+            let found = reader.all(&mut visibility, &mut Denials::default()).await;
+            assert!(found.unwrap().is_empty());
             assert_eq!(visibility.hidden, HiddenRequests::Nothing);
             assert_eq!(visibility.notes, [why]);
         }

@@ -8,6 +8,7 @@ use super::mode::Inactive;
 use super::overdue;
 use crate::api::ConditionType;
 use crate::cli::command_line::with_cluster_flags;
+use crate::cli::output::format;
 use crate::cli::query::read::controller_health::{
     ControllerHealth, is_controller_absent, no_leader_message, unserved_message,
 };
@@ -111,6 +112,9 @@ fn observed_status(
     let reported = snapshot
         .reported_status(uid)
         .filter(|(reason, _)| !reason.is_empty());
+    let repeat = |reason: &str, message: &str| {
+        with_event_age(snapshot, uid, with_reason(&status, reason, message))
+    };
 
     // The request is invalid, is being deleted, or has other gates, so its limits are irrelevant.
     if status.phase() == RequestPhase::Waiting
@@ -123,11 +127,11 @@ fn observed_status(
     let unlabelled = limit_lacking_labels(snapshot, &status);
     if let Some(unreadable_limit) = unreadable_limit(snapshot, uid).or(unlabelled) {
         return Some(match reported {
-            Some((reason, message)) => with_reason(&status, reason, message),
+            Some((reason, message)) => repeat(reason, message),
             None => with_reason(
                 &status,
                 Reason::LimitNotReadable.as_str(),
-                &unread(&unreadable_limit.to_string()),
+                &unreadable_message(snapshot, uid, &unreadable_limit),
             ),
         });
     }
@@ -141,7 +145,7 @@ fn observed_status(
     if let Some((reason, message)) = reported
         && Reason::parse(reason).is_controller_only()
     {
-        return Some(with_reason(&status, reason, message));
+        return Some(repeat(reason, message));
     }
 
     // The claim of a back-off may be in a namespace that the user cannot read.
@@ -149,18 +153,19 @@ fn observed_status(
         && Reason::parse(reason) == Reason::BackingOff
         && !snapshot.ledger.names(uid).iter().all(knows_all)
     {
-        return Some(with_reason(&status, reason, message));
+        return Some(repeat(reason, message));
     }
 
     if status.reason() == Reason::LimitNotFound
         && let Some(missing) = &status.limit
         && let Some(message) = snapshot.missing_limit_message(uid, missing)
     {
-        return Some(RequestStatus {
+        let status = RequestStatus {
             brief: message.to_owned(),
             message: message.to_owned(),
             ..status
-        });
+        };
+        return Some(with_event_age(snapshot, uid, status));
     }
 
     let is_uncounted = is_unresponsive(snapshot, uid, &status);
@@ -182,6 +187,28 @@ fn observed_status(
     }
 
     Some(with_pause_time(snapshot, status))
+}
+
+/// Adds the age of a request's latest event to a status that repeats it.
+fn with_event_age(snapshot: &Snapshot, uid: &Uid, mut status: RequestStatus) -> RequestStatus {
+    if let Some(time) = snapshot.events.get(uid).and_then(|event| event.time) {
+        let age = format::age(snapshot.now, time);
+        status.message = format!("{} (from an event {age} ago)", status.message);
+    }
+    status
+}
+
+/// Returns the message for a request that has an unreadable limit, and no reported reason.
+fn unreadable_message(snapshot: &Snapshot, uid: &Uid, limit: &LimitKey) -> String {
+    let arrival = snapshot.ledger.arrival(uid);
+    if arrival.is_none_or(|arrival| snapshot.now.since(arrival) < COUNTED_WITHIN) {
+        return unread(&limit.to_string());
+    }
+    format!(
+        "permission denied reading {limit}, and no readable event has a reason; ask a cluster \
+         administrator for the sluice-viewer role in namespace {}",
+        limit.namespace
+    )
 }
 
 /// Returns the status of a request for a limit whose conditions report a quarantine. Only the
@@ -230,6 +257,17 @@ fn with_pause_time(snapshot: &Snapshot, mut status: RequestStatus) -> RequestSta
         status.message = pause.message(&key.to_string());
     }
     status
+}
+
+/// Returns whether the user cannot read enough of a request's limits to determine its status.
+pub(in crate::cli) fn is_reported_only_by_controller(snapshot: &Snapshot, uid: &Uid) -> bool {
+    let lacks_labels = || {
+        let status = snapshot.ledger.told(uid, |_| false)?;
+        limit_lacking_labels(snapshot, &status)
+    };
+    unreadable_limit(snapshot, uid)
+        .or_else(lacks_labels)
+        .is_some()
 }
 
 /// Returns one of the request's limits or locks that the user cannot read, if any.

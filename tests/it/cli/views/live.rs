@@ -2,6 +2,7 @@
 
 use std::fs::File;
 use std::io::Write as _;
+use std::path::Path;
 use std::process::{Command, Stdio};
 
 use http_body_util::BodyExt as _;
@@ -103,34 +104,53 @@ pub(super) async fn compare_page(fixture: &Fixture, shapes: &[Shape], found: &Di
     );
 }
 
-pub(super) async fn compare_top(fixture: &Fixture, shapes: &[Shape], found: &Differences) {
-    let output = tempfile::NamedTempFile::new().unwrap();
-    let line = format!("stty cols {COLUMNS} rows {ROWS}; exec \"$SLUICE\" top -n \"$NS\"");
-    let mut command = Command::new(tool("script", "bsdutils"));
-    command
-        .args(["-qec", &line, "/dev/null"])
-        .env("SLUICE", &*SLUICE)
-        .env("NS", fixture.namespace())
-        .env("KUBECONFIG", fixture.plane().kubeconfig())
-        .env("SHELL", "/bin/sh")
-        .env("TERM", "xterm")
-        .stdin(Stdio::piped())
-        .stdout(File::create(output.path()).unwrap());
-    let mut top = Process::start(&mut command);
+/// A running `sluice top`.
+pub(super) struct Top {
+    process: Process,
+    output: tempfile::NamedTempFile,
+}
 
+impl Top {
+    pub(super) fn start(namespace: &str, kubeconfig: &Path) -> Self {
+        let output = tempfile::NamedTempFile::new().unwrap();
+        let line = format!("stty cols {COLUMNS} rows {ROWS}; exec \"$SLUICE\" top -n \"$NS\"");
+        let mut command = Command::new(tool("script", "bsdutils"));
+        command
+            .args(["-qec", &line, "/dev/null"])
+            .env("SLUICE", &*SLUICE)
+            .env("NS", namespace)
+            .env("KUBECONFIG", kubeconfig)
+            .env("SHELL", "/bin/sh")
+            .env("TERM", "xterm")
+            .stdin(Stdio::piped())
+            .stdout(File::create(output.path()).unwrap());
+        let process = Process::start(&mut command);
+        Self { process, output }
+    }
+
+    pub(super) fn screen(&self) -> Vec<String> {
+        let output = std::fs::read(self.output.path()).unwrap();
+        render(&String::from_utf8_lossy(&output))
+    }
+
+    pub(super) fn quit(mut self) {
+        let child = self.process.child();
+        child.stdin.as_mut().unwrap().write_all(b"q").unwrap();
+        child.wait().unwrap();
+    }
+}
+
+pub(super) async fn compare_top(fixture: &Fixture, shapes: &[Shape], found: &Differences) {
+    let top = Top::start(fixture.namespace(), &fixture.plane().kubeconfig());
     found
         .eventually(async |found| {
-            let screen = render(&String::from_utf8_lossy(
-                &std::fs::read(output.path()).unwrap(),
-            ));
+            let screen = top.screen();
             for shape in shapes.iter().filter(|it| it.kind != Kind::Worker) {
                 compare_row(&screen, *shape, found);
             }
         })
         .await;
-
-    top.child().stdin.as_mut().unwrap().write_all(b"q").unwrap();
-    top.child().wait().unwrap();
+    top.quit();
 }
 
 fn compare_row(screen: &[String], shape: Shape, found: &Differences) {

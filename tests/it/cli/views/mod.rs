@@ -3,10 +3,11 @@
 //! [`shapes`] builds each kind of limit in each state, and states its holders and waiters. The
 //! status and the metrics are compared here, `sluice ui` and `sluice top` in [`live`], and every
 //! command that takes a key in [`commands`]. All differences are reported together. [`reasons`]
-//! compares the views of each reason to wait.
+//! compares the views of each reason to wait, and [`member`] those of a user with one namespace.
 
 mod commands;
 mod live;
+mod member;
 mod reasons;
 mod shapes;
 

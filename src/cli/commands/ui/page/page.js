@@ -174,7 +174,7 @@ function all({ limits, trouble, waiting, since, create, more: rest }) {
   limits = steady(limits);
   const queued = limits.filter(it => it.blocked), quiet = limits.filter(it => !it.blocked);
   const title = waiting ? [`${waiting} waiting for slots, the longest for `, age(since)] : [limits.length ? "Nothing is waiting for slots" : "No limits or locks found"];
-  return ["All limits", h("h1", {}, title), !limits.length && h("p", {}, "Create a limit with: ", command(create)),
+  return ["All limits", h("h1", {}, title), create && h("p", {}, "Create a limit with: ", command(create)),
     troubles(trouble), limitTable("With a queue", "busy", queued), idle(quiet, queued.length === 0), more(rest, "limits and locks")];
 }
 

@@ -428,6 +428,7 @@ fn ended(pod: &RequestInfo, snapshot: &Snapshot) -> StatusParts {
         let event = snapshot
             .events
             .get(&pod.view.uid)
+            .map(|event| &event.summary)
             .filter(|(reason, _)| ABANDON_REASONS.contains(&Reason::parse(reason)));
         let reported = match pod.view.kind() {
             // A Job's status does not reliably show why it stopped waiting.

@@ -153,7 +153,7 @@ fn snapshot_of(objects: Objects, reason: Reason, counted: u32) -> (Snapshot, Req
         _ if reason.is_controller_only() => {
             snapshot
                 .events
-                .insert("uid-pod".into(), (reason.to_string(), String::new()));
+                .insert("uid-pod".into(), (reason.to_string(), String::new()).into());
         }
         _ => {}
     }

@@ -334,7 +334,7 @@ fn report_about_another_missing_limit_is_ignored() {
     for (name, is_used) in [("gpu", true), ("gpus", false)] {
         let message = format!("limit team/{name} does not exist; a hint");
         let event = ("LimitNotFound".to_owned(), message.clone());
-        found.events.insert("uid-pod".into(), event);
+        found.events.insert("uid-pod".into(), event.into());
         let explanation = explain(&fixtures::pod(&pod), &found);
         assert_eq!(explanation.message == message, is_used, "{name}");
     }
@@ -465,7 +465,7 @@ fn controller_message_is_used_as_fallback() {
     };
     for (reason, counts) in [("AbortRefused", true), ("WaitingForSlots", false)] {
         let mut found = snapshot(std::slice::from_ref(&free), std::slice::from_ref(&pod));
-        found.events.insert("uid-pod".into(), event(reason));
+        found.events.insert("uid-pod".into(), event(reason).into());
         assert_eq!(status(&found) == event(reason), counts, "{reason}");
         found.visibility.readable_namespaces = Some(["other".to_owned()].into());
         assert_eq!(status(&found), event(reason));
@@ -508,7 +508,7 @@ fn failed_and_unschedulable_pods_report_the_cause() {
     let mut found = snapshot(&[], std::slice::from_ref(&late));
     // The pod's status is more specific than the event that preceded the failure.
     let event = ("SlotTimeout".to_owned(), "it waited too long".to_owned());
-    found.events.insert("uid-late".into(), event);
+    found.events.insert("uid-late".into(), event.into());
     let explanation = explain(&fixtures::pod(&late), &found);
     assert_eq!(explanation.reason, "SlotTimeout");
     assert_eq!(
