@@ -110,8 +110,8 @@ fn built_commands_parse() {
     let key = &limit.key;
     let lease = &limit.status.read().unwrap().leases[0];
     let built = [
-        changes::create(key, true, false),
-        changes::create(&key.other_kind(), false, false),
+        changes::create(key, true),
+        changes::create(&key.other_kind(), false),
         changes::create_example(Some("team")),
         changes::set_slots(key, 2),
         changes::set_names(key),

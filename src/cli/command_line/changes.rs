@@ -12,7 +12,7 @@ use crate::ledger::{HolderKind, Lease, LimitKey, LimitKind};
 
 /// Creates a missing limit or lock. The limit is a family if the key looks like a worker's, or if
 /// the request `has_worker`.
-pub(in crate::cli) fn create(missing: &LimitKey, has_worker: bool, is_rate: bool) -> CommandLine {
+pub(in crate::cli) fn create(missing: &LimitKey, has_worker: bool) -> CommandLine {
     let mut command = CommandLine::sluice("create");
     if missing.kind == LimitKind::Lock {
         return command.target(missing);
@@ -24,9 +24,6 @@ pub(in crate::cli) fn create(missing: &LimitKey, has_worker: bool, is_rate: bool
         .option("--slots", "N");
     if family.is_some() || has_worker {
         command = command.arg("--per-worker");
-    }
-    if is_rate {
-        command = command.option("--decay", "SLOTS/PERIOD");
     }
     command.namespace(&missing.namespace)
 }

@@ -324,8 +324,8 @@ fn check_options(arguments: &Arguments, target: &LimitKey) -> Result<(), String>
         LimitKind::Limit if arguments.slots.is_none() && arguments.names.is_none() => {
             return Err(format!(
                 "{key} needs a number of slots: `{}`. To create a lock, use `{}`",
-                changes::create(target, arguments.per_worker, false),
-                changes::create(&target.other_kind(), false, false)
+                changes::create(target, arguments.per_worker),
+                changes::create(&target.other_kind(), false)
             ));
         }
         LimitKind::Limit => {}

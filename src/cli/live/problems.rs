@@ -445,7 +445,7 @@ fn why(request: &RequestRow) -> CommandLine {
 
 fn request_problem(snapshot: &LiveSnapshot, group: &BlockedRequests) -> Option<ProblemRow> {
     let first = snapshot.cluster.requests.get(&group.first)?;
-    let mut status = request_status(&snapshot.cluster, &group.first)?;
+    let status = request_status(&snapshot.cluster, &group.first)?;
     if is_controller_absent(status.reason()) {
         // This affects every request, so it is reported only once.
         return None;
@@ -463,16 +463,7 @@ fn request_problem(snapshot: &LiveSnapshot, group: &BlockedRequests) -> Option<P
         1 => format!("{} {}/{}", row.kind, row.namespace, row.name),
         many => format!("{many} pods and claims in {}", group.namespace),
     };
-    let mut command = suggest::command(status.reason(), &group.first, &snapshot.cluster);
-    // The owner's template may name another limit by now, which only `sluice why` reads.
-    if status.reason() == Reason::LimitNotFound
-        && first.owner.is_some()
-        && command.is_some()
-        && let Some(missing) = &status.limit
-    {
-        status.message = format!("{missing} does not exist");
-        command = None;
-    }
+    let command = suggest::command(reason, &group.first, &snapshot.cluster);
     let command = command.unwrap_or_else(|| why(&row));
     let kind = if is_paused {
         ProblemKind::Pause

@@ -125,17 +125,14 @@ fn stuck_request_is_listed_with_suggested_command() {
             (
                 "2 pods and claims in team",
                 "LimitNotFound",
-                "sluice create db --slots N -n team"
+                "sluice why lost-1 -n team"
             ),
             // Raising the limit for everyone is not a fix for one oversized request.
             ("pod team/huge", "ExceedsLimit", "sluice why huge -n team"),
             ("pod team/odd", "BadAnnotation", "sluice why odd -n team"),
         ]
     );
-    // `sluice why` prints the same command.
-    let lost = why(&snapshot, "lost-1").answer;
-    let suggestion = "sluice create db --slots N -n team";
-    assert_eq!(lost.command.as_deref(), Some(suggestion));
+    assert_eq!(why(&snapshot, "lost-1").answer.command, None);
     let huge = why(&snapshot, "huge").answer;
     assert_eq!(huge.command, None);
     let requested = "requested 8 slots of limit team/gpu, which has 2; request fewer";

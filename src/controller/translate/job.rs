@@ -119,7 +119,7 @@ impl LeftAlone {
     pub const fn sentence(self) -> &'static str {
         match self {
             Self::AsksNothing => {
-                "the Job has none of the annotations sluice.dev/slots, sluice.dev/locks and sluice.dev/rate-limits"
+                "the Job's own metadata has none of the annotations sluice.dev/slots, sluice.dev/locks and sluice.dev/rate-limits"
             }
             Self::TemplateAsks => {
                 "the Job's pod template requests slots, so each pod acquires its own and the \

@@ -29,7 +29,7 @@ fn advice(fixture: &Fixture, subject: &str) -> (String, Vec<String>) {
 }
 
 /// Waits until `why` suggests a command that starts with `prefix`, and runs it in a shell that has
-/// no kubeconfig. The placeholder for a size becomes 1.
+/// no kubeconfig.
 async fn follow(fixture: &Fixture, subject: &str, prefix: &str) {
     let find = || {
         let mut commands = advice(fixture, subject).1.into_iter();
@@ -37,7 +37,7 @@ async fn follow(fixture: &Fixture, subject: &str, prefix: &str) {
     };
     fixture.wait_for(prefix, async || find().is_some()).await;
 
-    let command = find().unwrap().replace(" N ", " 1 ");
+    let command = find().unwrap();
     assert!(command.contains(" --context "), "{command}");
     let shell = Shell::open(fixture.plane(), fixture.namespace()).await;
     shell
@@ -292,10 +292,8 @@ mod long {
     }
 
     #[tokio::test]
-    async fn commands_for_a_missing_or_halted_limit() {
-        let cases: [(&[&str], &str); 5] = [
-            (&[], "sluice create x --slots"),
-            (&[], "sluice create lock/x"),
+    async fn commands_for_a_halted_limit() {
+        let cases: [(&[&str], &str); 3] = [
             (&["create x --slots 1", "pause x"], "sluice resume x -n"),
             (
                 &["create x --names a", "pause x --name a"],
@@ -311,13 +309,7 @@ mod long {
             for line in setup {
                 fixture.run_sluice(line);
             }
-            let next = fixture.pod("next");
-            let next = if prefix.contains("lock/") {
-                next.slots("db").locks("x")
-            } else {
-                next.slots("db, x")
-            };
-            next.create().await;
+            fixture.pod("next").slots("db, x").create().await;
 
             follow(&fixture, "next", prefix).await;
             assert_unblocked(&fixture).await;

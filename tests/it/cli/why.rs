@@ -238,8 +238,12 @@ async fn fix_for_a_corrected_template_starts_the_workload() {
     };
     apply("licence").await;
     fixture.run_kubectl("create job load-1 --from=cronjob/load");
-    suggests("why sts/db", "sluice create licence").await;
-    suggests("why cronjob/load", "sluice create licence").await;
+    for line in ["why sts/db", "why cronjob/load"] {
+        let output = || run_to_exit(&mut fixture.sluice_command(line)).stdout;
+        let is_explained = async || output().contains("licence does not exist; correct the name");
+        fixture.wait_for("the missing limit", is_explained).await;
+        assert!(!output().contains("suggested fix"), "{}", output());
+    }
 
     apply("gpu").await;
     suggests("why sts/db", "kubectl delete pod db-0").await;

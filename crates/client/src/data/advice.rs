@@ -12,7 +12,8 @@ use sluice_core::{Reason, fragments};
 use super::{AcquireError, Denial, Plan};
 
 /// The start of each piece of advice that the controller appends to `LimitNotFound`.
-const IF_MISSING: [(&str, Advice); 3] = [
+const IF_MISSING: [(&str, Advice); 4] = [
+    (fragments::CORRECT_THE_NAME, Advice::CreateOrIgnore),
     (fragments::CREATE_IT, Advice::CreateOrIgnore),
     (fragments::REQUEST_AS_LIMIT, Advice::RequestAsLimit),
     (fragments::REQUEST_AS_LOCK, Advice::RequestAsLock),

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::Reason;
-use super::fragments::{BUT_THE_LABEL, CREATE_IT, OR_USE_SLOTS};
+use super::fragments::{BUT_THE_LABEL, CORRECT_THE_NAME, CREATE_IT, OR_USE_SLOTS};
 use super::named_slots::{NAMES_MISSING, UNNAMED_HOLDERS};
 use crate::data::bounds::REQUEST_NAMES_MAX;
 use crate::data::{LimitKey, LimitKind, Name};
@@ -318,13 +318,14 @@ fn not_found(limit: &LimitKey) -> String {
         return format!("{limit} does not exist; {meant}");
     }
 
-    // The SDKs replace everything from `CREATE_IT` with their own advice.
+    // The SDKs replace everything from either fragment with their own advice.
     let family = limit
         .intended_family()
         .map(|family| family.text())
         .map(|name| format!(", nor does a limit {name} with spec.perWorker"));
     format!(
-        "{limit} does not exist{}{CREATE_IT}, or run without it (sluice.dev/if-missing: Ignore)",
+        "{limit} does not exist{}{CORRECT_THE_NAME} if it is wrong{CREATE_IT} if it is new, or run \
+         without it (sluice.dev/if-missing: Ignore)",
         family.unwrap_or_default()
     )
 }

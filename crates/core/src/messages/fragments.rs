@@ -3,6 +3,8 @@
 //! The messages and the Rust SDK both use these constants, so the surrounding text may change freely.
 //! The constants may not: released SDKs contain them, and current SDKs work with released controllers.
 
+/// Starts the advice about a missing limit or lock. Earlier controllers start with [`CREATE_IT`].
+pub const CORRECT_THE_NAME: &str = "; correct the name";
 /// Starts the advice to create a missing limit or lock.
 pub const CREATE_IT: &str = "; create it";
 /// Starts the advice for a limit that was requested as a lock.

@@ -155,7 +155,7 @@ pub(crate) fn not_per_worker(existing: &LimitKey, namespace: &Name) -> String {
     if existing.namespace != *namespace {
         name = format!("{}/{name}", existing.namespace);
     }
-    format!("{existing} is not per worker: set its spec.perWorker, or request {name}")
+    format!("{existing} is not per worker: request {name}")
 }
 
 /// Returns the hint for a paused limit or lock.

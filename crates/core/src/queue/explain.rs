@@ -604,7 +604,7 @@ mod tests {
             label: "tier".into(),
             operator: Operator::Exists,
         };
-        let nothing = "limit ns/matlab does not exist; create it, or run without it (sluice.dev/if-missing: Ignore)";
+        let nothing = "limit ns/matlab does not exist; correct the name if it is wrong; create it if it is new, or run without it (sluice.dev/if-missing: Ignore)";
         let found = "limit ns/matlab does not exist; limit platform/matlab exists and serves \
              this namespace: write platform/matlab to use it";
         for (admits, expected) in [

@@ -128,7 +128,8 @@ mod tests {
             findings(problems(&snapshot, &[], None)),
             [Finding::warning(
                 REQUESTS,
-                "pod team/run cannot start: limit team/postgres does not exist",
+                "pod team/run cannot start: limit team/postgres does not exist; correct the name if it is wrong; \
+                 create it if it is new, or run without it (sluice.dev/if-missing: Ignore)",
                 "run `sluice why run -n team`"
             )]
         );

@@ -233,11 +233,7 @@ fn describe_outcome(condition: &Value) -> String {
     if condition["reason"] != "DeadlineExceeded" {
         return failure;
     }
-    format!(
-        "{failure}. A Job's activeDeadlineSeconds includes the time that its pods wait for slots, \
-         so set it on the pod template instead; see {}",
-        manual("workloads.md#jobs")
-    )
+    format!("{failure}; see {}", manual("workloads.md#jobs"))
 }
 
 /// Reads the Job of a pod without a request, if it requested slots as a whole and has finished. A
@@ -557,7 +553,7 @@ mod tests {
             ),
             (
                 left_alone(LeftAlone::AsksNothing, true),
-                "Job a is suspended, and Sluice does not start it: the Job has none of",
+                "Job a is suspended, and Sluice does not start it: the Job's own metadata has none of",
             ),
             (
                 started_by(ExternalController::Kueue),
@@ -580,6 +576,10 @@ mod tests {
     #[test]
     fn finished_job_is_described_by_its_condition() {
         let failed = |reason| json!({"type": "Failed", "status": "True", "reason": reason, "message": "why"});
+        let deadline = format!(
+            "(DeadlineExceeded): why; see {}",
+            manual("workloads.md#jobs")
+        );
         for (condition, expected) in [
             (
                 json!({"type": "Complete", "status": "True"}),
@@ -589,7 +589,7 @@ mod tests {
                 failed("BackoffLimitExceeded"),
                 Some("has failed (BackoffLimitExceeded): why"),
             ),
-            (failed("DeadlineExceeded"), Some("workloads.md#jobs")),
+            (failed("DeadlineExceeded"), Some(deadline.as_str())),
             (json!({"type": "Failed", "status": "False"}), None),
             (json!({"type": "Suspended", "status": "True"}), None),
         ] {

@@ -215,7 +215,7 @@ pub(in crate::cli) async fn missing(server: &Server, target: &LimitKey) -> CliEr
     } else if let Some(hint) = meant_as_kind(target) {
         hint
     } else {
-        let create = changes::create(target, false, false);
+        let create = changes::create(target, false);
         format!("run `{list}` to list limits and locks, or `{create}` to create it")
     };
 
@@ -281,7 +281,7 @@ async fn meant_as_worker(server: &Server, target: &LimitKey) -> Option<String> {
         return Some(advice);
     }
     Some(format!(
-        "{parent} is not per worker: set its spec.perWorker, or use {}",
+        "{parent} is not per worker: use {}",
         parent.short()
     ))
 }

@@ -186,8 +186,7 @@ fn wait_event_reports_the_end_and_extension_of_a_hold() {
 #[test]
 fn timed_out_pod_or_job_gets_one_event_with_the_cause() {
     let full = "limit ns/gpu is full; 1 of 1 slots are held, 0 ahead; held in this namespace by \"nightly\"";
-    let missing =
-        "limit ns/db does not exist; create it, or run without it (sluice.dev/if-missing: Ignore)";
+    let missing = "limit ns/db does not exist; correct the name if it is wrong; create it if it is new, or run without it (sluice.dev/if-missing: Ignore)";
     for (job, slots, word, cause) in [
         (None, "gpu", "pod", full),
         (None, "db", "pod", missing),

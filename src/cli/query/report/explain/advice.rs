@@ -55,7 +55,7 @@ impl Advice {
         }
 
         if let Some(outdated) = outdated {
-            // The usual advice would create the limit that the user has just stopped requesting.
+            // The usual advice is about a name that the user has already corrected.
             if outdated.command.is_some()
                 && reason == Some(Reason::LimitNotFound)
                 && let Some(missing) = status.and_then(|status| status.limit)

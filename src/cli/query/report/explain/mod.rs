@@ -222,7 +222,8 @@ pub(in crate::cli) fn explain(pod: &RequestInfo, snapshot: &Snapshot) -> Explana
 
     let command = suggest::command(Reason::parse(&reason), &view.uid, snapshot);
     if command.is_some() {
-        diagnosis.merge(suggest::remarks(Reason::parse(&reason), pod, snapshot));
+        let cost = suggest::cost(Reason::parse(&reason));
+        diagnosis.facts.extend(cost.map(str::to_owned));
     }
 
     Explanation {

@@ -341,12 +341,32 @@ fn report_about_another_missing_limit_is_ignored() {
 }
 
 #[test]
-fn missing_rate_limit_is_created_with_a_refill_rate() {
-    let pod = waiting("pod", 1, json!({"sluice.dev/rate-limits": "api"}));
-    assert_eq!(
-        explain_first(&[], &[pod]).command.unwrap(),
-        "sluice create api --slots N --decay SLOTS/PERIOD -n team"
-    );
+fn missing_limit_leads_to_its_name_and_to_no_command() {
+    let worker = ("sluice.dev/worker".to_owned(), "worker-1".to_owned());
+    for request in [
+        slots("gpus"),
+        slots("gpus:worker-1"),
+        slots("tag:etl"),
+        slots("gpu/worker-1"),
+        json!({"sluice.dev/rate-limits": "api"}),
+        json!({"sluice.dev/locks": "deploy"}),
+    ] {
+        let mut pod = waiting("pod", 1, request);
+        pod.metadata
+            .labels
+            .get_or_insert_default()
+            .extend([worker.clone()]);
+        let explanation = explain_first(&[], &[pod]);
+        explanation.assert_status(State::Waiting, "LimitNotFound", "; correct the name");
+
+        let message = &explanation.message;
+        assert!(
+            message.find("correct") < message.find("create"),
+            "{message}"
+        );
+        assert!(!message.contains("--per-worker"), "{message}");
+        assert_eq!(explanation.command, None);
+    }
 }
 
 #[test]
@@ -354,36 +374,11 @@ fn missing_worker_leads_to_a_family() {
     let plain = [limit("gpu", json!({"slots": 1}), &[])];
     let by_key = [waiting("pod", 1, slots("gpu:worker-1"))];
     let explanation = explain_first(&plain, &by_key);
-    let hint = "limit team/gpu is not per worker: set its spec.perWorker, or request gpu";
+    let hint = "limit team/gpu is not per worker: request gpu";
     explanation.assert_status(State::Waiting, "LimitNotFound", hint);
     assert_eq!(explanation.command, None);
     let hint = "nor does a limit gpu with spec.perWorker";
     explain_first(&[], &by_key).assert_status(State::Waiting, "LimitNotFound", hint);
-
-    for (requested, worker, expected) in [
-        ("gpu:worker-1", None, "gpu --slots N --per-worker"),
-        (
-            "gpu:worker-1",
-            Some("worker-1"),
-            "gpu --slots N --per-worker",
-        ),
-        ("gpu", Some("worker-1"), "gpu --slots N"),
-        ("db, gpu", Some("worker-1"), "db --slots N"),
-        ("tag:etl", None, "tag:etl --slots N"),
-    ] {
-        let mut pod = waiting("pod", 1, slots(requested));
-        let label = worker.map(|name| ("sluice.dev/worker".to_owned(), name.to_owned()));
-        pod.metadata.labels.get_or_insert_default().extend(label);
-        let explanation = explain_first(&[], &[pod]);
-        let command = explanation.command.unwrap();
-        assert_eq!(command, format!("sluice create {expected} -n team"));
-        assert_eq!(
-            explanation.message.contains("add --per-worker"),
-            worker.is_some() && !command.contains("--per-worker"),
-            "{}",
-            explanation.message
-        );
-    }
 }
 
 #[test]
