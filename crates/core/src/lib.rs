@@ -131,8 +131,8 @@ pub use ledger::{
 };
 pub use messages::StallLocation;
 pub use messages::{
-    BlockingServices, Cause, NO_PODS, Overtakers, Overtaking, Reason, RequestPhase, RequestStatus,
-    ahead_in, is_met_by_controllers, is_missing, lacks_room, unread,
+    BlockingServices, Cause, NO_PODS, OldPods, Overtakers, Overtaking, Reason, RequestPhase,
+    RequestStatus, ahead_in, is_met_by_controllers, is_missing, lacks_room, unread,
 };
 #[doc(hidden)]
 pub use messages::{CONDITION_REASONS, CONDITION_TYPES, fragments};

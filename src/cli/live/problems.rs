@@ -219,25 +219,28 @@ fn blocked_by_paused_names(snapshot: &LiveSnapshot) -> impl Iterator<Item = Bloc
 
 /// Returns a problem for each stuck update or scale-down whose pod is still waiting.
 fn rollouts(snapshot: &LiveSnapshot, is_selected: &dyn Fn(&Name) -> bool) -> Vec<ProblemRow> {
-    let problems = snapshot.deadlocks.iter().filter_map(|(uid, diagnosis)| {
-        let pod = snapshot.cluster.requests.get(uid)?;
-        if pod.view.is_gate_open() || pod.view.deleting || !is_selected(&pod.view.namespace) {
-            return None;
-        }
+    let problems = snapshot
+        .deadlocks
+        .iter()
+        .filter_map(|(uid, (_, diagnosis))| {
+            let pod = snapshot.cluster.requests.get(uid)?;
+            if pod.view.is_gate_open() || pod.view.deleting || !is_selected(&pod.view.namespace) {
+                return None;
+            }
 
-        let first = request_row::found(snapshot, pod);
-        let who = format!("pod {}/{}", first.namespace, first.name);
-        Some(ProblemRow {
-            kind: ProblemKind::Rollout,
-            reason: Reason::WaitingForSlots.to_string(),
-            message: diagnosis.to_string(),
-            command: why(&first).to_string(),
-            summary: diagnosis.summary(),
-            remedy: diagnosis.remedy(),
-            who,
-            first,
-        })
-    });
+            let first = request_row::found(snapshot, pod);
+            let who = format!("pod {}/{}", first.namespace, first.name);
+            Some(ProblemRow {
+                kind: ProblemKind::Rollout,
+                reason: Reason::WaitingForSlots.to_string(),
+                message: diagnosis.to_string(),
+                command: why(&first).to_string(),
+                summary: diagnosis.summary(),
+                remedy: diagnosis.remedy(),
+                who,
+                first,
+            })
+        });
     problems.collect()
 }
 
@@ -263,11 +266,11 @@ fn services(snapshot: &LiveSnapshot, is_selected: &dyn Fn(&Name) -> bool) -> Vec
             who.push_str(&format!(" and {} more", views.len().saturating_sub(1)));
         }
 
-        let remedy = beside_services(&workloads).remedy();
+        let remedy = beside_services().remedy();
         Some(ProblemRow {
             kind: ProblemKind::Services,
             reason: Reason::WaitingForSlots.to_string(),
-            message: format!("{workloads}: {remedy}"),
+            message: format!("{workloads}; {remedy}"),
             command: why(&first).to_string(),
             summary: format!("{who} must wait {}", workloads.until_released()),
             remedy,

@@ -62,8 +62,7 @@ pub(super) fn request_detail(snapshot: &LiveSnapshot, request: &RequestInfo) -> 
     if brief.is_empty() {
         omitted = answer.message_lines();
     } else {
-        let overtaking = snapshot.cluster.ledger.overtaking(&request.view.uid);
-        omitted.extend(overtaking.iter().map(ToString::to_string));
+        omitted.extend(snapshot.cluster.ledger.overtaking_rule(&request.view.uid));
         omitted.extend(request.unknown_annotation.clone());
         omitted.extend(
             advice

@@ -53,9 +53,9 @@ async fn assert_options(fixture: &Fixture, subject: &str, part: &str) {
     assert!(commands.is_empty(), "{message}: {commands:?}");
 }
 
-/// Waits until `why` offers to let a Deployment stop an old pod first, and edits it accordingly.
+/// Waits until `why` names `maxUnavailable` as the cause, and raises it as the manual advises.
 async fn raise_max_unavailable(fixture: &Fixture, deployment: &str) {
-    assert_options(fixture, deployment, "maxUnavailable to at least 1,").await;
+    assert_options(fixture, deployment, "because maxUnavailable lets no").await;
     let patch = json!({"spec": {"strategy": {"rollingUpdate": {"maxUnavailable": 1}}}});
     fixture.run_kubectl(&format!("patch {deployment} -p '{patch}'"));
 }
@@ -89,7 +89,7 @@ async fn stateful_set_recovers_after_a_later_pod_took_the_slot_of_the_first() {
     fixture.wait_for_holders("db", ["db-1", "db-2"]).await;
     assert_options(&fixture, "sts/db", "workloads.md#more-replicas-than-slots").await;
     fixture.run_kubectl("scale statefulset/db --replicas=2");
-    assert_options(&fixture, "sts/db", "delete the surplus pod db-2,").await;
+    assert_options(&fixture, "sts/db", "podManagementPolicy is OrderedReady").await;
     fixture.run_kubectl("delete pod db-2");
     wait_for_recovery(&fixture, 2).await;
     fixture.wait_for_holders("db", ["db-0", "db-1"]).await;
@@ -138,7 +138,7 @@ async fn rollout_on_a_shared_limit_recovers_either_way() {
     assert_eq!(neighbour(), before);
 
     fixture.run_kubectl("set env deployment/worker VERSION=2");
-    assert_options(&fixture, "deploy/worker", "raise spec.slots of limit").await;
+    assert_options(&fixture, "deploy/worker", "/worker is blocked").await;
     fixture.edit_limit("db", json!({"slots": 3})).await;
     wait_for_recovery(&fixture, 2).await;
     delete(fixture, "deployment --all").await;
@@ -410,6 +410,20 @@ mod long {
         .await;
         fixture.run_kubectl("delete job broken");
         assert_unblocked(&fixture).await;
+        finish(fixture).await;
+    }
+
+    #[tokio::test]
+    async fn stuck_pod_of_a_deployment_is_deleted() {
+        let fixture = with_neighbour("advice-stuck-service").await;
+        let pod = fixture.pod("").slots("db").label("broken", "true");
+        fixture
+            .create_deployment("broken", 1, pod.fits_no_node())
+            .await;
+        break_holder(&fixture).await;
+        assert_options(&fixture, "next", "delete the pod, which stops its work").await;
+        fixture.run_kubectl("delete pod -l broken");
+        fixture.wait_for_running("next").await;
         finish(fixture).await;
     }
 

@@ -181,7 +181,7 @@ async fn why_accepts_the_name_of_a_job_or_deployment() {
         "{message}"
     );
     assert!(
-        message.contains("maxUnavailable to at least 1,"),
+        message.contains("because maxUnavailable lets no further pod stop"),
         "{message}"
     );
     fixture.run_kubectl("delete deployment web");

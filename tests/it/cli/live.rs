@@ -127,7 +127,7 @@ async fn page_handles_skip_link_bad_url_and_hidden_tab() {
     browser.press("/");
     browser.press("deploy/web");
     browser.press(ENTER);
-    let advice = "unless this pod is an intended standby, lower spec.replicas";
+    let advice = "workloads.md#more-replicas-than-slots";
     wait_for_text(&fixture, &browser, ".answer", advice).await;
     browser.run("history.back()");
     wait_for_text(&fixture, &browser, "h1", "Search results").await;

@@ -151,7 +151,7 @@ async fn tenant_gets_the_controllers_wait_reason() {
     fixture.finish().await;
 }
 
-/// The test follows the advice of `sluice why`, and the rolling update proceeds.
+/// The test follows the manual's formula, and the rolling update proceeds.
 #[tokio::test]
 async fn advice_unblocks_a_rolling_update() {
     let fixture = Fixture::with_limit("told-rollout", "web", 2).await;
@@ -182,7 +182,7 @@ async fn advice_unblocks_a_rolling_update() {
     fixture
         .wait_for("advice", async || {
             let (_, message) = why(&fixture, "deploy/web");
-            message.contains("maxUnavailable to at least 2,")
+            message.contains("because maxUnavailable lets no further pod stop")
         })
         .await;
     fixture.run_kubectl(&format!("patch deployment/web -p '{patch}'"));
@@ -229,7 +229,7 @@ async fn stalled_update_is_detected_from_its_oldest_pod() {
     fixture
         .wait_for("advice", async || {
             let (_, message) = why(&fixture, "deploy/web");
-            message.contains("spec.strategy.rollingUpdate.maxUnavailable to at least 3,")
+            message.contains("only 3 of its replicas; the rollout of")
         })
         .await;
     fixture.run_kubectl("delete deployment web");

@@ -1,7 +1,9 @@
 //! Runs a table of rollouts with Kubernetes' real controllers, and polls `sluice check`.
 //!
-//! A rollout that finishes unaided is never reported. Any other is, and each of its options finishes
-//! it.
+//! A rollout that finishes unaided is never reported. Any other is, without an option, and the manual's
+//! remedies finish it. [`remedies`] follows the manual's table beside a neighbour.
+
+mod remedies;
 
 use std::cell::RefCell;
 use std::time::Duration;
@@ -25,14 +27,14 @@ enum Pace {
     MinReadySeconds,
 }
 
-/// An option of a report, which the test follows as a user would.
+/// A remedy from the manual, which the test follows as a user would.
 #[derive(Clone, Copy, PartialEq, Debug)]
 enum Fix {
-    /// Sets `maxUnavailable` to the number in the report.
+    /// Sets `maxUnavailable` to 1. This works only if all replicas fit.
     Strategy,
     /// Sets `replicas` to the number in the report.
     Replicas,
-    /// Raises the fields of the limit that the report names.
+    /// Raises the limit and its maximum per namespace.
     Limit,
 }
 
@@ -137,35 +139,26 @@ impl Case {
         })
     }
 
-    /// Returns the command with which a user follows one option of a report.
-    fn command(&self, fix: Fix, [problem, remedy]: &[String; 2]) -> String {
-        let number_after = |words: &str| -> u32 {
-            let (_, rest) = remedy.split_once(words).expect(remedy);
-            rest.split(',').next().unwrap().parse().unwrap()
-        };
+    /// Returns the command with which a user follows a remedy for a report.
+    fn command(&self, fix: Fix, problem: &str) -> String {
         let is_subject = |name: &&&str| problem.contains(&format!("/{name} is "));
         let name = self.workloads.iter().find(is_subject).expect(problem);
         let workload = format!("{}/{name}", self.kind);
 
         let (object, spec) = match fix {
             Fix::Strategy => {
-                let unavailable = number_after("maxUnavailable to at least ");
-                let update = json!({"rollingUpdate": {"maxUnavailable": unavailable}});
+                let update = json!({"rollingUpdate": {"maxUnavailable": 1}});
                 (workload, json!({"strategy": update}))
             }
-            Fix::Replicas => (
-                workload,
-                json!({"replicas": number_after("spec.replicas to ")}),
-            ),
-            Fix::Limit => {
-                let named = ["slots", "maxSlotsPerNamespace"]
-                    .into_iter()
-                    .filter(|field| remedy.contains(&format!("spec.{field}")));
-                (
-                    "climit/db".to_owned(),
-                    named.map(|field| (field, 50)).collect(),
-                )
+            Fix::Replicas => {
+                let (_, rest) = problem.split_once("capacity for only ").expect(problem);
+                let fitting: u32 = rest.split(' ').next().unwrap().parse().unwrap();
+                (workload, json!({"replicas": fitting}))
             }
+            Fix::Limit => (
+                "climit/db".to_owned(),
+                json!({"slots": 50, "maxSlotsPerNamespace": 50}),
+            ),
         };
         format!(
             "kubectl patch {object} --type=merge -p '{}'",
@@ -208,8 +201,18 @@ impl Case {
                         panic!("{self:?}: {report:?}")
                     };
                     assert!(report[0].contains(self.report), "{self:?}: {report:?}");
-                    assert!(!report[1].contains('`'), "{self:?}: {report:?}");
-                    let command = self.command(fix, report);
+                    assert!(report[1].starts_with("see https:"), "{self:?}: {report:?}");
+                    // The report starts with the capacity exactly if no strategy can finish the rollout.
+                    assert_eq!(
+                        report[0]
+                            .split(';')
+                            .next()
+                            .unwrap()
+                            .contains("has capacity for"),
+                        !self.fixes.contains(&Fix::Strategy),
+                        "{self:?}: {report:?}"
+                    );
+                    let command = self.command(fix, &report[0]);
                     if !followed.contains(&command) {
                         shell.run(&command).await;
                         followed.push(command);
@@ -248,7 +251,7 @@ mod long {
     use super::*;
 
     #[tokio::test]
-    async fn only_stuck_rollouts_are_reported_and_each_option_ends_them() {
+    async fn only_stuck_rollouts_are_reported_and_each_remedy_ends_them() {
         let choices = |case: Case| {
             (0..case.fixes.len().max(1)).map(move |index| (case, case.fixes.get(index).copied()))
         };

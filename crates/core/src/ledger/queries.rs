@@ -15,7 +15,7 @@ use crate::data::{
     Admits, Amount, Ask, End, LimitKey, LimitState, Micros, Name, NamedSlot, RequestPatch,
     RequestView, Uid, Units,
 };
-use crate::messages::{Cause, Overtaking, Reason, RequestStatus, request_name};
+use crate::messages::{Cause, Overtaking, Protection, Reason, RequestStatus, request_name};
 use crate::queue::{QueueState, ShapeId, SortKey};
 use crate::request::{PhaseKind, Request, Uncounted};
 pub use long_running::WorkloadCapacity;
@@ -387,7 +387,14 @@ impl Ledger {
     /// Describes whether later requests can start before a waiting one, if that is notable.
     pub fn overtaking_rule(&self, uid: &Uid) -> Option<String> {
         let request = self.requests.get(uid)?;
-        Some(self.context.protection(request.queue_state())?.to_string())
+        let protection = self.context.protection(request.queue_state())?;
+        if let Protection::BesideLongRunning(overtaking) = &protection {
+            let limit = self.context.limits.get(&overtaking.limit)?;
+            if limit.free(self.context.now.tick) == 0 {
+                return None;
+            }
+        }
+        Some(protection.to_string())
     }
 
     /// Like [`Self::overtaking`], but for one of the request's limits.

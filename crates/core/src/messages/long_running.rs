@@ -61,6 +61,7 @@ impl BlockingServices {
     }
 
     /// Returns what the requester can do without stopping another workload.
+    #[deprecated(note = "raising a limit can defeat its purpose; link to the manual instead")]
     pub fn remedy(&self) -> &'static str {
         match self.limit.kind {
             LimitKind::Limit => {
@@ -102,24 +103,71 @@ impl fmt::Display for BlockingServices {
     }
 }
 
-impl LongRunningWorkload {
-    /// Returns a sentence for the event of a pod whose workload's old pods hold `limit`, unless the
-    /// workload's kind has no known update strategy.
-    ///
-    /// The controller does not read workloads, so the sentence must also be true during a rollout
-    /// that finishes unaided.
-    pub(crate) fn old_pods_notice(&self, limit: &LimitKey) -> Option<String> {
-        let (field, section) = match self.kind.as_str() {
+/// The old pods of a waiting pod's own workload, which hold a limit or lock that it does not fit into.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct OldPods {
+    workload: LongRunningWorkload,
+    limit: LimitKey,
+    /// The workload's field that has its update strategy.
+    strategy: &'static str,
+    /// The section of the manual about that kind of workload.
+    section: &'static str,
+    pub(crate) is_behind_other_workload: bool,
+}
+
+impl OldPods {
+    /// Returns `None` if the workload's kind has no known update strategy.
+    pub(crate) fn new(workload: LongRunningWorkload, limit: LimitKey) -> Option<Self> {
+        let (strategy, section) = match workload.kind.as_str() {
             "Deployment" => ("spec.strategy", "deployments-rolling-updates-can-deadlock"),
             "StatefulSet" => ("spec.updateStrategy", "statefulsets"),
             "DaemonSet" => ("spec.updateStrategy", "daemonsets"),
             _ => return None,
         };
-        let Self { kind, name, .. } = self;
-        Some(format!(
-            "Old pods of its own {kind} {name} hold {limit}. Unless other capacity becomes free, \
-             the rollout continues only if {field} lets Kubernetes stop one of them first; see \
-             {WORKLOADS_PAGE}#{section}"
-        ))
+        Some(Self {
+            workload,
+            limit,
+            strategy,
+            section,
+            is_behind_other_workload: false,
+        })
+    }
+
+    /// Returns a clause such as `pods of its own Deployment web hold limit ns/db`, to follow "old".
+    pub fn holding(&self) -> String {
+        let LongRunningWorkload { kind, name, .. } = &self.workload;
+        format!("pods of its own {kind} {name} hold {}", self.limit)
+    }
+
+    /// Returns a clause about the request that is ahead, if it belongs to another workload.
+    pub fn competitor(&self) -> Option<&'static str> {
+        self.is_behind_other_workload.then_some(match self.limit.kind {
+            LimitKind::Limit => "another workload's request is ahead, and can get an old pod's slot",
+            LimitKind::Lock => {
+                "another workload's request is ahead, and can get the lock when an old pod stops"
+            }
+        })
+    }
+
+    /// Returns the address of the manual's section about this kind of rollout.
+    pub fn link(&self) -> String {
+        format!("{WORKLOADS_PAGE}#{}", self.section)
+    }
+
+    /// Returns the sentences for the waiting pod's event.
+    ///
+    /// The controller does not read workloads, so they must also be true during a rollout that
+    /// finishes unaided.
+    pub(crate) fn notice(&self) -> String {
+        let holding = self.holding();
+        let link = self.link();
+        match self.competitor() {
+            Some(competitor) => format!("Old {holding}, but {competitor}; see {link}"),
+            None => format!(
+                "Old {holding}. Unless other capacity becomes free, the rollout continues only if \
+                 {} lets Kubernetes stop one of them first; see {link}",
+                self.strategy
+            ),
+        }
     }
 }

@@ -27,8 +27,8 @@ pub(crate) use conditions::{
 };
 pub(crate) use events::EventMessage;
 pub(crate) use holders::{HolderDetails, HolderNotice, Holders, request_name};
-pub use long_running::BlockingServices;
 pub(crate) use long_running::LongRunningWorkload;
+pub use long_running::{BlockingServices, OldPods};
 pub(crate) use named_slots::{NameConflict, names_suffix};
 pub(crate) use overtaking::Protection;
 pub use overtaking::{Overtakers, Overtaking};

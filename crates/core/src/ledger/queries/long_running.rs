@@ -2,11 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::data::bounds::AHEAD_COUNTED_MAX;
 use crate::data::{LimitKey, Name, RequestView, Uid, Units};
 use crate::ledger::Ledger;
 use crate::limit::Limit;
-use crate::messages::{BlockingServices, LongRunningWorkload};
-use crate::queue::{long_running_owner, template_of};
+use crate::messages::{BlockingServices, LongRunningWorkload, OldPods};
+use crate::queue::{Shape, long_running_owner, template_of};
 
 /// The long-running workloads that hold each queried limit.
 pub(super) type WorkloadCache = BTreeMap<LimitKey, BTreeSet<LongRunningWorkload>>;
@@ -93,13 +94,14 @@ impl Ledger {
 
     /// Returns the sentence about old pods or long-running workloads for a waiting request's event.
     pub(in crate::ledger) fn workload_notice(&self, uid: &Uid) -> Option<String> {
-        self.old_pods_notice(uid)
+        self.old_pods(uid)
+            .map(|old_pods| old_pods.notice())
             .or_else(|| Some(self.blocking_services(uid)?.notice()))
     }
 
-    /// Returns a sentence for the event of a waiting pod, if it does not fit into a limit that old
-    /// pods of its own workload hold. An old pod was created earlier, from another template.
-    fn old_pods_notice(&self, uid: &Uid) -> Option<String> {
+    /// Returns the old pods of a waiting pod's own workload, if it does not fit into a limit that they
+    /// hold. An old pod was created earlier, from another template.
+    pub fn old_pods(&self, uid: &Uid) -> Option<OldPods> {
         let request = self.requests.get(uid)?;
         let pod = request.view();
         let own = workload_of(pod)?;
@@ -131,7 +133,26 @@ impl Ledger {
                 lasts && free < amount.units() && is_held_by_old_pod(limit)
             })
         })?;
-        own.old_pods_notice(key)
+
+        let mut old_pods = OldPods::new(own, key.clone())?;
+        old_pods.is_behind_other_workload = self.is_behind_other_workload(uid, shape, key);
+        Some(old_pods)
+    }
+
+    /// Returns `true` if a request that could get the slots of a pod's workload precedes that pod.
+    fn is_behind_other_workload(&self, uid: &Uid, own: &Shape, key: &LimitKey) -> bool {
+        let is_competitor = |other: &Shape| {
+            if other.namespace == own.namespace {
+                other.workload != own.workload
+            } else {
+                self.context.share_exhausted(other).is_none()
+            }
+        };
+        self.context
+            .in_grant_order(key)
+            .take(AHEAD_COUNTED_MAX)
+            .take_while(|(sort_key, _)| sort_key.uid() != uid)
+            .any(|(_, other)| is_competitor(other))
     }
 
     /// Returns how much of a limit the long-running workload of a waiting pod can use.

@@ -292,3 +292,58 @@ fn event_stops_naming_old_pods_once_a_job_has_their_slot() {
         "{latest}"
     );
 }
+
+#[test]
+fn event_points_to_the_strategy_only_if_no_other_workload_is_ahead() {
+    for (earlier, priority, is_ahead) in [
+        ("batch", 0, true),
+        ("api-1", 0, true),
+        ("batch", -1, false),
+        ("web-2-earlier", 0, false),
+    ] {
+        let mut harness = harness(&[("gpu", 1)]);
+        deployment_pod(&mut harness, "web-1");
+        if earlier == "batch" {
+            let view = RequestView {
+                priority,
+                ..pod(earlier, "gpu")
+            };
+            create(&mut harness, view);
+        } else {
+            deployment_pod(&mut harness, earlier);
+        }
+        harness.settle_seconds(5);
+        deployment_pod(&mut harness, "web-2-later");
+        harness.settle_seconds(3);
+
+        let event = harness.events.last().unwrap();
+        assert!(
+            event.contains("Old pods of its own Deployment web hold"),
+            "{event}"
+        );
+        assert!(
+            event.ends_with("#deployments-rolling-updates-can-deadlock"),
+            "{event}"
+        );
+        assert_eq!(
+            event.contains("can get an old pod's slot"),
+            is_ahead,
+            "{event}"
+        );
+        assert_eq!(event.contains("strategy"), !is_ahead, "{event}");
+    }
+}
+
+#[test]
+fn later_requests_are_mentioned_only_if_a_slot_is_free() {
+    for (holders, is_mentioned) in [(&["web-1"][..], true), (&["web-1", "web-1-b"], false)] {
+        let mut harness = harness(&[("gpu", 2)]);
+        for name in holders {
+            deployment_pod(&mut harness, name);
+        }
+        let large = create(&mut harness, pod("large", "gpu=2"));
+        harness.settle_seconds(70);
+        let rule = harness.ledger().overtaking_rule(&large);
+        assert_eq!(rule.is_some(), is_mentioned, "{rule:?}");
+    }
+}

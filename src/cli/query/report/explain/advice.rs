@@ -1,6 +1,6 @@
 //! Collects the advice about one request that needs further API requests.
 
-use super::rollout::{OwnWait, Verdict};
+use super::rollout::OwnWait;
 use super::{Explanation, holders, template};
 use crate::cli::args::Server;
 use crate::cli::command_line::manual;
@@ -9,7 +9,7 @@ use crate::cli::query::model::health::Severity;
 use crate::cli::query::model::request::RequestInfo;
 use crate::cli::query::read::snapshot::Snapshot;
 use crate::cli::query::read::unhealthy::{self, Unhealthy};
-use crate::ledger::{BlockingServices, Reason};
+use crate::ledger::Reason;
 
 /// Additions to an [`Explanation`].
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -17,6 +17,8 @@ pub(in crate::cli) struct Advice {
     pub(in crate::cli) diagnosis: Diagnosis,
     /// The reason whose message `diagnosis` replaces, because it states the same facts.
     replaces: Option<Reason>,
+    /// Whether the request's own workload is stuck because of it.
+    pub(in crate::cli) is_rollout_stuck: bool,
     /// A command that replaces the suggested one.
     command: Option<String>,
 }
@@ -39,19 +41,27 @@ impl Advice {
 
         let mut advice = Self::default();
         let mut of_holders = unhealthy::diagnose(&blocking);
-        if let Some((verdict, diagnosis)) = rollout {
+        if let Some((stuck, diagnosis)) = rollout {
+            advice.is_rollout_stuck = stuck.is_some();
             // Ending the deadlock also replaces those pods, and their template was just edited.
             let is_replaced = |holder: &Unhealthy| {
                 holder.problem.severity == Severity::Informational
                     && holder.lease.namespace == request.view.namespace
                     && holder.problem.owner == request.owner
             };
-            if verdict != Verdict::NotBlocked && blocking.iter().all(is_replaced) {
+            if advice.is_rollout_stuck && blocking.iter().all(is_replaced) {
                 of_holders.options.clear();
                 of_holders.link = None;
             }
             advice.replaces = reason;
             advice.diagnosis = diagnosis;
+        } else if let Some(old_pods) = snapshot.ledger.old_pods(&request.view.uid)
+            && let Some(competitor) = old_pods.competitor()
+        {
+            advice.diagnosis = Diagnosis {
+                link: Some(old_pods.link()),
+                ..Diagnosis::of_fact(format!("old {}, but {competitor}", old_pods.holding()))
+            };
         }
 
         if let Some(outdated) = outdated {
@@ -68,10 +78,14 @@ impl Advice {
         }
 
         advice.diagnosis.merge(of_holders);
-        if advice.diagnosis.options.is_empty()
-            && let Some(workloads) = snapshot.ledger.blocking_services(&request.view.uid)
+        let has_next_step = !advice.diagnosis.options.is_empty() || advice.diagnosis.link.is_some();
+        if !has_next_step
+            && snapshot
+                .ledger
+                .blocking_services(&request.view.uid)
+                .is_some()
         {
-            advice.diagnosis.merge(beside_services(&workloads));
+            advice.diagnosis.merge(beside_services());
         }
         advice
     }
@@ -87,11 +101,10 @@ impl Advice {
     }
 }
 
-/// Returns the option and the link for a request that does not fit beside long-running workloads.
-pub(in crate::cli) fn beside_services(workloads: &BlockingServices) -> Diagnosis {
+/// Returns the link for a request that does not fit beside long-running workloads.
+pub(in crate::cli) fn beside_services() -> Diagnosis {
     Diagnosis {
-        facts: Vec::new(),
-        options: vec![workloads.remedy().to_owned()],
         link: Some(manual("queueing.md#long-running-workloads")),
+        ..Diagnosis::default()
     }
 }

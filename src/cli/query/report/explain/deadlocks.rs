@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use kube::Client;
 
-use super::rollout::{OwnWait, Verdict};
+use super::rollout::{OwnWait, StuckRollout};
 use crate::cli::query::model::diagnosis::Diagnosis;
 use crate::cli::query::model::leases;
 use crate::cli::query::model::request::RequestInfo;
@@ -21,7 +21,7 @@ pub(in crate::cli) const ROLLOUTS_MAX: usize = 20;
 const READY_WITHIN: Span = Span::seconds(600);
 
 /// The diagnosis of each stuck workload, by its newest waiting pod.
-pub(in crate::cli) type Deadlocks = BTreeMap<Uid, Diagnosis>;
+pub(in crate::cli) type Deadlocks = BTreeMap<Uid, (StuckRollout, Diagnosis)>;
 
 /// The namespace and the owner of a pod.
 type Owner<'a> = (&'a Name, &'a Option<String>);
@@ -30,22 +30,20 @@ type Owner<'a> = (&'a Name, &'a Option<String>);
 pub(in crate::cli) async fn find(client: &Client, snapshot: &Snapshot) -> Deadlocks {
     let mut found = Vec::new();
     for wait in candidates(snapshot) {
-        if let Some((verdict, diagnosis)) = wait.diagnose(client).await
-            && verdict != Verdict::NotBlocked
-        {
-            found.push((wait, verdict, diagnosis));
+        if let Some((Some(stuck), diagnosis)) = wait.diagnose(client).await {
+            found.push((wait, stuck, diagnosis));
         }
     }
 
     let blocked: BTreeSet<Owner<'_>> = found.iter().map(|(wait, ..)| owner(wait.pod)).collect();
     // Rollouts that share a spare slot take turns, and finish unaided.
-    found.retain(|(wait, verdict, _)| {
-        *verdict == Verdict::Deadlocked
+    found.retain(|(wait, stuck, _)| {
+        stuck.is_deadlocked
             || (wait.workload.kind == DEPLOYMENT && !expects_release(wait, &blocked, snapshot))
     });
     found
         .into_iter()
-        .map(|(wait, _, diagnosis)| (wait.pod.view.uid.clone(), diagnosis))
+        .map(|(wait, stuck, diagnosis)| (wait.pod.view.uid.clone(), (stuck, diagnosis)))
         .collect()
 }
 

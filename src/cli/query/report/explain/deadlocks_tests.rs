@@ -1,4 +1,4 @@
-//! Tests which workloads are reported, with which facts and options, and at what cost in API
+//! Tests which workloads are reported, with which facts, and at what cost in API
 //! requests.
 
 use std::sync::Arc;
@@ -100,7 +100,7 @@ impl Cluster {
         let (client, reads) = self.client();
         let mut found = find(&client, &self.snapshot()).await.into_iter();
         let web = found.find(|(uid, _)| uid.as_str().starts_with("uid-web-"));
-        let problem = web.map(|(_, diagnosis)| diagnosis.to_string());
+        let problem = web.map(|(_, (_, diagnosis))| diagnosis.to_string());
         (problem, reads.load(Ordering::Relaxed))
     }
 
@@ -113,6 +113,7 @@ impl Cluster {
             .find(|pod| pod.view.name.as_str().starts_with("web-") && !pod.view.is_gate_open())?;
         let wait = OwnWait::of(pod, &snapshot)?;
         let (_, diagnosis) = wait.diagnose(&self.client().0).await?;
+        assert!(diagnosis.options.is_empty(), "{diagnosis}");
         Some(diagnosis.to_string())
     }
 }
@@ -139,11 +140,14 @@ async fn deployment_is_deadlocked_if_it_may_stop_no_old_pod() {
     for (spec, pods, expected) in [
         // With the default strategy, a single replica is never allowed to be unavailable.
         (json!({}), "ow", Some("Deployment team/web is deadlocked")),
-        (json!({}), "ow", Some("maxUnavailable to at least 1,")),
-        (json!({}), "ow", Some("raise spec.slots of limit team/db,")),
-        (rolling(3, 0, 1), "oow", Some("to at least 2,")),
-        (rolling(8, 2, 0), "ooooooooww", Some("to at least 1,")),
-        (rolling(3, 1, "33%"), "ooow", Some("to at least 1,")),
+        (
+            json!({}),
+            "ow",
+            Some("because maxUnavailable lets no further pod stop;"),
+        ),
+        (rolling(3, 0, 1), "oow", Some("is deadlocked")),
+        (rolling(8, 2, 0), "ooooooooww", Some("is deadlocked")),
+        (rolling(3, 1, "33%"), "ooow", Some("is deadlocked")),
         (json!({"replicas": 3}), "nnuw", Some("1 old pod uncounted")),
         // The Deployment is allowed to stop an old pod, so it makes progress.
         (rolling(3, 0, 1), "ooow", None),
@@ -165,7 +169,7 @@ async fn only_a_settled_workload_has_standbys() {
     let parallel = json!({"replicas": 2, "podManagementPolicy": "Parallel"});
     let staged = json!({"replicas": 3, "updateStrategy": {"rollingUpdate": {"partition": 2}}});
     let on_delete = json!({"replicas": 3, "updateStrategy": {"type": "OnDelete"}});
-    let standby = "capacity for only 2 of";
+    let standby = "capacity for only 2 of its replicas; 2 of 2 slots";
     let unfinished = "has not finished";
     for (kind, spec, pods, expected) in [
         ("Deployment", json!({"replicas": 3}), "nnw", standby),
@@ -184,7 +188,7 @@ async fn only_a_settled_workload_has_standbys() {
             "StatefulSet",
             json!({"replicas": 2}),
             "wnn",
-            "delete the surplus pod web-2,",
+            "because its podManagementPolicy is OrderedReady",
         ),
         (
             "StatefulSet",
@@ -199,10 +203,42 @@ async fn only_a_settled_workload_has_standbys() {
         let cluster = Cluster::default().with_kind(kind, "web", spec, pods);
         let why = cluster.why().await.unwrap();
         assert!(why.contains(expected), "{kind} {pods}: {why}");
-        assert_eq!(why.contains("standby"), expected == standby, "{why}");
+        assert_eq!(
+            why.ends_with("#more-replicas-than-slots"),
+            expected == standby,
+            "{why}"
+        );
 
         let listed = cluster.inspect().await.0;
         assert_eq!(listed, why.contains("deadlocked").then_some(why));
+    }
+}
+
+#[tokio::test]
+async fn replicas_that_cannot_fit_are_the_first_fact() {
+    let larger = |cluster: &mut Cluster| {
+        let waiting = cluster.pods.last_mut().unwrap();
+        waiting.metadata.annotations = Some([("sluice.dev/slots".into(), "db=2".into())].into());
+    };
+    let alone = |spec, pods| Cluster::default().with("web", spec, pods);
+    let mut doubled = alone(json!({"replicas": 3}), "ooow");
+    larger(&mut doubled);
+    let mut beside = Cluster::default()
+        .with("api", json!({}), "n")
+        .with("web", json!({}), "ow");
+    larger(&mut beside);
+
+    for (cluster, first) in [
+        (alone(json!({"replicas": 2}), "oow"), "the rollout of"),
+        (
+            alone(rolling(3, 0, 1), "oow"),
+            "Deployment team/web has capacity for only 2 of",
+        ),
+        (doubled, "Deployment team/web has capacity for only 1 of"),
+        (beside, "Deployment team/web has capacity for none of"),
+    ] {
+        let why = cluster.why().await.unwrap();
+        assert!(why.starts_with(first), "{why}");
     }
 }
 
@@ -265,7 +301,8 @@ async fn owners_of_the_requests_ahead_are_named() {
         fixtures::set_owner(&mut pod, "Job", "report", "");
         cluster.pods.push(pod);
     }
-    assert_advice(cluster.why().await, Some("capacity: 2 pods of Job report"));
+    let ahead = "capacity: 2 pods of Job report; another workload's request is ahead, and can get an old pod's slot";
+    assert_advice(cluster.why().await, Some(ahead));
 
     let mut cluster = Cluster::default().with("web", json!({}), "ow");
     cluster.hidden = HiddenRequests::All;
@@ -273,7 +310,7 @@ async fn owners_of_the_requests_ahead_are_named() {
 }
 
 #[tokio::test]
-async fn every_full_limit_is_named_and_a_lock_is_not_raised() {
+async fn every_full_limit_and_lock_is_named() {
     let why = async |request| {
         let cluster = Cluster {
             request: Some(request),
@@ -286,14 +323,12 @@ async fn every_full_limit_is_named_and_a_lock_is_not_raised() {
     for part in [
         "slots of limit team/db are held by 1 pod of Deployment web",
         "slots of limit team/cache are held by 1 pod of Deployment web",
-        "raise spec.slots of limit team/cache and spec.slots of limit team/db,",
     ] {
         assert!(both.contains(part), "{both}");
     }
 
     let locked = why(json!({"sluice.dev/slots": "db", "sluice.dev/locks": "leader"})).await;
     assert!(locked.contains("lock team/leader is held by"), "{locked}");
-    assert!(!locked.contains("spec.slots"), "{locked}");
 }
 
 #[tokio::test]

@@ -28,6 +28,7 @@ use crate::cli::query::report::overtaking::{Overtakable, is_blocked_by_holders};
 use crate::cli::query::report::{named_slots, rows, suggest};
 use crate::ledger::{Amount, Ask, HolderKind, LimitKey, Micros, Reason};
 use classify::{classify, entries};
+pub(in crate::cli) use rollout::StuckRollout;
 pub(in crate::cli) use state::State;
 
 /// The state of a pod, claim or Job, and the reason for it.

@@ -15,8 +15,8 @@ pub(super) enum Progress {
     Settled,
     /// An update or a scale-down is unfinished, but may continue.
     Unfinished,
-    /// The Deployment stops no old pod unless `maxUnavailable` is at least this high.
-    KeepsOldPods { unavailable_needed: u64 },
+    /// The Deployment stops no further old pod.
+    KeepsOldPods,
     /// The StatefulSet updates no further pod.
     UpdateBlocked,
     /// The StatefulSet removes no surplus pod, which has this ordinal or a higher one.
@@ -28,7 +28,7 @@ pub(super) enum Progress {
 pub(super) struct WorkloadState {
     object: DynamicObject,
     /// `spec.replicas`.
-    desired: u64,
+    pub(super) desired: u64,
     /// The pods that exist, including waiting ones.
     pub(super) pods: u64,
     /// The pods of the current template.
@@ -62,8 +62,7 @@ impl WorkloadState {
         let has_old_pods = self.pods > self.updated;
         // A Deployment stops an old pod only while more than the minimum number are available.
         if has_old_pods && self.updated > 0 && started <= self.min_available() {
-            let unavailable_needed = self.desired.saturating_sub(started).saturating_add(1);
-            Progress::KeepsOldPods { unavailable_needed }
+            Progress::KeepsOldPods
         } else if has_old_pods || self.pods > self.desired {
             Progress::Unfinished
         } else {

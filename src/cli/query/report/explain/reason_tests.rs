@@ -333,12 +333,9 @@ async fn deadlocked_fix_for_crashing_pods_gets_no_advice_to_correct_its_template
     assert_eq!(
         explanations[1].message_lines(),
         [
-            "the rollout of Deployment team/web is deadlocked: it keeps its old pods until a new one is ready",
+            "the rollout of Deployment team/web is deadlocked: it keeps its old pods until a new one is ready, because maxUnavailable lets no further pod stop",
             "50 of 50 slots of limit team/gpu are held by 50 pods of Deployment web; nothing is ahead of this pod",
             "pod team/web-6b7649c868-00000 holds limit team/gpu and is in CrashLoopBackOff, like 49 more pods of Deployment web",
-            "options:",
-            "  - raise spec.strategy.rollingUpdate.maxUnavailable to at least 1, which stops old pods first",
-            "  - raise spec.slots of limit team/gpu, for all users",
             "see https://github.com/sluice-dev/sluice/blob/main/docs/workloads.md#deployments-rolling-updates-can-deadlock",
         ]
     );

@@ -1,8 +1,8 @@
 //! Explains a pod that does not fit beside the other pods of its own Deployment or StatefulSet.
 //!
-//! Such a pod is a standby, or it blocks an update or a scale-down. The options name the manifest's
-//! fields: the next apply would revert a patch, and the queue decides who gets a free slot.
-//! `tests/it/cli/rollouts.rs` follows the options on a control plane.
+//! Such a pod is a standby, or it blocks an update or a scale-down. The explanation has only facts and
+//! a link, because no change is safe in every case. `tests/it/cli/rollouts.rs` follows the manual's
+//! remedies on a control plane.
 
 use kube::Client;
 
@@ -15,18 +15,31 @@ use crate::cli::query::model::diagnosis::Diagnosis;
 use crate::cli::query::model::request::RequestInfo;
 use crate::cli::query::model::workload::{DEPLOYMENT, STATEFUL_SET, Workload};
 use crate::cli::query::read::snapshot::Snapshot;
-use crate::ledger::{
-    Amount, Cause, LimitKey, LimitKind, LimitSpec, RequestState, WorkloadCapacity,
-};
+use crate::ledger::{Amount, Cause, LimitKey, LimitSpec, RequestState, WorkloadCapacity};
 
-/// Whether an update or a scale-down is waiting for its own pod.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Verdict {
-    /// The workload's own pods leave too few slots, so it cannot finish.
-    Deadlocked,
-    /// It finishes only if another workload releases slots, or outside usage falls.
-    Blocked,
-    NotBlocked,
+/// An update or a scale-down that is waiting for its own pod.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(in crate::cli) struct StuckRollout {
+    /// Whether the workload's own pods leave too few slots. Otherwise it finishes once another
+    /// workload releases slots, or outside usage falls.
+    pub(in crate::cli) is_deadlocked: bool,
+    /// A clause such as `the rollout of Deployment ns/web is deadlocked`.
+    pub(in crate::cli) headline: String,
+    /// The limits and locks of which it cannot get enough.
+    pub(in crate::cli) limits: Vec<LimitKey>,
+}
+
+/// The effect of a workload's progress on its waiting pod.
+enum Effect {
+    /// The workload continues only once the pod is ready.
+    Stuck {
+        change: &'static str,
+        cause: &'static str,
+        section: &'static str,
+    },
+    /// The workload is up to date, so the pod is a standby.
+    Standby,
+    Unfinished,
 }
 
 /// A limit or lock into which the pod does not fit, even once all finite work has finished.
@@ -99,7 +112,10 @@ impl<'a> OwnWait<'a> {
     }
 
     /// Reads the workload, and explains the wait. Returns `None` if its status is not available.
-    pub(super) async fn diagnose(&self, client: &Client) -> Option<(Verdict, Diagnosis)> {
+    pub(super) async fn diagnose(
+        &self,
+        client: &Client,
+    ) -> Option<(Option<StuckRollout>, Diagnosis)> {
         let view = &self.pod.view;
         let key = &self.shortages.first()?.key;
         let object = read_workload(client, self.workload, &view.namespace).await?;
@@ -112,9 +128,9 @@ impl<'a> OwnWait<'a> {
         let started = state.pods.saturating_sub(waiting).max(holding);
         let progress = state.progress(self.workload.kind, started, waiting);
 
-        let (verdict, mut diagnosis) = self.describe(progress, holding);
+        let (stuck, mut diagnosis) = self.describe(self.effect(progress), state.desired);
         let facts = &mut diagnosis.facts;
-        if matches!(progress, Progress::KeepsOldPods { .. }) && started > holding {
+        if progress == Progress::KeepsOldPods && started > holding {
             let pods = format::counted(started.saturating_sub(holding), "old pod");
             facts.push(format!("it runs {pods} uncounted by {key}"));
         }
@@ -123,7 +139,13 @@ impl<'a> OwnWait<'a> {
             let others = self.snapshot.ledger.other_services(&view.uid, key);
             facts.extend(others.map(|others| format!("it waits {}", others.until_released())));
         }
-        Some((verdict, diagnosis))
+        if let Some(old_pods) = self.snapshot.ledger.old_pods(&view.uid)
+            && let Some(competitor) = old_pods.competitor()
+        {
+            facts.push(competitor.to_owned());
+            diagnosis.link.get_or_insert(old_pods.link());
+        }
+        Some((stuck, diagnosis))
     }
 
     /// Returns whether the pod would not fit even if its workload were the only user of its limits.
@@ -134,69 +156,103 @@ impl<'a> OwnWait<'a> {
         })
     }
 
-    /// Describes the workload's progress. `holding` is the number of its pods that hold slots.
-    fn describe(&self, progress: Progress, holding: u64) -> (Verdict, Diagnosis) {
-        let Workload { kind, name } = self.workload;
-        let subject = format!("{kind} {}/{name}", self.pod.view.namespace);
-        let (stuck, word) = if self.is_certain() {
-            (Verdict::Deadlocked, "deadlocked")
-        } else {
-            (Verdict::Blocked, "blocked")
-        };
-        let fact = |change, cause| format!("the {change} of {subject} is {word}: it {cause}");
-
-        let (verdict, fact, option, link) = match progress {
-            Progress::KeepsOldPods { unavailable_needed } => (
-                stuck,
-                fact("rollout", "keeps its old pods until a new one is ready"),
-                format!(
-                    "raise spec.strategy.rollingUpdate.maxUnavailable to at least \
-                     {unavailable_needed}, which stops old pods first"
-                ),
-                manual("workloads.md#deployments-rolling-updates-can-deadlock"),
-            ),
-            Progress::UpdateBlocked => (
-                stuck,
-                fact("update", "updates no running pod until this one is ready"),
-                format!("lower spec.replicas to {holding}, which removes its last pods"),
-                manual("workloads.md#statefulsets"),
-            ),
-            Progress::KeepsSurplus { from } if let Some(pod) = self.surplus_holder(from) => (
-                stuck,
-                fact("scale-down", "removes no pod until this one is ready"),
-                format!("delete the surplus pod {pod}, which stops its work"),
-                manual("workloads.md#statefulsets"),
-            ),
-            Progress::Settled if self.is_certain() => (
-                Verdict::NotBlocked,
-                format!("{subject} has capacity for only {holding} of its replicas"),
-                "unless this pod is an intended standby, lower spec.replicas".to_owned(),
-                manual("workloads.md#more-replicas-than-slots"),
-            ),
-            Progress::Settled => return (Verdict::NotBlocked, Diagnosis::default()),
-            Progress::Unfinished | Progress::KeepsSurplus { .. } => {
-                let fact = format!("{subject} has not finished an update or a scale-down");
-                return (Verdict::NotBlocked, Diagnosis::of_fact(fact));
-            }
-        };
-
-        // Every limit with a shortage must grow, and a lock cannot.
-        let fields: Option<Vec<String>> = self.shortages.iter().map(Shortage::fields).collect();
-        let resize = fields.map(|fields| format!("raise {}, for all users", fields.join(" and ")));
-        let diagnosis = Diagnosis {
-            facts: vec![fact],
-            options: [option].into_iter().chain(resize).collect(),
-            link: Some(link),
-        };
-        (verdict, diagnosis)
+    fn effect(&self, progress: Progress) -> Effect {
+        match progress {
+            Progress::KeepsOldPods => Effect::Stuck {
+                change: "rollout",
+                cause: "keeps its old pods until a new one is ready, because maxUnavailable lets \
+                        no further pod stop",
+                section: "workloads.md#deployments-rolling-updates-can-deadlock",
+            },
+            Progress::UpdateBlocked => Effect::Stuck {
+                change: "update",
+                cause: "updates no running pod until this one is ready, because its \
+                        updateStrategy lets no further pod stop",
+                section: "workloads.md#statefulsets",
+            },
+            Progress::KeepsSurplus { from } if self.waits_for_surplus_pod(from) => Effect::Stuck {
+                change: "scale-down",
+                cause: "removes no pod until this one is ready, because its podManagementPolicy \
+                        is OrderedReady",
+                section: "workloads.md#statefulsets",
+            },
+            Progress::Settled => Effect::Standby,
+            Progress::Unfinished | Progress::KeepsSurplus { .. } => Effect::Unfinished,
+        }
     }
 
-    /// Returns the holder that a scale-down removes first, unless it removes the waiting pod too.
-    fn surplus_holder(&self, first_ordinal: u64) -> Option<&str> {
+    /// Describes the progress of a workload that has this many `replicas`.
+    fn describe(&self, effect: Effect, replicas: u64) -> (Option<StuckRollout>, Diagnosis) {
+        let Workload { kind, name } = self.workload;
+        let subject = format!("{kind} {}/{name}", self.pod.view.namespace);
+        let too_few_slots = match self.replicas_that_fit() {
+            0 => Some(format!("{subject} has capacity for none of its replicas")),
+            fitting if fitting < replicas => Some(format!(
+                "{subject} has capacity for only {fitting} of its replicas"
+            )),
+            _ => None,
+        };
+        let diagnosis = |facts, section| Diagnosis {
+            facts,
+            options: Vec::new(),
+            link: Some(manual(section)),
+        };
+
+        match effect {
+            Effect::Stuck {
+                change,
+                cause,
+                section,
+            } => {
+                let is_deadlocked = self.is_certain();
+                let state = if is_deadlocked {
+                    "deadlocked"
+                } else {
+                    "blocked"
+                };
+                let headline = format!("the {change} of {subject} is {state}");
+                let facts = too_few_slots
+                    .into_iter()
+                    .chain([format!("{headline}: it {cause}")]);
+                let limits = self.shortages.iter().map(|shortage| shortage.key.clone());
+                let stuck = StuckRollout {
+                    is_deadlocked,
+                    limits: limits.collect(),
+                    headline,
+                };
+                (Some(stuck), diagnosis(facts.collect(), section))
+            }
+            Effect::Standby if self.is_certain() => {
+                let facts = Vec::from_iter(too_few_slots);
+                (
+                    None,
+                    diagnosis(facts, "workloads.md#more-replicas-than-slots"),
+                )
+            }
+            Effect::Standby => (None, Diagnosis::default()),
+            Effect::Unfinished => {
+                let fact = format!("{subject} has not finished an update or a scale-down");
+                (None, Diagnosis::of_fact(fact))
+            }
+        }
+    }
+
+    /// Returns how many pods like the waiting one fit beside other long-running workloads.
+    fn replicas_that_fit(&self) -> u64 {
+        let ledger = &self.snapshot.ledger;
+        let uid = &self.pod.view.uid;
+        let per_limit = ledger.demand(uid).into_iter().filter_map(|(key, _)| {
+            let capacity = ledger.workload_capacity(uid, &key)?;
+            capacity.available().checked_div(capacity.requested)
+        });
+        per_limit.min().unwrap_or(u64::MAX)
+    }
+
+    /// Returns whether a scale-down must remove a holder, but not the waiting pod.
+    fn waits_for_surplus_pod(&self, first_ordinal: u64) -> bool {
         let ordinal = |pod: &RequestInfo| pod.view.name.as_str().rsplit('-').next()?.parse().ok();
-        let last = self.own_holders().max_by_key(|holder| ordinal(holder))?;
         let is_surplus = |pod| ordinal(pod) >= Some(first_ordinal);
-        (is_surplus(last) && !is_surplus(self.pod)).then_some(last.view.name.as_str())
+        self.own_holders().any(is_surplus) && !is_surplus(self.pod)
     }
 
     /// Describes each limit and lock that has too few free slots for the pod.
@@ -217,17 +273,6 @@ impl<'a> OwnWait<'a> {
 impl Shortage<'_> {
     fn needed(&self) -> u64 {
         self.capacity.held.saturating_add(self.capacity.requested)
-    }
-
-    fn fields(&self) -> Option<String> {
-        let lacks_slots = self.needed() > self.capacity.in_limit;
-        let lacks_share = self.needed() > self.capacity.in_namespace;
-        let fields = match (lacks_slots, lacks_share) {
-            (true, true) => "spec.slots and spec.maxSlotsPerNamespace",
-            (true, false) => "spec.slots",
-            (false, _) => "spec.maxSlotsPerNamespace",
-        };
-        (self.key.kind == LimitKind::Limit).then(|| format!("{fields} of {}", self.key))
     }
 }
 
