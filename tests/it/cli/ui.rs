@@ -189,7 +189,11 @@ async fn overview_reports_a_deleted_hold_that_blocks_a_queue() {
     let browser = Browser::open();
     browser.navigate(&page.link);
     wait_for_text(&fixture, &browser, "main", "was deleted without a release").await;
-    wait_for_text(&fixture, &browser, "main", "wait, or force its release").await;
+    browser.run(&format!(
+        "location.hash = '#/pod/{}/b'",
+        fixture.namespace()
+    ));
+    wait_for_text(&fixture, &browser, ".answer", "#release-a-dead-holder").await;
     fixture.run_sluice(&format!("release gpu --holder {uid} --force --reason test"));
     fixture.wait_for_holders("gpu", ["b"]).await;
     fixture.finish().await;

@@ -170,7 +170,7 @@ mod long {
         fixture.wait_for_holders("timed", ["timed"]).await;
         fixture.restart_controller().await;
         fixture.wait_for_queue_length("plain", 1).await;
-        let fix = "power it off and mark it out of service";
+        let fix = "runbook.md#release-a-dead-holder";
         for line in ["why plain", "holders plain -o json"] {
             let text = fixture.run_sluice(line);
             assert!(

@@ -64,9 +64,7 @@ pub(crate) fn names_suffix(spec: &LimitSpec, listing: &LimitSpec) -> String {
     if unused > 0 {
         let all: Units = listing.names.as_ref().map_or(0, |names| names.count());
         let verb = if unused == 1 { "is" } else { "are" };
-        suffix.push_str(&format!(
-            "; {unused} of its {all} names {verb} unused: raise spec.slots"
-        ));
+        suffix.push_str(&format!("; {unused} of its {all} names {verb} unused"));
     }
     suffix
 }

@@ -321,10 +321,7 @@ fn bypassed_admission(snapshot: &Snapshot, pods: &[RequestView]) -> Option<Findi
             join_truncated(&soon)
         ));
     }
-    let remedy = format!(
-        "{CAUSE}; change their requests, or delete them, which stops their work and counts \
-         towards a Job's backoffLimit; {more}"
-    );
+    let remedy = format!("{CAUSE}; {more}");
     Some(Finding::warning("pods", found, remedy))
 }
 

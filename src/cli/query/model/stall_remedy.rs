@@ -1,8 +1,9 @@
 //! Advice on how to free the slots of a stuck holder.
 //!
 //! A command is suggested in two cases: for a holder that nothing recreates, and for one whose
-//! end no controller can observe. Otherwise the outcome depends on a template or on the state of
-//! a machine, so the advice names the options. Tested in `tests/it/cli/unhealthy.rs`.
+//! end no controller can observe. If the outcome depends on a template, the advice names the
+//! options, and if it depends on the state of a machine, only the manual's section. Tested in
+//! `tests/it/cli/unhealthy.rs`.
 
 use super::diagnosis::Diagnosis;
 use super::health::Problem;
@@ -24,16 +25,13 @@ impl Remedy {
         lease: &Lease,
     ) -> Self {
         if problem.location.lost_node.is_some() {
-            return Self::dead_holder([
-                "restore the node",
-                "power it off and mark it out of service",
-            ]);
+            return Self::dead_holder();
         }
         if stall == Stall::Unconfirmed && lease.kind == HolderKind::Pod {
             return Self::release(limit, lease, "containers have stopped");
         }
         if stall == Stall::ClaimDeleted || stall.is_unreachable() {
-            return Self::dead_holder(["wait", "force its release once its work has stopped"]);
+            return Self::dead_holder();
         }
 
         let (kind, name) = match (lease.kind, &problem.location.pod) {
@@ -74,12 +72,9 @@ impl Remedy {
         Self::with_command(vec![option], command)
     }
 
-    /// Returns options for a holder whose work may have stopped, or may continue unobserved.
-    fn dead_holder(options: [&str; 2]) -> Self {
-        Self::with_link(
-            options.map(str::to_owned).into(),
-            manual("runbook.md#release-a-dead-holder"),
-        )
+    /// Returns only the link for a holder whose work may have stopped, or may continue unobserved.
+    fn dead_holder() -> Self {
+        Self::with_link(Vec::new(), manual("runbook.md#release-a-dead-holder"))
     }
 
     fn with_command(options: Vec<String>, command: CommandLine) -> Self {

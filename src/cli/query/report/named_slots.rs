@@ -140,19 +140,18 @@ pub(in crate::cli) fn unused_note(limit: &LimitObject) -> Option<String> {
     let spec = limit.spec.read()?;
     let count = of(limit)?.list().len();
     let unused = unused(limit);
-    let (verb, pronoun) = match unused.len() {
+    let verb = match unused.len() {
         0 => return None,
-        1 => ("is", "it"),
-        _ => ("are", "them"),
+        1 => "is",
+        _ => "are",
     };
 
     Some(format!(
-        "{} has {} but {}, so {} {verb} unused; to use {pronoun}, run `{}`",
+        "{} has {} but {}, so {} {verb} unused",
         limit.key,
         format::counted(count, "name"),
         format::counted(spec.capacity, "slot"),
-        summary(&unused),
-        changes::set_slots(&limit.key, count)
+        summary(&unused)
     ))
 }
 
@@ -337,8 +336,7 @@ mod tests {
         assert_eq!(
             notes(&limit(spec, &[])),
             [
-                "limit team/gpu has 3 names but 1 slot, so birch, cedar are unused; to use \
-                 them, run `sluice set slots gpu 3 -n team`",
+                "limit team/gpu has 3 names but 1 slot, so birch, cedar are unused",
                 "limit team/gpu pauses brich, which is not one of its names; to remove the \
                  entry, run `sluice resume gpu --name brich -n team`",
                 "limit team/gpu has paused names: amber (disk full)",

@@ -546,9 +546,7 @@ fn only_the_first_names_are_in_service_and_messages_mention_the_rest() {
     let [_, two] = ["one", "two"].map(|it| start(&mut harness, it, "env=1"));
     let large = start(&mut harness, "large", "env=3");
     for uid in [&two, &large] {
-        assert!(
-            message(&harness, uid).ends_with("; 2 of its 3 names are unused: raise spec.slots")
-        );
+        assert!(message(&harness, uid).ends_with("; 2 of its 3 names are unused"));
     }
     change(&mut harness, "env", |it| it.capacity = 2);
     assert_eq!(names(&harness, &two), "b");
