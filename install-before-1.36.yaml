@@ -3975,8 +3975,8 @@ spec:
 ---
 # Warns when a Job's annotations have no effect because another controller starts the Job, when they are added after its
 # creation, when a Job that has its slots is edited, moved or suspended, when a Job's label overrides an edit of its
-# template's worker, when an edit raises its priority above the maximum, when podReplacementPolicy is not Failed, and when
-# managedBy or a gang's minCount weakens a guarantee. It denies nothing.
+# template's, when an edit removes the request of a waiting Job or raises its priority above the maximum, when
+# podReplacementPolicy is not Failed, and when managedBy or a gang's minCount weakens a guarantee. It denies nothing.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -4005,7 +4005,19 @@ spec:
     expression: >-
       request.operation == 'CREATE'
       || !['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].exists(k, k in oldObject.metadata.?annotations.orValue({}))
-      || object.spec.template.?metadata.?labels[?'sluice.dev/worker'] != oldObject.spec.template.?metadata.?labels[?'sluice.dev/worker']
+      || object.spec.template.?metadata.?labels.orValue({}) != oldObject.spec.template.?metadata.?labels.orValue({})
+      || (request.operation == 'UPDATE' && (oldObject.spec.?suspend.orValue(false)
+        && oldObject.metadata.?labels[?'sluice.dev/managed'].orValue('') == 'true'
+        && !('sluice.dev/granted' in oldObject.metadata.?annotations.orValue({}))
+        && (['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].exists(k, k in oldObject.metadata.?annotations.orValue({}))
+        && !['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].exists(k, k in oldObject.spec.template.?metadata.?annotations.orValue({}))
+        && !('kueue.x-k8s.io/queue-name' in oldObject.metadata.?labels.orValue({}))
+        && !oldObject.metadata.?ownerReferences.orValue([]).exists(o, o.?controller.orValue(false)
+          && !(o.kind == 'CronJob' && o.apiVersion.startsWith('batch/'))))) && !(['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].exists(k, k in object.metadata.?annotations.orValue({}))
+        && !['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].exists(k, k in object.spec.template.?metadata.?annotations.orValue({}))
+        && !('kueue.x-k8s.io/queue-name' in object.metadata.?labels.orValue({}))
+        && !object.metadata.?ownerReferences.orValue([]).exists(o, o.?controller.orValue(false)
+          && !(o.kind == 'CronJob' && o.apiVersion.startsWith('batch/')))))
       || object.metadata.?annotations[?'sluice.dev/priority'] != oldObject.metadata.?annotations[?'sluice.dev/priority']
       || 'sluice.dev/granted' in oldObject.metadata.?annotations.orValue({}) && (object.spec.?suspend.orValue(false) && !oldObject.spec.?suspend.orValue(false) || ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest'].exists(k, object.metadata.?annotations[?k].orValue('') != oldObject.metadata.?annotations[?k].orValue('')))
   # If the pod template also has a request, that one applies, and the "hint" policy compares the two.
@@ -4013,7 +4025,53 @@ spec:
     expression: >-
       ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].exists(k, k in object.metadata.?annotations.orValue({}))
       && !['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].exists(k, k in object.spec.template.?metadata.?annotations.orValue({}))
+      || (request.operation == 'UPDATE' && (oldObject.spec.?suspend.orValue(false)
+        && oldObject.metadata.?labels[?'sluice.dev/managed'].orValue('') == 'true'
+        && !('sluice.dev/granted' in oldObject.metadata.?annotations.orValue({}))
+        && (['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].exists(k, k in oldObject.metadata.?annotations.orValue({}))
+        && !['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].exists(k, k in oldObject.spec.template.?metadata.?annotations.orValue({}))
+        && !('kueue.x-k8s.io/queue-name' in oldObject.metadata.?labels.orValue({}))
+        && !oldObject.metadata.?ownerReferences.orValue([]).exists(o, o.?controller.orValue(false)
+          && !(o.kind == 'CronJob' && o.apiVersion.startsWith('batch/'))))) && !(['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].exists(k, k in object.metadata.?annotations.orValue({}))
+        && !['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].exists(k, k in object.spec.template.?metadata.?annotations.orValue({}))
+        && !('kueue.x-k8s.io/queue-name' in object.metadata.?labels.orValue({}))
+        && !object.metadata.?ownerReferences.orValue([]).exists(o, o.?controller.orValue(false)
+          && !(o.kind == 'CronJob' && o.apiVersion.startsWith('batch/')))))
   variables:
+  - name: dropsRequest
+    expression: >-
+      (request.operation == 'UPDATE' && (oldObject.spec.?suspend.orValue(false)
+        && oldObject.metadata.?labels[?'sluice.dev/managed'].orValue('') == 'true'
+        && !('sluice.dev/granted' in oldObject.metadata.?annotations.orValue({}))
+        && (['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].exists(k, k in oldObject.metadata.?annotations.orValue({}))
+        && !['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].exists(k, k in oldObject.spec.template.?metadata.?annotations.orValue({}))
+        && !('kueue.x-k8s.io/queue-name' in oldObject.metadata.?labels.orValue({}))
+        && !oldObject.metadata.?ownerReferences.orValue([]).exists(o, o.?controller.orValue(false)
+          && !(o.kind == 'CronJob' && o.apiVersion.startsWith('batch/'))))) && !(['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].exists(k, k in object.metadata.?annotations.orValue({}))
+        && !['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].exists(k, k in object.spec.template.?metadata.?annotations.orValue({}))
+        && !('kueue.x-k8s.io/queue-name' in object.metadata.?labels.orValue({}))
+        && !object.metadata.?ownerReferences.orValue([]).exists(o, o.?controller.orValue(false)
+          && !(o.kind == 'CronJob' && o.apiVersion.startsWith('batch/')))))
+  - name: keepsWaiting
+    expression: >-
+      request.operation == 'UPDATE' && (oldObject.spec.?suspend.orValue(false)
+        && oldObject.metadata.?labels[?'sluice.dev/managed'].orValue('') == 'true'
+        && !('sluice.dev/granted' in oldObject.metadata.?annotations.orValue({}))
+        && (['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].exists(k, k in oldObject.metadata.?annotations.orValue({}))
+        && !['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].exists(k, k in oldObject.spec.template.?metadata.?annotations.orValue({}))
+        && !('kueue.x-k8s.io/queue-name' in oldObject.metadata.?labels.orValue({}))
+        && !oldObject.metadata.?ownerReferences.orValue([]).exists(o, o.?controller.orValue(false)
+          && !(o.kind == 'CronJob' && o.apiVersion.startsWith('batch/'))))) && !variables.dropsRequest
+  # The labels that had one value on the Job and its template, and still have it only on the Job. Any of them can be a
+  # family's podLabel. A lock has no workers.
+  - name: overridingLabels
+    expression: >-
+      !variables.keepsWaiting
+      || !['sluice.dev/slots', 'sluice.dev/rate-limits'].exists(k, k in object.metadata.annotations) ? [] :
+      oldObject.spec.template.?metadata.?labels.orValue({}).filter(k, !(k in ['sluice.dev/worker', 'sluice.dev/managed'])
+        && oldObject.metadata.labels[?k] == oldObject.spec.template.metadata.labels[?k]
+        && object.metadata.?labels[?k] == oldObject.metadata.labels[?k]
+        && object.spec.template.?metadata.?labels[?k] != oldObject.metadata.labels[?k])
   - name: isAnnotatedLate
     expression: >-
       request.operation == 'UPDATE'
@@ -4065,19 +4123,21 @@ spec:
       this Job already has its slots, so it still counts for its previous worker, and its pods can exceed the limit of the new
       one; restore the label sluice.dev/worker, and create a new Job for that worker
   - expression: >-
-      request.operation == 'CREATE' || !(oldObject.spec.?suspend.orValue(false)
-        && oldObject.metadata.?labels[?'sluice.dev/managed'].orValue('') == 'true'
-        && !('sluice.dev/granted' in oldObject.metadata.?annotations.orValue({}))
-        && (['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].exists(k, k in oldObject.metadata.?annotations.orValue({}))
-        && !['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].exists(k, k in oldObject.spec.template.?metadata.?annotations.orValue({}))
-        && !('kueue.x-k8s.io/queue-name' in oldObject.metadata.?labels.orValue({}))
-        && !oldObject.metadata.?ownerReferences.orValue([]).exists(o, o.?controller.orValue(false)
-          && !(o.kind == 'CronJob' && o.apiVersion.startsWith('batch/'))))) || !(object.spec.template.?metadata.?labels[?'sluice.dev/worker'] != oldObject.spec.template.?metadata.?labels[?'sluice.dev/worker'])
+      !variables.keepsWaiting || !(object.spec.template.?metadata.?labels[?'sluice.dev/worker'] != oldObject.spec.template.?metadata.?labels[?'sluice.dev/worker'])
       || !object.metadata.?labels[?'sluice.dev/worker'].hasValue()
       || object.metadata.?labels[?'sluice.dev/worker'] == object.spec.template.?metadata.?labels[?'sluice.dev/worker']
     message: >-
       this Job still counts for the worker in its own label sluice.dev/worker, which overrides that of the pod template;
       change or remove the Job's label too
+  - expression: size(variables.overridingLabels) == 0
+    messageExpression: >-
+      'this edit changes the pod template, but not the Job, in the label ' + variables.overridingLabels.join(', ')
+      + '. A per-worker limit with that podLabel would use the value on the Job'
+  # The "job-guard" policy denies this edit to users without "bypass". A manual start also resumes the Job.
+  - expression: "!variables.dropsRequest || !object.spec.?suspend.orValue(false)"
+    message: >-
+      this Job no longer requests slots as a whole, so Sluice does not start it, and it stays suspended; set spec.suspend to false, or
+      delete the Job and create it again
   - expression: >-
       !variables.hasSlots || !(object.spec.?suspend.orValue(false) && !oldObject.spec.?suspend.orValue(false))
     message: >-

@@ -54,16 +54,21 @@ impl PolicyCluster {
         warnings
     }
 
-    /// Creates a namespace and waits until the warning policies are active. The API server loads them shortly after the install.
+    /// Creates a namespace and waits until the warning policies are active.
     pub(super) async fn with_warnings(prefix: &str) -> Self {
         let cluster = policy_cluster(prefix).await;
+        cluster.wait_for_warnings().await;
+        cluster
+    }
+
+    /// Waits for the warning policies, which the API server loads shortly after the install.
+    pub(super) async fn wait_for_warnings(&self) {
         let typo = pod("typo", json!({"annotations": {"sluice.dev/slot": "gpu"}}));
-        wait_for("warnings", async || match cluster.apply_warnings(&typo) {
+        wait_for("warnings", async || match self.apply_warnings(&typo) {
             warnings if warnings.contains("Warning:") => Ok(()),
             warnings => Err(warnings),
         })
         .await;
-        cluster
     }
 }
 

@@ -11,6 +11,8 @@ by_policy_and_webhook! {
     copied_label_follows_the_pod_template,
     apply_overwrites_only_a_copy_that_can_select_a_worker,
     label_of_a_helm_release_is_no_copy,
+    edit_of_a_template_label_moves_the_job_or_warns,
+    administrator_who_removes_the_request_is_warned,
 }
 
 const WORKER: &str = "sluice.dev/worker";
@@ -127,6 +129,115 @@ async fn label_of_a_helm_release_is_no_copy(cluster: PolicyCluster) {
     let edit = json!({"spec": {"template": {"metadata": {"labels": {"version": "v2"}}}}});
     let edited = patch_at(&dev, &job_path(&cluster, "report"), &edit, false).await;
     assert_eq!(edited.unwrap().labels()["version"], "v1");
+}
+
+/// Runs kubectl as an administrator with a manifest, and returns the stored object and the warnings.
+fn write(cluster: &PolicyCluster, verb: &[&str], manifest: &Value) -> (Value, String) {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, manifest.to_string()).unwrap();
+    let arguments = [
+        verb,
+        &["--validate=false", "-o=json", "-n", &cluster.namespace],
+    ]
+    .concat();
+    let mut kubectl = cluster.plane.kubectl(&arguments).unwrap();
+    let output = run_to_exit(kubectl.arg("-f").arg(file.path()));
+    let stored = serde_json::from_str(&output.stdout).expect(&output.stderr);
+    (stored, output.stderr)
+}
+
+async fn edit_of_a_template_label_moves_the_job_or_warns(cluster: PolicyCluster) {
+    cluster.wait_for_warnings().await;
+    let warning = "in the label customer. A per-worker limit with that podLabel";
+    // Each row has the request, how the Job is written again, and whether that manifest is an export.
+    for (name, request, verb, is_exported) in [
+        ("original", "sluice.dev/slots", "apply", false),
+        ("exported", "sluice.dev/slots", "apply", true),
+        ("replaced", "sluice.dev/slots", "replace", true),
+        ("rate", "sluice.dev/rate-limits", "apply", true),
+        ("lock", "sluice.dev/locks", "apply", true),
+    ] {
+        let mut job = job_on(name, "customer", "acme");
+        // The policy searches the last applied manifest as text, which this annotation confuses.
+        job["metadata"]["annotations"] = json!({(request): "db", "customer": "acme"});
+        write(&cluster, &["apply"], &job);
+        let (stored, warnings) = write(&cluster, &["apply"], &job);
+        assert_eq!(warnings, "", "{name}");
+
+        let mut edited = if is_exported { stored } else { job };
+        edited["metadata"]["resourceVersion"].take();
+        edited["spec"]["template"]["metadata"]["labels"]["customer"] = "globex".into();
+        let (stored, warnings) = write(&cluster, &[verb], &edited);
+        let counts_for_acme = stored["metadata"]["labels"]["customer"] == "acme" && name != "lock";
+        assert_eq!(
+            warnings.contains(warning),
+            counts_for_acme,
+            "{name}: {warnings}"
+        );
+
+        let arguments = [
+            "label",
+            "job",
+            name,
+            "customer=initech",
+            "--overwrite",
+            "-n",
+            &cluster.namespace,
+        ];
+        let output = run_to_exit(&mut cluster.plane.kubectl(&arguments).unwrap());
+        assert_eq!(
+            (output.code, output.stderr.as_str()),
+            (Some(0), ""),
+            "{name}"
+        );
+    }
+}
+
+async fn administrator_who_removes_the_request_is_warned(cluster: PolicyCluster) {
+    cluster.wait_for_warnings().await;
+    let request = json!({"sluice.dev/slots": "gpu"});
+    let patch = |name: &str, patch: Value| {
+        let arguments = [
+            "patch",
+            "job",
+            name,
+            "--type=merge",
+            "-n",
+            &cluster.namespace,
+        ];
+        let mut kubectl = cluster.plane.kubectl(&arguments).unwrap();
+        let output =
+            run_to_exit(kubectl.args(["-o=jsonpath={.spec.suspend}", "-p", &patch.to_string()]));
+        (output.stdout, output.stderr)
+    };
+    let resumed = ("false".to_owned(), String::new());
+
+    for (name, on_job, on_template) in [
+        ("removed", json!({}), json!({})),
+        ("moved", json!({}), request.clone()),
+        ("both", request.clone(), request.clone()),
+    ] {
+        let mut job = job_on(name, "app", "load");
+        write(&cluster, &["apply"], &job);
+        job["metadata"]["annotations"] = on_job;
+        job["spec"]["template"]["metadata"]["annotations"] = on_template;
+        let (stored, warnings) = write(&cluster, &["apply"], &job);
+        assert_eq!(stored["spec"]["suspend"], true, "{name}");
+        assert!(
+            warnings.contains("it stays suspended"),
+            "{name}: {warnings}"
+        );
+        assert_eq!(
+            patch(name, json!({"spec": {"suspend": false}})),
+            resumed,
+            "{name}"
+        );
+    }
+
+    write(&cluster, &["apply"], &job_on("manual", "app", "load"));
+    let start =
+        json!({"metadata": {"labels": {"sluice.dev/managed": null}}, "spec": {"suspend": false}});
+    assert_eq!(patch("manual", start), resumed);
 }
 
 #[tokio::test]

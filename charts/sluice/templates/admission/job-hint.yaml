@@ -1,6 +1,8 @@
 {{- $isSuspended := "object.spec.?suspend.orValue(false) && !oldObject.spec.?suspend.orValue(false)" }}
 {{- $isEdited := printf "[%s].exists(k, object.metadata.?annotations[?k].orValue('') != oldObject.metadata.?annotations[?k].orValue(''))" (include "sluice.keys.request" .) }}
 {{- $isMoved := "object.spec.template.?metadata.?labels[?'sluice.dev/worker'] != oldObject.spec.template.?metadata.?labels[?'sluice.dev/worker']" }}
+{{- $isRelabelled := "object.spec.template.?metadata.?labels.orValue({}) != oldObject.spec.template.?metadata.?labels.orValue({})" }}
+{{- $dropsRequest := printf "(request.operation == 'UPDATE' && %s && !%s)" (include "sluice.job.waits" "oldObject") (include "sluice.job.asks" "object") }}
 {{- $priority := "object.metadata.?annotations[?'sluice.dev/priority']" }}
 {{- $isReprioritised := printf "%s != oldObject.metadata.?annotations[?'sluice.dev/priority']" $priority }}
 {{- $isGranted := "'sluice.dev/granted' in oldObject.metadata.?annotations.orValue({})" }}
@@ -8,8 +10,8 @@
 {{- if .Values.admission.guards }}
 # Warns when a Job's annotations have no effect because another controller starts the Job, when they are added after its
 # creation, when a Job that has its slots is edited, moved or suspended, when a Job's label overrides an edit of its
-# template's worker, when an edit raises its priority above the maximum, when podReplacementPolicy is not Failed, and when
-# managedBy or a gang's minCount weakens a guarantee. It denies nothing.
+# template's, when an edit removes the request of a waiting Job or raises its priority above the maximum, when
+# podReplacementPolicy is not Failed, and when managedBy or a gang's minCount weakens a guarantee. It denies nothing.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -31,7 +33,8 @@ spec:
     expression: >-
       request.operation == 'CREATE'
       || ![{{ include "sluice.keys.resources" . }}].exists(k, k in oldObject.metadata.?annotations.orValue({}))
-      || {{ $isMoved }}
+      || {{ $isRelabelled }}
+      || {{ $dropsRequest }}
       || {{ $isReprioritised }}
       || {{ $isGranted }} && ({{ $isSuspended }} || {{ $isEdited }})
   # If the pod template also has a request, that one applies, and the "hint" policy compares the two.
@@ -39,7 +42,24 @@ spec:
     expression: >-
       [{{ include "sluice.keys.resources" . }}].exists(k, k in object.metadata.?annotations.orValue({}))
       && ![{{ include "sluice.keys.resources" . }}].exists(k, k in object.spec.template.?metadata.?annotations.orValue({}))
+      || {{ $dropsRequest }}
   variables:
+  - name: dropsRequest
+    expression: >-
+      {{ $dropsRequest }}
+  - name: keepsWaiting
+    expression: >-
+      request.operation == 'UPDATE' && {{ include "sluice.job.waits" "oldObject" }} && !variables.dropsRequest
+  # The labels that had one value on the Job and its template, and still have it only on the Job. Any of them can be a
+  # family's podLabel. A lock has no workers.
+  - name: overridingLabels
+    expression: >-
+      !variables.keepsWaiting
+      || !['sluice.dev/slots', 'sluice.dev/rate-limits'].exists(k, k in object.metadata.annotations) ? [] :
+      oldObject.spec.template.?metadata.?labels.orValue({}).filter(k, !(k in ['sluice.dev/worker', 'sluice.dev/managed'])
+        && oldObject.metadata.labels[?k] == oldObject.spec.template.metadata.labels[?k]
+        && object.metadata.?labels[?k] == oldObject.metadata.labels[?k]
+        && object.spec.template.?metadata.?labels[?k] != oldObject.metadata.labels[?k])
   - name: isAnnotatedLate
     expression: >-
       request.operation == 'UPDATE'
@@ -79,12 +99,21 @@ spec:
       this Job already has its slots, so it still counts for its previous worker, and its pods can exceed the limit of the new
       one; restore the label sluice.dev/worker, and create a new Job for that worker
   - expression: >-
-      request.operation == 'CREATE' || !{{ include "sluice.job.waits" "oldObject" }} || !({{ $isMoved }})
+      !variables.keepsWaiting || !({{ $isMoved }})
       || !{{ $ownWorker }}.hasValue()
       || {{ $ownWorker }} == object.spec.template.?metadata.?labels[?'sluice.dev/worker']
     message: >-
       this Job still counts for the worker in its own label sluice.dev/worker, which overrides that of the pod template;
       change or remove the Job's label too
+  - expression: size(variables.overridingLabels) == 0
+    messageExpression: >-
+      'this edit changes the pod template, but not the Job, in the label ' + variables.overridingLabels.join(', ')
+      + '. A per-worker limit with that podLabel would use the value on the Job'
+  # The "job-guard" policy denies this edit to users without "bypass". A manual start also resumes the Job.
+  - expression: "!variables.dropsRequest || !object.spec.?suspend.orValue(false)"
+    message: >-
+      this Job no longer requests slots as a whole, so Sluice does not start it, and it stays suspended; set spec.suspend to false, or
+      delete the Job and create it again
   - expression: >-
       !variables.hasSlots || !({{ $isSuspended }})
     message: >-
