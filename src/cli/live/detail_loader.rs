@@ -82,7 +82,10 @@ impl DetailLoader {
                     )
                 });
             }
-            Route::Limit(_) | Route::Request(HolderKind::Claim, ..) => {}
+            Route::Limit(_) => {
+                tokio::spawn(async move { live.load_deadlocks(&snapshot).await });
+            }
+            Route::Request(HolderKind::Claim, ..) => {}
         }
     }
 }

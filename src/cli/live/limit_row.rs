@@ -9,6 +9,7 @@ use super::rates::unavailable;
 use crate::api::worker;
 use crate::cli::output::format::{self, Time};
 use crate::cli::output::table::{Tone, printable};
+use crate::cli::query::report::explain::StuckRollout;
 use crate::cli::query::report::rows::{self, LimitRow};
 use crate::ledger::{LimitKey, LimitObject};
 
@@ -106,7 +107,7 @@ pub(super) fn limit_row(
         .health_of(object.key.namespace.as_str());
     let row = rows::limit(object).with_health(&health);
 
-    let (mut state, tone) = row.state();
+    let (mut state, mut tone) = row.state();
     let mut slots = row.slots;
     let mut in_use = unavailable(object);
     if row.per_worker {
@@ -116,6 +117,13 @@ pub(super) fn limit_row(
         if state.is_empty() {
             state = family_state(&worker_rows);
         }
+    }
+
+    if tone == Tone::Plain
+        && let Some(stuck) = stuck_rollout(snapshot, &object.key)
+    {
+        state = format!("Rollout {}", stuck.state());
+        tone = Tone::Bad;
     }
 
     let keys = workers
@@ -147,6 +155,21 @@ pub(super) fn limit_row(
             Tone::Good | Tone::Plain => "",
         },
     }
+}
+
+/// Returns a rollout that cannot get enough of a limit, or of one of its workers.
+pub(super) fn stuck_rollout<'a>(
+    snapshot: &'a LiveSnapshot,
+    key: &LimitKey,
+) -> Option<&'a StuckRollout> {
+    let is_affected = |limit: &LimitKey| {
+        let family = snapshot.cluster.family_of(limit);
+        limit == key || family.is_some_and(|family| family.key == *key)
+    };
+    snapshot
+        .stuck_rollouts()
+        .map(|(_, stuck, _)| stuck)
+        .find(|stuck| stuck.limits.iter().any(is_affected))
 }
 
 /// Counts a family's workers, and those without a free slot. The sum of their slots would hide why

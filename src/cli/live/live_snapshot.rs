@@ -16,11 +16,13 @@ use tokio::time::Instant;
 use super::cache::ObjectCache;
 use super::history::History;
 use super::watches::Live;
+use crate::cli::query::model::diagnosis::Diagnosis;
 use crate::cli::query::model::request::{RequestInfo, affects_order};
 use crate::cli::query::read::controller_health::ControllerHealth;
 use crate::cli::query::read::limits::has_namespace_selector;
 use crate::cli::query::read::snapshot::Snapshot;
 use crate::cli::query::read::unhealthy::Unhealthy;
+use crate::cli::query::report::explain::StuckRollout;
 use crate::cli::query::report::explain::advice::Advice;
 use crate::cli::query::report::explain::deadlocks::Deadlocks;
 use crate::ledger::{LimitKey, Uid, Wait};
@@ -211,6 +213,19 @@ impl LiveSnapshot {
         self.cluster
             .controllers
             .warnings(self.namespaces(namespace))
+    }
+
+    /// Iterates over the stuck rollouts whose pod is still waiting.
+    pub(super) fn stuck_rollouts(
+        &self,
+    ) -> impl Iterator<Item = (&RequestInfo, &StuckRollout, &Diagnosis)> {
+        self.deadlocks
+            .iter()
+            .filter_map(|(uid, (stuck, diagnosis))| {
+                let pod = self.cluster.requests.get(uid)?;
+                let is_waiting = !pod.view.is_gate_open() && !pod.view.deleting;
+                is_waiting.then_some((pod.as_ref(), stuck, diagnosis))
+            })
     }
 
     /// Returns whether a release that serves `namespace`, or any namespace in use, has no leader.

@@ -59,6 +59,9 @@ pub(in crate::cli) struct ProblemRow {
     pub(in crate::cli) reason: String,
     /// The description to display beside `who`.
     pub(in crate::cli) message: String,
+    /// The cause in one clause, if the message does not start with it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(in crate::cli) headline: Option<String>,
     pub(in crate::cli) command: String,
     /// The problem as a sentence that names its subject.
     #[serde(skip)]
@@ -180,6 +183,7 @@ fn pauses(snapshot: &LiveSnapshot, is_selected: &dyn Fn(&Name) -> bool) -> Vec<P
         let predicate = format!("{}, and blocks {requests}", pause.state());
         problems.push(ProblemRow {
             kind: ProblemKind::Pause,
+            headline: None,
             // The name of a lock is a user's text, and the page turns parts of a message into commands.
             message: format!("{key} {predicate}"),
             summary: format!("{label} {predicate}"),
@@ -222,7 +226,7 @@ fn rollouts(snapshot: &LiveSnapshot, is_selected: &dyn Fn(&Name) -> bool) -> Vec
     let problems = snapshot
         .deadlocks
         .iter()
-        .filter_map(|(uid, (_, diagnosis))| {
+        .filter_map(|(uid, (stuck, diagnosis))| {
             let pod = snapshot.cluster.requests.get(uid)?;
             if pod.view.is_gate_open() || pod.view.deleting || !is_selected(&pod.view.namespace) {
                 return None;
@@ -232,6 +236,7 @@ fn rollouts(snapshot: &LiveSnapshot, is_selected: &dyn Fn(&Name) -> bool) -> Vec
             let who = format!("pod {}/{}", first.namespace, first.name);
             Some(ProblemRow {
                 kind: ProblemKind::Rollout,
+                headline: Some(stuck.headline()),
                 reason: Reason::WaitingForSlots.to_string(),
                 message: diagnosis.to_string(),
                 command: why(&first).to_string(),
@@ -269,6 +274,7 @@ fn services(snapshot: &LiveSnapshot, is_selected: &dyn Fn(&Name) -> bool) -> Vec
         let remedy = beside_services().remedy();
         Some(ProblemRow {
             kind: ProblemKind::Services,
+            headline: None,
             reason: Reason::WaitingForSlots.to_string(),
             message: format!("{workloads}; {remedy}"),
             command: why(&first).to_string(),
@@ -374,6 +380,7 @@ fn stuck_holders(snapshot: &LiveSnapshot, group: &Group<'_>) -> Option<ProblemRo
         .unwrap_or_else(|| CommandLine::sluice("holders").target(key));
     Some(ProblemRow {
         kind: ProblemKind::Holder,
+        headline: None,
         who: format!("{} {}/{}", first.kind, first.namespace, first.name),
         first,
         reason: stall.name().to_owned(),
@@ -415,6 +422,7 @@ fn of_limit(
     let message = with_cluster_flags(&condition.message);
     ProblemRow {
         kind,
+        headline: None,
         who: key.to_string(),
         first: limit_link(key, Time(condition.since)),
         reason: condition.reason.to_string(),
@@ -476,6 +484,7 @@ fn request_problem(snapshot: &LiveSnapshot, group: &BlockedRequests) -> Option<P
 
     Some(ProblemRow {
         kind,
+        headline: None,
         summary: format!("{who} cannot start: {}", status.message),
         remedy: run(&command),
         who,
@@ -509,6 +518,7 @@ fn unresponsive_controller(live: &LiveSnapshot, namespace: Option<&str>) -> Opti
     let status = request_status(cluster, &first.view.uid)?;
     (status.reason() == Reason::NoController).then(|| ProblemRow {
         kind: ProblemKind::Requests,
+        headline: None,
         summary: "no controller is responding to the waiting requests".to_owned(),
         remedy: "check the controller's pods and log".to_owned(),
         who: ALL_REQUESTS.to_owned(),

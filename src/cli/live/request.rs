@@ -47,7 +47,7 @@ impl RequestDetail {
 pub(super) fn request_detail(snapshot: &LiveSnapshot, request: &RequestInfo) -> RequestDetail {
     let mut answer = explain::explain(request, &snapshot.cluster);
     let (how, _) = explain::describe_state(&answer, snapshot.cluster.now, request);
-    let (brief, holders) = shortfall(snapshot, request, answer.reason()).unwrap_or_default();
+    let (mut brief, holders) = shortfall(snapshot, request, answer.reason()).unwrap_or_default();
 
     let advice = if answer.state == State::Waiting {
         snapshot.advice.get(&request.view.uid)
@@ -56,6 +56,10 @@ pub(super) fn request_detail(snapshot: &LiveSnapshot, request: &RequestInfo) -> 
     };
     if let Some(advice) = advice {
         advice.add_to(&mut answer);
+        // A queue position would suggest that the wait ends without a change.
+        if advice.is_rollout_stuck {
+            brief.clear();
+        }
     }
 
     let mut omitted = Vec::new();

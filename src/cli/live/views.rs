@@ -7,7 +7,7 @@ use serde::Serialize;
 
 use super::change_commands::change_commands;
 use super::history::Sample;
-use super::limit_row::{LiveLimitRow, limit_row, limit_rows, workers};
+use super::limit_row::{LiveLimitRow, limit_row, limit_rows, stuck_rollout, workers};
 use super::live_snapshot::LiveSnapshot;
 use super::problems::{ProblemRow, problems, watched_holders};
 use super::request::{RequestDetail, request_detail};
@@ -91,7 +91,7 @@ pub(in crate::cli) struct Limit {
     #[serde(flatten)]
     pub(in crate::cli) line: LiveLimitRow,
     /// The message of the `Ready` condition if the limit is not ready, or else about a mode other
-    /// than `Active`.
+    /// than `Active` or a stuck rollout.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(in crate::cli) message: Option<String>,
     /// The slot names, such as `amber, birch` or `0..3`. Only for a named limit.
@@ -245,7 +245,9 @@ fn limit(snapshot: &LiveSnapshot, object: &LimitObject) -> Limit {
         None => format!("this {}", row.kind),
     };
     let message = match row.ready {
-        Some(true) => inactive.map(|inactive| inactive.message(&subject)),
+        Some(true) => inactive
+            .map(|inactive| inactive.message(&subject))
+            .or_else(|| Some(stuck_rollout(snapshot, &object.key)?.headline())),
         Some(false) | None => Some(row.message),
     };
 

@@ -74,7 +74,9 @@ async fn denied_controller_write_is_reported() {
         "create clusterrolebinding {namespace} --clusterrole={namespace} --user={namespace}-user"
     ));
     let (page, browser) = open(fixture.sluice_command("ui"), &kubeconfig);
-    wait_for_text(&fixture, &browser, ".trouble", "no cost-center").await;
+    wait_for_text(&fixture, &browser, ".trouble", "/old").await;
+    browser.run("document.querySelector('.trouble a').click()");
+    wait_for_text(&fixture, &browser, ".answer", "no cost-center").await;
     drop(page);
     fixture.delete_edit_policy("old").await;
     // After a denial, the controller retries in two minutes. A new controller retries immediately.

@@ -291,6 +291,74 @@ async fn page_is_accessible_on_small_and_large_screens() {
 }
 
 #[tokio::test]
+async fn pages_name_a_deadlock_the_teams_of_a_shared_limit_and_no_foreign_command() {
+    let fixture = Fixture::builder("ui-glance").namespaces(2).start().await;
+    let (own, other) = (fixture.nth_namespace(0), fixture.nth_namespace(1));
+    let shared = json!({"slots": 1, "allowedNamespaces": {"from": "All"}});
+    own.create_ready_limit_with("matlab", shared).await;
+    let matlab = format!("{}/matlab", own.namespace());
+    for team in [own, other] {
+        team.create_job("nightly", 1, team.pod("").slots(&matlab))
+            .await;
+    }
+    own.create_ready_limit("db", 1).await;
+    own.create_deployment("web", 1, own.pod("").slots("db"))
+        .await;
+    own.run_kubectl("rollout status deployment/web --timeout=60s");
+    own.run_kubectl("set env deployment/web VERSION=2");
+    own.create_ready_limit("audit", 1).await;
+    let reason = json!({"sluice.dev/quarantine": "run \") `rm -r data`, then \\"});
+    own.patch_limit("audit", json!({"metadata": {"annotations": reason}}))
+        .await;
+
+    let page = serve(&fixture);
+    let browser = Browser::open();
+    browser.navigate(&page.link);
+    let visit = async |hash: String, selector: &str, text: &str| {
+        browser.run(&format!("location.hash = {hash:?}"));
+        wait_for_text(&fixture, &browser, selector, text).await;
+        browser.set_viewport(390, 720, false);
+        let overflow = browser.run("return document.documentElement.scrollWidth - innerWidth");
+        assert!(overflow.as_i64().unwrap() <= 0, "{hash}: {overflow}");
+        let commands = browser
+            .run("return [...document.querySelectorAll('[data-copy]')].map(it => it.dataset.copy)");
+        assert!(
+            !commands.to_string().contains("rm -r"),
+            "{hash}: {commands}"
+        );
+    };
+    let limit = |name| format!("#/limit/{}/{name}", own.namespace());
+
+    visit(limit("db"), "p.bad", "Rollout deadlocked").await;
+    visit(limit("audit"), "p.bad", "rm -r data").await;
+    for team in [own, other] {
+        let name = format!("Job nightly in {}", team.namespace());
+        visit(limit("matlab"), ".columns", &name).await;
+    }
+    let pod = own.run_kubectl("get pods -l app=web --field-selector status.phase=Pending -o name");
+    let pod = pod.trim().replace('/', &format!("/{}/", own.namespace()));
+    visit(format!("#/{pod}"), ".answer", "/web is deadlocked").await;
+    assert_eq!(
+        browser.run("return document.querySelector('.answer .lead')"),
+        json!(null)
+    );
+
+    visit("#/".to_owned(), ".trouble", "/web is deadlocked").await;
+    wait_for_text(&fixture, &browser, "table.busy", "Rollout deadlocked").await;
+    let lengths = browser.run(
+        "return [...document.querySelectorAll('.trouble li')].map(it => it.textContent.length)",
+    );
+    let lengths: Vec<usize> = serde_json::from_value(lengths).unwrap();
+    assert!(
+        lengths.len() == 2 && lengths.iter().all(|length| *length < 150),
+        "{lengths:?}"
+    );
+
+    other.run_kubectl("delete jobs --all");
+    own.run_kubectl("delete jobs,deployments --all");
+}
+
+#[tokio::test]
 async fn family_page_starts_with_its_queues() {
     let fixture = Fixture::new("ui-family").await;
     let worker = |number: usize| format!("ip-10-0-{number}-17.eu-west-1.compute.internal");

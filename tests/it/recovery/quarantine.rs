@@ -22,7 +22,7 @@ async fn quarantine_stops_grants_until_lifted() {
     let limit = fixture.get_limit("gpu").await;
     let [_, _, message] = limit.condition("Quarantined").unwrap();
     assert!(
-        message.contains("(drill)") && message.contains("`sluice quarantine gpu --end -n "),
+        message.contains("(\"drill\")") && message.contains("`sluice quarantine gpu --end -n "),
         "{message}"
     );
     let [ready, reason, _] = limit.condition("Ready").unwrap();

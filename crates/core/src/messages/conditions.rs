@@ -75,10 +75,12 @@ impl Quarantine {
     /// Returns a message with the cause of the quarantine and how to end it.
     pub(crate) fn message(&self) -> Cow<'_, str> {
         match self {
+            // Clients offer the text between backticks as a command.
             Self::Manual(reason, key) => format!(
-                "quarantined by an administrator ({reason}). To end the quarantine, run `sluice \
+                "quarantined by an administrator ({:?}). To end the quarantine, run `sluice \
                  quarantine {} --end -n {}` or remove the annotation sluice.dev/quarantine; \
                  running pods are counted first",
+                reason.replace('`', "'"),
                 key.short(),
                 key.namespace
             )

@@ -232,6 +232,9 @@ impl Screen {
             .take(PROBLEMS_MAX)
             .map(|problem| match problem.kind {
                 ProblemKind::Pause => format!("{}: {}", problem.summary, problem.remedy),
+                _ if let Some(headline) = &problem.headline => {
+                    format!("{headline}: run `{}`", problem.command)
+                }
                 _ => format!("{}: {}", problem.who, problem.message),
             });
         first

@@ -140,15 +140,11 @@ function limitTable(title, kind, items, heading = "Limit", label = named) {
   ]);
 }
 
-/** The cause in bold, then the rest of the message, whom it concerns, and the command that helps. */
+/** One line per problem: its cause in bold, and a link to the page that has the details. */
 function troubles(items) {
-  const item = it => {
-    const end = it.message.search(/[;:,.] |$/);
-    return h("li", { "data-key": it.who + it.reason + it.message },
-      h("p", {}, h("b", {}, it.message.slice(0, end)), prose(it.message.slice(end))),
-      h("p.name", {}, h("a", { href: link(it.first) }, it.who), ", for ", age(it.first.since)),
-      !it.message.includes("`") && command(it.command));
-  };
+  const cause = it => it.headline ?? it.message.slice(0, it.message.search(/[;:.] | \(|$/));
+  const item = it => h("li", { "data-key": it.who + it.reason + cause(it) },
+    h("p", {}, h("b", {}, wrappable(cause(it))), " · ", h("a", { href: link(it.first) }, wrappable(it.who)), ", for ", age(it.first.since)));
   return items.length > 0 && h("section.trouble", {}, h("h2", {}, "Needs attention"), h("ul", {}, items.map(item)));
 }
 
@@ -186,28 +182,29 @@ function hold({ user, until }) {
   return `Held by ${user ?? "an unknown user"} ${end > now ? `until ${time}` : "and expiring"}`;
 }
 
+/** Returns whether a page about the namespace `home` must name the namespace of each request. */
+const isShared = (home, requests) => requests.some(it => it.namespace !== home);
+
 /** A pod or claim, or several neighbours with the same owner. */
-const who = it => h("th", { scope: "row" }, h("a", { href: link(it) }, it.owner ?? it.name), h("span.name", {}, it.count > 1 ? `${it.count} pods` : it.owner && it.name, it.note && ` ${it.note}`),
+const who = namesNamespace => it => h("th", { scope: "row" }, h("a", { href: link(it) }, it.owner ?? it.name), namesNamespace && h("span.faint", {}, ` in ${it.namespace}`), h("span.name", {}, it.count > 1 ? `${it.count} pods` : it.owner && it.name, it.note && ` ${it.note}`),
   hold(it) && h("span.name", {}, hold(it)), it.message && h("span.notable.name", {}, it.message));
 
 function past(it) {
   const [first, last] = [it.past[0], it.past.at(-1)];
   if (first[0] === last[0]) return h("p", {}, `${used(it)} in use, ${it.blocked} waiting`);
-  const full = it.past.filter(at => at[1] >= Math.max(at[2], 1)).length / it.past.length;
   const most = (at, least) => Math.max(least, ...it.past.map(sample => sample[at]));
   const length = last[0] - first[0];
   return h("figure", {},
-    h("figcaption", {}, `All slots were in use ${Math.round(full * 100)} % of the time.`),
     h("div.chart", {},
       h("span", {}, "In use"), steps(it.past, at => at[1], Math.max(most(1, 1), most(2, 1)), at => at[2]), h("b", {}, used(it)),
       h("span", {}, "Waiting"), steps(it.past, at => at[3], most(3, 4)), h("b", {}, it.blocked),
       h("span.axis", {}, h("span", {}, `${duration(length)} ago`), h("span", {}, "now"))));
 }
 
-function holders(title, people) {
+function holders(title, people, namesNamespace) {
   const hasNames = people.some(it => it.slotNames);
   return table(title, "people", people, link, [
-    ["Who", who],
+    ["Who", who(namesNamespace)],
     hasNames && ["Slot name", it => h("td.slot-names", {}, it.slotNames ?? "–")],
     [">Slots", amountCell],
     [">For", ageCell],
@@ -222,13 +219,13 @@ function slotNames(it) {
     it.pausedNames.length > 0 && table("Paused names", "paused", it.pausedNames, label, columns));
 }
 
-const waiters = queue => table("Waiting", "people.queue", queue, link, [["Place", row => h("td.place", {}, row.place ?? "–")], ["Who", who], [">Slots", amountCell], [">For", ageCell]]);
+const waiters = (queue, namesNamespace) => table("Waiting", "people.queue", queue, link, [["Place", row => h("td.place", {}, row.place ?? "–")], ["Who", who(namesNamespace)], [">Slots", amountCell], [">For", ageCell]]);
 
 /** Content that is one line until it is opened. */
 const folded = (key, summary, content) => h("details", { "data-key": key }, h("summary", {}, summary), content);
 
 /** The body of a family's page. It starts with the longest queues and the waiting requests, and folds long lists so that those fit a screen. */
-function family(limit) {
+function family(limit, namesNamespace) {
   const [queuesMax, unfoldedMax] = [5, 10];
   const workerName = worker => wrappable((worker.workerKey ?? worker.key).slice(limit.key.length + 1));
   const workerTable = (title, kind, rows) => limitTable(title, `${kind}.workers`, rows, "Worker", workerName);
@@ -238,15 +235,16 @@ function family(limit) {
   const restTable = [workerTable(first.length ? "Other workers" : "Workers", "quiet", rest), more(limit.moreWorkers, "workers")];
   const queued = rest.filter(worker => worker.blocked).length;
   const summary = `${rest.length + limit.moreWorkers} ${first.length ? "more " : ""}workers${queued ? `, ${limit.moreWorkers ? "at least " : ""}${queued} with a queue` : " without a queue"}`;
-  const holding = holders("Holding", limit.holders);
+  const holding = holders("Holding", limit.holders, namesNamespace);
   return [h("p", {}, `${used(limit)} in use, ${limit.blocked} waiting`), workerTable("Workers with a queue", "busy", first),
     workers.length > unfoldedMax ? folded("workers", summary, restTable) : restTable,
-    h("div.columns", { "data-key": "columns" }, waiters(limit.queue), limit.holders.length > unfoldedMax ? folded("holders", "Holders", holding) : holding),
+    h("div.columns", { "data-key": "columns" }, waiters(limit.queue, namesNamespace), limit.holders.length > unfoldedMax ? folded("holders", "Holders", holding) : holding),
     limit.past[0][0] !== limit.past.at(-1)[0] && past(limit), slotNames(limit)];
 }
 
 function limit(it) {
-  const body = it.perWorker ? family(it) : [past(it), slotNames(it), h("div.columns", { "data-key": "columns" }, holders("Holding", it.holders), waiters(it.queue))];
+  const shared = isShared(it.namespace, [...it.holders, ...it.queue]);
+  const body = it.perWorker ? family(it, shared) : [past(it), slotNames(it), h("div.columns", { "data-key": "columns" }, holders("Holding", it.holders, shared), waiters(it.queue, shared))];
   return [it.lockName ?? path(it),
     h("h1", {}, named(it)), it.state && h("p", { class: it.tone }, it.state, it.message && [": ", prose(it.message)]),
     it.rate && h("p.rate", {}, `Rate limit: refills ${it.rate}${it.perWorker ? " for each worker" : ""}`), body,
@@ -267,12 +265,12 @@ function why(it) {
     h("p.crumb", {}, `${it.owner ?? it.kind} in ${it.namespace}`), h("h1", {}, it.name),
     h("div.answer", {}, told, hold(it) && h("p", {}, hold(it), "."), h("p.faint", {}, it.state === "Waiting" ? ["Has been waiting for ", age(it.since)] : it.how, "."), it.command && command(it.command)),
     h("p", {}, h("button", { type: "button", "data-copy": answer }, "Copy explanation")),
-    it.holders.length > 0 && holders("Current holders", it.holders),
+    it.holders.length > 0 && holders("Current holders", it.holders, isShared(it.namespace, it.holders)),
     it.limits.length > 0 && table("Requested limits", "shares", it.limits, path, columns)];
 }
 
 function found({ limits, requests, more: rest }) {
-  const columns = [["Who", who], ["State", it => h("td", {}, it.state)], [">Age", ageCell]];
+  const columns = [["Who", who(isShared(requests[0]?.namespace, requests))], ["State", it => h("td", {}, it.state)], [">Age", ageCell]];
   const any = limits.length + requests.length > 0;
   return ["Search", h("h1", {}, any ? "Search results" : "Nothing found"),
     !any && h("p", {}, "Search for limits and locks, and for the pods, claims, Jobs and Deployments that request them. To find any other pod, enter its full name."),

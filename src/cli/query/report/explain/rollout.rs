@@ -23,10 +23,26 @@ pub(in crate::cli) struct StuckRollout {
     /// Whether the workload's own pods leave too few slots. Otherwise it finishes once another
     /// workload releases slots, or outside usage falls.
     pub(in crate::cli) is_deadlocked: bool,
-    /// A clause such as `the rollout of Deployment ns/web is deadlocked`.
-    pub(in crate::cli) headline: String,
+    /// A phrase such as `the rollout of Deployment ns/web`.
+    change: String,
     /// The limits and locks of which it cannot get enough.
     pub(in crate::cli) limits: Vec<LimitKey>,
+}
+
+impl StuckRollout {
+    /// Returns `deadlocked` or `blocked`.
+    pub(in crate::cli) fn state(&self) -> &'static str {
+        if self.is_deadlocked {
+            "deadlocked"
+        } else {
+            "blocked"
+        }
+    }
+
+    /// Returns a clause such as `the rollout of Deployment ns/web is deadlocked`.
+    pub(in crate::cli) fn headline(&self) -> String {
+        format!("{} is {}", self.change, self.state())
+    }
 }
 
 /// The effect of a workload's progress on its waiting pod.
@@ -204,22 +220,14 @@ impl<'a> OwnWait<'a> {
                 cause,
                 section,
             } => {
-                let is_deadlocked = self.is_certain();
-                let state = if is_deadlocked {
-                    "deadlocked"
-                } else {
-                    "blocked"
-                };
-                let headline = format!("the {change} of {subject} is {state}");
-                let facts = too_few_slots
-                    .into_iter()
-                    .chain([format!("{headline}: it {cause}")]);
                 let limits = self.shortages.iter().map(|shortage| shortage.key.clone());
                 let stuck = StuckRollout {
-                    is_deadlocked,
+                    is_deadlocked: self.is_certain(),
+                    change: format!("the {change} of {subject}"),
                     limits: limits.collect(),
-                    headline,
                 };
+                let fact = format!("{}: it {cause}", stuck.headline());
+                let facts = too_few_slots.into_iter().chain([fact]);
                 (Some(stuck), diagnosis(facts.collect(), section))
             }
             Effect::Standby if self.is_certain() => {
