@@ -203,6 +203,23 @@ tests:
       exp_annotations:
         summary: "External usage of licences/matlab was last reported 20m 0s ago. The stale value still counts against the limit."
         runbook_url: https://github.com/sluice-dev/sluice/blob/main/docs/runbook.md#sluicereportold
+- name: a healthy limit does not hide one of the same name in another namespace, and does not fire with it
+  interval: 1m
+  input_series:
+  - {series: 'sluice_outside_reported_timestamp_seconds{kind="limit",namespace="team-a",name="db"}', values: '0x30'}
+  - {series: 'sluice_outside_reported_timestamp_seconds{kind="limit",namespace="team-b",name="db"}', values: '0+60x30'}
+  # One limit has a stuck holder, and only the other has a queue.
+  - {series: 'sluice_stuck_holder_timestamp_seconds{kind="limit",namespace="team-a",name="db",reason="NodeLost"}', values: '0x30'}
+  - {series: 'sluice_oldest_request_timestamp_seconds{kind="limit",namespace="team-b",name="db"}', values: '0x30'}
+  alert_rule_test:
+  - {eval_time: 30m, alertname: SluiceHolderStuck, exp_alerts: []}
+  - eval_time: 30m
+    alertname: SluiceReportOld
+    exp_alerts:
+    - exp_labels: {severity: warning, namespace: team-a, name: db}
+      exp_annotations:
+        summary: "External usage of team-a/db was last reported 30m 0s ago. The stale value still counts against the limit."
+        runbook_url: https://github.com/sluice-dev/sluice/blob/main/docs/runbook.md#sluicereportold
 - name: only repeated startup timeouts fire
   interval: 1m
   input_series:

@@ -23,6 +23,7 @@ const ADDED: [&str; 3] = ["instance", "job", "pod"];
 /// samples.
 const STEP_SECONDS: u64 = 299;
 
+const ALERTS: &str = "charts/sluice/files/alerts.yaml";
 const ALERT_TESTS: &str = "tests/alerts/alerts_test.yaml";
 const DASHBOARD_TESTS: &str = "tests/alerts/dashboard_test.yaml";
 
@@ -102,7 +103,7 @@ pub(crate) fn assert_promtool_passes_with(mut tests: Value, rules: &[Value]) {
 #[test]
 fn alerts_fire_only_when_expected() {
     assert_promtool_passes(&repository().join(ALERT_TESTS));
-    let rules = read_yaml("charts/sluice/files/alerts.yaml");
+    let rules = read_yaml(ALERTS);
     let tests = read_yaml(ALERT_TESTS);
     let runbook = read_repository_file("docs/runbook.md");
     let cases = tests["tests"].as_array().unwrap().iter();
@@ -142,6 +143,105 @@ fn alerts_fire_only_when_expected() {
         let anchor = format!("docs/runbook.md#{}", alert.to_lowercase());
         assert!(address.ends_with(&anchor), "{address}");
     }
+}
+
+/// The monitoring of OpenShift and GKE sets `namespace` to the controller's, and renames ours.
+#[test]
+fn alerts_name_the_same_objects_without_honor_labels() {
+    const CONTROLLER: &str = "sluice-system";
+    let renamed = format!(r#"namespace="{CONTROLLER}",exported_namespace="#);
+    let mut tests = read_yaml(ALERT_TESTS);
+
+    for test in tests["tests"].as_array_mut().unwrap() {
+        for input in test["input_series"].as_array_mut().unwrap() {
+            let series = input["series"].as_str().unwrap();
+            input["series"] = json!(series.replace("namespace=", &renamed));
+        }
+        let cases = test["alert_rule_test"].as_array_mut().unwrap().iter_mut();
+        for alert in cases.flat_map(|case| case["exp_alerts"].as_array_mut().unwrap()) {
+            let labels = &mut alert["exp_labels"];
+            if labels["namespace"] != CONTROLLER {
+                labels["exported_namespace"] = labels["namespace"].take();
+                labels["namespace"] = json!(CONTROLLER);
+            }
+        }
+    }
+    assert_promtool_passes_with(tests, &[read_yaml(ALERTS)]);
+}
+
+/// Returns the rules on error counters, as a rule file and by name.
+fn error_alerts() -> (Value, Vec<String>) {
+    let mut file = read_yaml(ALERTS);
+    let rules = file["groups"][0]["rules"].as_array_mut().unwrap();
+    // Startup timeouts recur only as often as the timeout allows, so their window must be long.
+    rules.retain(|rule| {
+        rule["expr"].as_str().unwrap().contains("_total")
+            && rule["alert"] != "SluiceStartupTimeouts"
+    });
+    let names = rules
+        .iter()
+        .map(|rule| rule["alert"].as_str().unwrap().to_owned())
+        .collect();
+    (file, names)
+}
+
+/// Returns a promtool test in which every error counter has these values, one for each minute.
+fn errors_test(errors: &str, successes: &str, check: &Value) -> Value {
+    let applied = r#"sluice_api_writes_total{kind="status",outcome="applied"}"#;
+    let mut inputs = vec![json!({"series": applied, "values": successes})];
+    inputs.extend(
+        [
+            r#"sluice_api_writes_total{kind="status",outcome="refused"}"#,
+            r#"sluice_refusals_total{by="other"}"#,
+            r#"sluice_releases_total{kind="presumed"}"#,
+            "sluice_requests_beyond_bound_total",
+        ]
+        .map(|series| json!({"series": series, "values": errors})),
+    );
+    json!({
+        "name": format!("errors {errors}, successes {successes}"),
+        "interval": "1m",
+        "input_series": inputs,
+        "promql_expr_test": [check],
+    })
+}
+
+#[test]
+fn error_alerts_start_at_most_five_minutes_after_the_last_error() {
+    let mut tests = Vec::new();
+    for minutes in 1..=20 {
+        // The last error precedes the scrape at `minutes`, so four minutes later is the last time to start.
+        let firing = r#"ALERTS{alertstate="firing"}"#;
+        let check = json!({
+            "expr": format!("max_over_time({firing}[1h]) unless max_over_time({firing}[1h] offset 30m)"),
+            "eval_time": format!("{}m", minutes + 4 + 30),
+            "exp_samples": [],
+        });
+        let burst = format!("0+60x{minutes} {}x60", 60 * minutes);
+        tests.extend(["0x80", "0+10x80"].map(|successes| errors_test(&burst, successes, &check)));
+    }
+    assert_promtool_passes_with(json!({"tests": tests}), &[error_alerts().0]);
+}
+
+#[test]
+fn lasting_errors_fire_every_error_alert() {
+    let (rules, names) = error_alerts();
+    let samples: Vec<Value> = names
+        .iter()
+        .map(|name| json!({"labels": format!("{{alertname={name:?}}}"), "value": 1}))
+        .collect();
+    let check = json!({
+        "expr": r#"count by (alertname) (ALERTS{alertstate="firing"})"#,
+        "eval_time": "20m",
+        "exp_samples": samples,
+    });
+
+    // A request whose gate cannot be opened is retried after a backoff of two minutes.
+    let tests = [1, 3].map(|interval_minutes| {
+        let counts = (0..=20).map(|minute| (minute / interval_minutes).to_string());
+        errors_test(&Vec::from_iter(counts).join(" "), "0+1x20", &check)
+    });
+    assert_promtool_passes_with(json!({"tests": tests}), &[rules]);
 }
 
 #[test]
@@ -266,6 +366,25 @@ fn no_panel_displays_missing_data_as_zero() {
     for panel in dashboard["panels"].as_array().unwrap() {
         let placeholder = &panel["fieldConfig"]["defaults"]["noValue"];
         assert_ne!(placeholder, "0", "{}", panel["title"]);
+    }
+}
+
+#[test]
+fn percentile_panels_state_their_precision() {
+    let dashboard = read_yaml("charts/sluice/files/dashboard.json");
+    let rows = dashboard["panels"].as_array().unwrap().iter();
+    let collapsed = rows
+        .clone()
+        .flat_map(|row| row["panels"].as_array().into_iter().flatten());
+    let percentiles: Vec<&Value> = rows
+        .chain(collapsed)
+        .filter(|panel| panel["targets"].to_string().contains("histogram_quantile"))
+        .collect();
+
+    assert!(percentiles.len() >= 3, "{percentiles:?}");
+    for panel in percentiles {
+        let description = panel["description"].as_str().unwrap();
+        assert!(description.contains("times too high"), "{}", panel["title"]);
     }
 }
 
