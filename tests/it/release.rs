@@ -170,6 +170,7 @@ fn packages_contain_all_included_files() {
         list.args(["--package", package]);
         let packaged = String::from_utf8(run(list.current_dir(repository()))).unwrap();
         let packaged: Vec<&str> = packaged.lines().collect();
+        assert!(packaged.contains(&"LICENSE"), "{package} lacks LICENSE");
         let folder = repository().join(folder).canonicalize().unwrap();
         for (source, path) in included(&folder) {
             let path = path.strip_prefix(&folder).unwrap_or(&path);
