@@ -123,6 +123,15 @@ fn docker_context_has_all_build_inputs() {
     }
 }
 
+/// The README copies the binary from the image into the checkout.
+#[test]
+fn copied_binary_is_ignored() {
+    for (file, pattern) in [(".dockerignore", "sluice"), (".gitignore", "/sluice")] {
+        let patterns = read_repository_file(file);
+        assert!(patterns.lines().any(|line| line == pattern), "{file}");
+    }
+}
+
 /// Docker before version 23, or without the buildx plugin, rejects flags of `RUN` such as `--mount`.
 #[test]
 fn dockerfile_does_not_need_buildkit() {
