@@ -20,7 +20,7 @@ metadata:
   annotations: {sluice.dev/slots: "gpu", sluice.dev/locks: "dataset"}    # "gpu=2" requests two slots
 spec:
   restartPolicy: Never
-  containers: [{name: train, image: busybox, command: [sleep, "600"]}]
+  containers: [{name: train, image: "busybox:1.37", command: [sleep, "600"]}]
 ---
 apiVersion: v1
 kind: Pod
@@ -30,7 +30,7 @@ metadata:
   annotations: {sluice.dev/slots: "gpu"}
 spec:
   restartPolicy: Never
-  containers: [{name: render, image: busybox, command: [sleep, "600"]}]
+  containers: [{name: render, image: "busybox:1.37", command: [sleep, "600"]}]
 ---
 apiVersion: v1
 kind: Pod
@@ -40,4 +40,4 @@ metadata:
   annotations: {sluice.dev/slots: "gpu", sluice.dev/locks: "dataset"}
 spec:
   restartPolicy: Never
-  containers: [{name: evaluate, image: busybox, command: [sleep, "600"]}]
+  containers: [{name: evaluate, image: "busybox:1.37", command: [sleep, "600"]}]

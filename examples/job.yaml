@@ -22,5 +22,5 @@ spec:
       restartPolicy: Never
       containers:
       - name: simulate
-        image: busybox
+        image: busybox:1.37
         command: [sleep, "30"]

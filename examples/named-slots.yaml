@@ -44,7 +44,7 @@ spec:
       restartPolicy: Never
       containers:
       - name: e2e
-        image: busybox
+        image: busybox:1.37
         command: [sh, -c, 'echo "testing $ENVIRONMENT at $(cat /staging/url)"; sleep 5']
         env:
         - name: ENVIRONMENT

@@ -16,5 +16,5 @@ spec:
       restartPolicy: Never
       containers:
       - name: main
-        image: busybox
+        image: busybox:1.37
         command: [sleep, "30"]

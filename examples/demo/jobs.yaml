@@ -18,7 +18,7 @@ spec:
       restartPolicy: Never
       containers:
       - name: build
-        image: busybox
+        image: busybox:1.37
         command: [sleep, "5"]
 ---
 apiVersion: batch/v1
@@ -37,7 +37,7 @@ spec:
       restartPolicy: Never
       containers:
       - name: build
-        image: busybox
+        image: busybox:1.37
         command: [sleep, "5"]
 ---
 # A larger worker, which runs four builds at a time.
@@ -57,7 +57,7 @@ spec:
       restartPolicy: Never
       containers:
       - name: build
-        image: busybox
+        image: busybox:1.37
         command: [sleep, "5"]
 ---
 apiVersion: batch/v1
@@ -74,5 +74,5 @@ spec:
       restartPolicy: Never
       containers:
       - name: deploy
-        image: busybox
+        image: busybox:1.37
         command: [sleep, "5"]

@@ -20,7 +20,8 @@ import zipfile
 from pathlib import Path
 
 ARCHITECTURE = {"x86_64": "amd64", "aarch64": "arm64"}[platform.machine()]
-BUSYBOX = "docker.io/library/busybox:latest"
+# The name in the examples. With a version, the kubelet uses the loaded image instead of pulling it.
+BUSYBOX = "docker.io/library/busybox:1.37"
 # BusyBox, Python with the wheel under test, and the binary under test.
 TOOLS = "localhost/tools:1"
 

@@ -92,8 +92,7 @@ def test_a_shared_name_is_detected(cluster, namespace):
 
 def test_each_pod_of_the_example_mounts_the_secret_of_its_name(namespace):
     example = (REPOSITORY / "examples/named-slots.yaml").read_text()
-    # The nodes have the image, but no registry. One pod per name is enough.
-    example = example.replace("image: busybox", "image: busybox\n        imagePullPolicy: IfNotPresent")
+    # One pod per name is enough.
     run(f"kubectl apply -n {namespace.name} -f -", stdin=example.replace(": 12\n", ": 3\n"))
     wait_for("the Job to finish", lambda: len(exit_codes(namespace)) == len(NAMES))
     logs = namespace.run("kubectl logs -l job-name=e2e").splitlines()
@@ -102,7 +101,6 @@ def test_each_pod_of_the_example_mounts_the_secret_of_its_name(namespace):
 
 def test_mount_of_the_example_survives_an_update_of_a_secret(namespace):
     example = (REPOSITORY / "examples/named-slots.yaml").read_text().replace(": 12\n", ": 3\n")
-    example = example.replace("image: busybox", "image: busybox\n        imagePullPolicy: IfNotPresent")
     # A second mount of the whole volume shows when the kubelet has applied the update.
     example = example.replace("volumeMounts: [", "volumeMounts: [{name: staging, mountPath: /all}, ")
     example = example.replace(

@@ -2,7 +2,7 @@
 
 import subprocess
 
-from kube import REPOSITORY, run, wait_for
+from kube import run, wait_for
 from workload import is_gated
 
 
@@ -16,9 +16,7 @@ def test_quick_start(installation, namespace):
         return sum(pod["status"]["phase"] == "Running" for pod in pods), sum(map(is_gated, pods))
 
     namespace.run("kubectl apply -f examples/limits.yaml")
-    # The nodes have the image, but no registry.
-    job = (REPOSITORY / "examples/job.yaml").read_text() + "        imagePullPolicy: IfNotPresent\n"
-    run(f"kubectl apply -n {namespace.name} -f -", stdin=job)
+    namespace.run("kubectl apply -f examples/job.yaml")
     wait_for("3 running and 21 gated pods", lambda: counts() == (3, 21))
     row = ["matlab", "3", "3", "21", "Active", "True"]
     wait_for(str(row), lambda: namespace.run("kubectl get climit matlab --no-headers").split()[:6] == row)

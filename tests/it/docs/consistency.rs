@@ -316,6 +316,28 @@ fn annotations_in_flow_style_are_quoted() {
     assert!(found.is_empty(), "{found:#?}");
 }
 
+/// Without a version, every pod contacts the registry, and some platforms deny the pod.
+#[test]
+fn images_of_examples_have_a_version() {
+    let image = regex::Regex::new(r#"(?:image: "?|--image=)([\w./-]+)(:[\w.-]+)?"#).unwrap();
+    let mut paths = vec![
+        repository().join("README.md"),
+        repository().join("charts/sluice/templates/NOTES.txt"),
+    ];
+    files(&repository().join("examples"), "yaml", &mut paths);
+
+    let mut checked = 0;
+    for path in paths {
+        let text = std::fs::read_to_string(&path).unwrap();
+        for found in image.captures_iter(&text) {
+            let has_version = found.get(2).is_some_and(|tag| tag.as_str() != ":latest");
+            assert!(has_version, "{}: {}", path.display(), &found[0]);
+            checked += 1;
+        }
+    }
+    assert!(checked > 10, "only {checked} images");
+}
+
 fn parse(document: &Path) -> Markdown {
     Markdown::parse(&std::fs::read_to_string(document).unwrap())
 }
