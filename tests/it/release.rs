@@ -1,8 +1,9 @@
 //! Tests that the scripts in `release/` produce complete, consistent and installable artifacts,
 //! using a stub binary.
 //!
-//! Requires Python 3. `release/binary` is not run here, because its build takes minutes.
+//! Requires Python 3. `release/binary` gets a stub for Cargo, because its build takes minutes.
 
+use std::env::consts::ARCH;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -68,6 +69,56 @@ async fn release_artifacts_are_complete_and_consistent() {
         assert_eq!(pod["containers"][0]["image"], image);
     }
     sbom_and_provenance_match_artifacts(dist);
+}
+
+/// Runs `release/binary` for a build whose result is this shell script. Returns whether it wrote an archive.
+fn is_packed(target: &str, script: &str) -> bool {
+    let folder = tempfile::tempdir().unwrap();
+    let binary = folder.path().join(format!("{target}/shipped/sluice"));
+    fs::create_dir_all(binary.parent().unwrap()).unwrap();
+    fs::write(
+        folder.path().join("script"),
+        format!("#!/bin/sh\n{script}\n"),
+    )
+    .unwrap();
+    let stubs = format!("install script {target}/shipped/sluice && ln -s /bin/true cargo");
+    run_in(&folder, &stubs);
+
+    let dist = folder.path().join("dist");
+    let path = format!(
+        "{}:{}",
+        folder.path().display(),
+        std::env::var("PATH").unwrap()
+    );
+    let output = Command::new(repository().join("release/binary"))
+        .arg(target)
+        .env("PATH", path)
+        .env("CARGO_TARGET_DIR", folder.path())
+        .env("DIST", &dist)
+        .output()
+        .unwrap();
+    let has_archive = fs::read_dir(dist).unwrap().next().is_some();
+    assert_eq!(output.status.success(), has_archive, "{output:?}");
+    has_archive
+}
+
+#[test]
+fn binary_is_run_where_the_host_can() {
+    let native = format!("{ARCH}-unknown-linux-musl");
+    assert!(is_packed(&native, &format!("echo sluice {VERSION}")));
+    assert!(!is_packed(
+        &native,
+        &format!("echo sluice {VERSION}; exit 1")
+    ));
+    assert!(!is_packed(&native, "echo sluice 0.0.0"));
+
+    let other = if ARCH == "x86_64" {
+        "aarch64"
+    } else {
+        "x86_64"
+    };
+    assert!(is_packed(&format!("{other}-unknown-linux-musl"), "exit 1"));
+    assert!(is_packed(&format!("{ARCH}-apple-darwin"), "exit 1"));
 }
 
 /// The published packages, each with its folder.
