@@ -370,13 +370,11 @@ fn release_check_rejects_mismatched_tag() {
     assert!(stderr.contains(&expected), "{stderr}");
 }
 
-/// Returns a Git repository with the files that `release/check` reads, and no advisories.
+/// Returns a Git repository with a copy of the sources, and no advisories.
 fn checkout() -> TempDir {
     let folder = tempfile::tempdir().unwrap();
-    let files = "CHANGELOG.md Cargo.toml charts/sluice/Chart.yaml release";
-    let mut copy = Command::new("cp");
-    copy.args(["-R", "--parents"]).args(files.split(' '));
-    run(copy.arg(folder.path()).current_dir(repository()));
+    let ignored = [".ci", ".git", "dist", "sluice", "**/target", "**/.venv"];
+    copy(repository(), repository(), folder.path(), &ignored);
     run_in(&folder, "mkdir .ci && ln -s /bin/true .ci/advisories");
     run_in(&folder, "git init && git add .");
     folder
@@ -402,11 +400,19 @@ fn release_check_prints_the_fix_for_another_repository() {
         let signer = format!("'https://github.com/{name}/.github/workflows/release.yml@");
         assert!(run_in(&folder, "cat release/README.md").contains(&signer));
     };
-    fix_and_check("Big-Co/gate", "Cargo.toml");
+    // This name is long enough to change where rustfmt wraps a line.
+    fix_and_check("Big-Co/concurrency-limits-operator", "Cargo.toml");
+    run_in(&folder, "cargo fmt --all --check");
 
     // A manual rename missed some files, and its new name starts with the old one.
-    run_in(&folder, "sed -i 's|Big-Co/gate|&-2|' Cargo.toml");
-    fix_and_check("Big-Co/gate-2", "charts/sluice/Chart.yaml");
+    run_in(
+        &folder,
+        "sed -i 's|Big-Co/concurrency-limits-operator|&-2|' Cargo.toml",
+    );
+    fix_and_check(
+        "Big-Co/concurrency-limits-operator-2",
+        "charts/sluice/Chart.yaml",
+    );
 }
 
 #[test]
