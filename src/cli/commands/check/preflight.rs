@@ -42,6 +42,14 @@ const NAMESPACED_RESOURCES: [(&str, &str); 5] = [
     ("rbac.authorization.k8s.io", "rolebindings"),
 ];
 
+/// The chart creates this resource with either gate mechanism. With policies, the object is empty.
+const WEBHOOKS: &str = "mutatingwebhookconfigurations";
+/// The resources that only [`GateMechanism::Policies`] needs.
+const POLICIES: [&str; 2] = [
+    "mutatingadmissionpolicies",
+    "mutatingadmissionpolicybindings",
+];
+
 /// The mechanism that adds the scheduling gate to pods.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum GateMechanism {
@@ -157,12 +165,8 @@ async fn check_permissions(
     namespace: &str,
 ) -> Finding {
     let gates: &[&str] = match gate_mechanism {
-        Some(GateMechanism::Policies(_)) => &[
-            "mutatingwebhookconfigurations",
-            "mutatingadmissionpolicies",
-            "mutatingadmissionpolicybindings",
-        ],
-        Some(GateMechanism::Webhook) => &["mutatingwebhookconfigurations"],
+        Some(GateMechanism::Policies(_)) => &[WEBHOOKS, POLICIES[0], POLICIES[1]],
+        Some(GateMechanism::Webhook) => &[WEBHOOKS],
         None => &[],
     };
     let gates = gates.iter().map(|&resource| (ADMISSION, resource));
@@ -193,8 +197,25 @@ async fn check_permissions(
             "you do not have permission to create {}",
             missing.join(", ")
         ),
-        "ask a cluster administrator to install the chart",
+        permission_remedy(&missing),
     )
+}
+
+/// Returns the advice for a user who does not have permission to create these resources.
+///
+/// Platforms such as AKS Automatic deny mutating admission even to cluster administrators.
+fn permission_remedy(missing: &[&str]) -> &'static str {
+    let is_policy = |resource: &&str| POLICIES.contains(resource);
+    let is_mutating = |resource: &&str| is_policy(resource) || *resource == WEBHOOKS;
+    if missing.iter().all(is_policy) {
+        "set the chart's admission.policy=webhook, or ask a cluster administrator to install the \
+         chart"
+    } else if missing.iter().all(is_mutating) {
+        "set the chart's admission.policy=disabled and add the gate and label to your manifests, \
+         or ask a cluster administrator to install the chart"
+    } else {
+        "ask a cluster administrator to install the chart"
+    }
 }
 
 async fn can_create(
@@ -222,6 +243,24 @@ mod tests {
     #[test]
     fn version_numbers_ignore_vendor_suffixes() {
         assert_eq!(["34", "34+", "", "x"].map(leading_number), [34, 34, 0, 0]);
+    }
+
+    #[test]
+    fn remedy_names_a_chart_value_only_if_that_suffices() {
+        let [policies, bindings] = POLICIES;
+        for (missing, expected) in [
+            (&[bindings][..], Some("webhook")),
+            (&[policies, bindings], Some("webhook")),
+            (&[WEBHOOKS], Some("disabled")),
+            (&[WEBHOOKS, policies, bindings], Some("disabled")),
+            (&["clusterroles", bindings], None),
+            (&["deployments"], None),
+        ] {
+            let value = permission_remedy(missing)
+                .split_once("admission.policy=")
+                .and_then(|(_, rest)| rest.split([' ', ',']).next());
+            assert_eq!(value, expected, "{missing:?}");
+        }
     }
 
     #[test]
