@@ -1,4 +1,4 @@
-# Every step is a script that also runs locally.
+# Every check that needs only Linux also runs in a script in .ci. release/README.md lists the other steps.
 name: CI
 on:
   push: {branches: [main]}
@@ -33,7 +33,7 @@ jobs:
     - run: rustup toolchain install
     - run: .ci/run
   # What the job above has no time for: 1,000 seeds, two minutes of chaos, a minute without the API server, the integration tests that take
-  # long, and the large models. `.ci/long` lists them. Then the oldest supported Kubernetes.
+  # long, the large models, and the oldest supported Kubernetes. `.ci/long` lists them.
   long:
     runs-on: ubuntu-24.04
     timeout-minutes: 150
@@ -52,7 +52,6 @@ jobs:
         restore-keys: tools-
     - run: rustup toolchain install
     - run: .ci/long
-    - run: tests/testenv/older 1.33
   # Upgrades from the first version with format 1 and from one without named limits, and rollbacks to them.
   rollback:
     runs-on: ubuntu-24.04
@@ -67,14 +66,12 @@ jobs:
         path: |
           ~/.cache/sluice-testenv
           ~/.cargo/registry
-        key: rollback-${{ hashFiles('tests/testenv/controlplane/**', 'tests/testenv/src/assets/**', 'tests/testenv/rollback', 'Cargo.lock') }}
+        key: rollback-${{ hashFiles('tests/testenv/controlplane/**', 'tests/testenv/src/assets/**', 'tests/testenv/rollback', '.ci/rollbacks', 'Cargo.lock') }}
         restore-keys: |
           rollback-
           tools-
     - run: rustup toolchain install
-    - run: tests/testenv/rollback
-    - run: tests/testenv/rollback 55de5199
-    - run: tests/testenv/rollback 45e3d8f9
+    - run: .ci/rollbacks
   # The snippets of docs/integrations.md in Airflow, Dagster, Prefect, Argo CD and Kustomize.
   engines:
     runs-on: ubuntu-24.04
@@ -98,7 +95,7 @@ jobs:
     - run: sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
     - run: rustup toolchain install
     - run: .ci/engines
-  # The manual as a site, with its links checked.
+  # The manual as a site, with mdBook installed as in the release, whose job runs only after publication.
   site:
     runs-on: ubuntu-24.04
     timeout-minutes: 30
@@ -147,6 +144,4 @@ jobs:
       with: {go-version-file: tests/testenv/controlplane/go.mod, cache: false}
     - run: sudo apt-get update && sudo apt-get install --yes busybox-static musl-tools
     - run: rustup toolchain install && rustup target add x86_64-unknown-linux-musl
-    - run: release/rehearse
-    # Every package that is published, each built from what the one before it packed.
-    - run: cargo publish --workspace --dry-run --locked
+    - run: .ci/rehearsal

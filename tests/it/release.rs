@@ -373,7 +373,15 @@ fn release_check_rejects_mismatched_tag() {
 /// Returns a Git repository with a copy of the sources, and no advisories.
 fn checkout() -> TempDir {
     let folder = tempfile::tempdir().unwrap();
-    let ignored = [".ci", ".git", "dist", "sluice", "**/target", "**/.venv"];
+    let ignored = [
+        ".ci",
+        ".git",
+        "dist",
+        "sluice",
+        "**/target",
+        "**/.venv",
+        "**/__pycache__",
+    ];
     copy(repository(), repository(), folder.path(), &ignored);
     run_in(&folder, "mkdir .ci && ln -s /bin/true .ci/advisories");
     run_in(&folder, "git init && git add .");
@@ -426,6 +434,42 @@ fn registry_defaults_to_the_lower_case_owner() {
 
     let check = format!("! REGISTRY=ghcr.io/Big-Co release/check v{VERSION} 2>&1");
     assert!(run_in(&folder, &check).contains("has capitals in its path"));
+}
+
+/// Returns the commands of a workflow's Linux jobs, except those that prepare the runner.
+fn linux_commands(workflow: &str) -> Vec<String> {
+    let text = read_repository_file(&format!(".github/workflows/{workflow}"));
+    let workflow: Value = serde_yaml::from_str(&text).unwrap();
+    let jobs = workflow["jobs"].as_object().unwrap().values();
+    jobs.filter(|job| job["runs-on"] != "macos-15")
+        .flat_map(|job| job["steps"].as_array().into_iter().flatten())
+        .filter_map(|step| step["run"].as_str())
+        .filter(|command| !command.starts_with("sudo ") && !command.starts_with("rustup "))
+        .map(str::to_owned)
+        .collect()
+}
+
+/// A step that only a workflow runs can stay broken until the next push or tag.
+#[test]
+fn every_workflow_step_runs_in_a_local_script() {
+    let scripts = [".ci/lint", "release/rehearsal/steps"].map(read_repository_file);
+    let scripts = scripts.concat();
+    let mut lines = Vec::from_iter(scripts.lines());
+    lines.retain(|line| !line.starts_with('#'));
+    let commands = ["advisories.yml", "ci.yml", "release.yml"].map(linux_commands);
+    let commands = commands.concat();
+
+    assert!(commands.len() > 10, "only {commands:?}");
+    for command in commands {
+        let program = command.split(' ').next().unwrap();
+        let is_called = lines
+            .iter()
+            .any(|line| line.split(' ').any(|word| word == program));
+        let is_local =
+            program.starts_with(".ci/") || (program.starts_with("release/") && is_called);
+        // This step must fail until the first release, so `docs_check_passes_only_for_published_documents` runs it.
+        assert!(is_local || program == "release/check-docs", "{command}");
+    }
 }
 
 fn unpacked(archive: &Path) -> TempDir {
