@@ -3,6 +3,8 @@ name: CI
 on:
   push: {branches: [main]}
   pull_request:
+  # release.yml publishes only if all jobs pass for the tag.
+  workflow_call:
 permissions: {contents: read}
 concurrency:
   group: ci-${{ github.ref }}

@@ -16,6 +16,12 @@ jobs:
     - uses: actions/checkout@v7
     - run: rustup toolchain install
     - run: release/check "$GITHUB_REF_NAME"
+    - run: release/check-docs
+
+  # This includes the rehearsal.
+  ci:
+    needs: check
+    uses: ./.github/workflows/ci.yml
 
   binary:
     needs: check
@@ -57,7 +63,7 @@ jobs:
       with: {name: "wheel-${{ matrix.target }}", path: dist, if-no-files-found: error}
 
   publish:
-    needs: [binary, wheel]
+    needs: [ci, binary, wheel]
     runs-on: ubuntu-24.04
     permissions:
       contents: write     # the release

@@ -436,6 +436,43 @@ fn registry_defaults_to_the_lower_case_owner() {
     assert!(run_in(&folder, &check).contains("has capitals in its path"));
 }
 
+#[test]
+fn docs_check_passes_only_for_published_documents() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut copy = Command::new("cp");
+    copy.args(["-R", "Cargo.toml", "release"]);
+    run(copy.arg(folder.path()).current_dir(repository()));
+    run_in(
+        &folder,
+        "mkdir docs && touch docs/install.md && git init && git add .",
+    );
+    let write = |text: &str| fs::write(folder.path().join("docs/install.md"), text).unwrap();
+    let check = format!("release/check-docs {REGISTRY} 2>&1");
+    let published = format!(
+        "oci://{REGISTRY}/charts/sluice --version {VERSION} /releases/download/v{VERSION}/\n\
+         The tests are not published. These slots are not released yet.\n"
+    );
+
+    write(&published);
+    run_in(&folder, &check);
+
+    for stale in [
+        "No image is published yet.",
+        "No version is published\nyet.",
+        "These commands work once a release exists.",
+        "## 0.1.0 (not released yet)",
+    ] {
+        write(&format!("{published}{stale}"));
+        let error = run_in(&folder, &format!("! {check}"));
+        assert!(error.contains("\ndocs/install.md:3: "), "{stale}: {error}");
+    }
+    for (ours, other) in [(REGISTRY, "ghcr.io/other"), (VERSION, "0.0.0")] {
+        write(&published.replace(ours, other));
+        let error = run_in(&folder, &format!("! {check}"));
+        assert!(error.contains("does not install this release"), "{error}");
+    }
+}
+
 /// Returns the commands of a workflow's Linux jobs, except those that prepare the runner.
 fn linux_commands(workflow: &str) -> Vec<String> {
     let text = read_repository_file(&format!(".github/workflows/{workflow}"));

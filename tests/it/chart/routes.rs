@@ -31,7 +31,7 @@ impl Route {
         let apply = match self {
             Self::Helm3 | Self::Helm4 => {
                 return [
-                    documented("docs/install.md", "helm install "),
+                    documented("docs/install.md", "helm install sluice charts/"),
                     documented("docs/upgrading.md", "helm upgrade "),
                 ];
             }
