@@ -37,7 +37,7 @@ spec:
           restartPolicy: OnFailure
           containers:
           - name: kubectl
-            image: example.com/kubectl      # any image with kubectl
+            image: example.com/kubectl:1.36    # any image with kubectl
             command: [kubectl, scale, climit/warehouse, --replicas=5]
 ---
 apiVersion: batch/v1
@@ -54,5 +54,5 @@ spec:
           restartPolicy: OnFailure
           containers:
           - name: kubectl
-            image: example.com/kubectl      # any image with kubectl
+            image: example.com/kubectl:1.36    # any image with kubectl
             command: [kubectl, scale, climit/warehouse, --replicas=50]
