@@ -72,7 +72,7 @@ async fn release_artifacts_are_complete_and_consistent() {
 }
 
 /// Runs `release/binary` for a build whose result is this shell script. Returns whether it wrote an archive.
-fn is_packed(target: &str, script: &str) -> bool {
+fn try_pack(target: &str, script: &str) -> bool {
     let folder = tempfile::tempdir().unwrap();
     let binary = folder.path().join(format!("{target}/shipped/sluice"));
     fs::create_dir_all(binary.parent().unwrap()).unwrap();
@@ -105,20 +105,20 @@ fn is_packed(target: &str, script: &str) -> bool {
 #[test]
 fn binary_is_run_where_the_host_can() {
     let native = format!("{ARCH}-unknown-linux-musl");
-    assert!(is_packed(&native, &format!("echo sluice {VERSION}")));
-    assert!(!is_packed(
+    assert!(try_pack(&native, &format!("echo sluice {VERSION}")));
+    assert!(!try_pack(
         &native,
         &format!("echo sluice {VERSION}; exit 1")
     ));
-    assert!(!is_packed(&native, "echo sluice 0.0.0"));
+    assert!(!try_pack(&native, "echo sluice 0.0.0"));
 
     let other = if ARCH == "x86_64" {
         "aarch64"
     } else {
         "x86_64"
     };
-    assert!(is_packed(&format!("{other}-unknown-linux-musl"), "exit 1"));
-    assert!(is_packed(&format!("{ARCH}-apple-darwin"), "exit 1"));
+    assert!(try_pack(&format!("{other}-unknown-linux-musl"), "exit 1"));
+    assert!(try_pack(&format!("{ARCH}-apple-darwin"), "exit 1"));
 }
 
 /// The published packages, each with its folder.
