@@ -74,6 +74,8 @@ pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
         let scope = namespace.map_or_else(String::new, |namespace| {
             format!(" in namespace {namespace}")
         });
+        // Its pods may be waiting for limits in another namespace.
+        output::print_notes(&controllers.warnings(namespace));
         output::print_notes(&[match selector {
             Some(selector) => format!("no limits or locks{scope} match the selector {selector}"),
             None => format!(
