@@ -20,6 +20,9 @@ use tower::{BoxError, Service, ServiceExt as _};
 
 use super::proxy_login::ProxyLogin;
 
+/// The port of a proxy whose URL has none, as in kubectl.
+const DEFAULT_PORT: u16 = 1080;
+
 const VERSION: u8 = 5;
 const PASSWORD_VERSION: u8 = 1;
 const METHOD_NONE: u8 = 0;
@@ -93,12 +96,19 @@ impl Service<Uri> for Socks {
         let Self { proxy, tcp } = self.clone();
         Box::pin(async move {
             let login = ProxyLogin::of(&proxy);
-            let mut connection = tcp.oneshot(proxy).await?;
+            let mut connection = tcp.oneshot(proxy_address(&proxy)?).await?;
             authenticate(connection.inner_mut(), login.as_ref()).await?;
             connect(connection.inner_mut(), &server).await?;
             Ok(connection)
         })
     }
+}
+
+/// Returns the proxy's host and port as a URL. The TCP connector's own default port is HTTP's.
+fn proxy_address(proxy: &Uri) -> Result<Uri, http::uri::InvalidUri> {
+    let host = proxy.host().unwrap_or_default();
+    let port = proxy.port_u16().unwrap_or(DEFAULT_PORT);
+    format!("socks5://{host}:{port}").parse()
 }
 
 async fn authenticate(
@@ -202,6 +212,23 @@ mod tests {
         assert_eq!(address("http://api"), b"\x03\x03api\0\x50");
         let loopback = [&[4][..], &[0; 15], &[1, 0x01, 0xbb]].concat();
         assert_eq!(address("https://[::1]"), loopback);
+    }
+
+    #[test]
+    fn proxy_without_a_port_uses_1080() {
+        for (url, host, port) in [
+            ("socks5://proxy", "proxy", 1080),
+            ("socks5h://proxy/", "proxy", 1080),
+            ("socks5://proxy:", "proxy", 1080),
+            ("socks5://me:1234@proxy", "proxy", 1080),
+            ("socks5://[::1]", "[::1]", 1080),
+            ("socks5://proxy:80", "proxy", 80),
+            ("socks5://me:p@ss@[::1]:9050", "[::1]", 9050),
+        ] {
+            let address = proxy_address(&Uri::from_static(url)).unwrap();
+            assert_eq!(address.host(), Some(host), "{url}");
+            assert_eq!(address.port_u16(), Some(port), "{url}");
+        }
     }
 
     /// Returns the bytes that the handshake leaves unread, or its error.
