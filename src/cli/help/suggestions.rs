@@ -40,6 +40,16 @@ const KUBECTL_ALTERNATIVES: [(&[&str], &str); 6] = [
     ),
 ];
 
+/// Flags of `flock`, each with its equivalent in the commands that wait for slots. They take
+/// precedence there, because kubectl also has `-w`.
+const FLOCK_ALTERNATIVES: [(&[&str], &str); 2] = [
+    (
+        &["-w", "--wait"],
+        "use `--timeout TIME`, such as `--timeout 5s`, to limit the wait",
+    ),
+    (&["--nb", "--nonblock"], "use `--timeout 0` to try once"),
+];
+
 /// Corrects the suggestions of an error from parsing `words`, which start with the subcommands.
 pub(in crate::cli) fn revise(mut error: Error, root: &Command, words: &[OsString]) -> Error {
     let mut command = root;
@@ -52,7 +62,7 @@ pub(in crate::cli) fn revise(mut error: Error, root: &Command, words: &[OsString
 
     remove_hidden_commands(&mut error, command);
     remove_hidden_flag(&mut error, command);
-    add_kubectl_alternative(&mut error, root, words);
+    add_alternative(&mut error, root, command, words);
     error
 }
 
@@ -94,14 +104,23 @@ fn remove_hidden_flag(error: &mut Error, command: &Command) {
     }
 }
 
-/// Replaces similar names with the alternative to a command or flag of kubectl.
-fn add_kubectl_alternative(error: &mut Error, root: &Command, words: &[OsString]) {
+/// Replaces similar names with the alternative to a command or flag of kubectl or `flock`.
+fn add_alternative(error: &mut Error, root: &Command, command: &Command, words: &[OsString]) {
     let unknown = error.get(ContextKind::InvalidSubcommand);
     let Some(ContextValue::String(unknown)) = unknown.or(error.get(ContextKind::InvalidArg)) else {
         return;
     };
-    let alternative = KUBECTL_ALTERNATIVES
+    let has_timeout = command
+        .get_arguments()
+        .any(|arg| arg.get_long() == Some("timeout"));
+    let of_flock: &[_] = if has_timeout {
+        &FLOCK_ALTERNATIVES
+    } else {
+        &[]
+    };
+    let alternative = of_flock
         .iter()
+        .chain(&KUBECTL_ALTERNATIVES)
         .find(|(names, _)| names.contains(&unknown.as_str()))
         .map(|(_, alternative)| (*alternative).to_owned())
         .or_else(|| limit_prefix::after_unexpected(unknown, root, words));
@@ -150,6 +169,20 @@ mod tests {
         ] {
             let tips = tips(line);
             assert!(tips.contains(hint) && !tips.contains("similar"), "{tips}");
+        }
+    }
+
+    #[test]
+    fn flags_of_flock_suggest_a_timeout() {
+        for command in ["lock a", "run", "acquire", "hold a", "rate-limit a"] {
+            for (flag, hint) in [
+                ("-w 5", "`--timeout 5s`"),
+                ("--wait 5", "`--timeout 5s`"),
+                ("--nonblock", "`--timeout 0`"),
+            ] {
+                let tips = tips(&format!("sluice {command} {flag}"));
+                assert!(tips.contains(hint), "{command} {flag}: {tips}");
+            }
         }
     }
 
