@@ -37,6 +37,11 @@ use ipc::KeeperMessage;
 pub(in crate::cli) use keeper::{NAME, run as keep};
 use parent::Parent;
 
+/// The fix for a `--parent` that does not outlive this command.
+const PARENT_ADVICE: &str = "In a script that continues after this command, use --parent $$. \
+    For a background job or a single command, use `sluice run`; for a subshell, see \
+    `sluice acquire --help`";
+
 /// Arguments of `sluice acquire`.
 #[derive(Debug, clap::Args)]
 #[command(after_help = format!("\
@@ -55,6 +60,13 @@ Examples:
 `|| exit` stops the script if the slots were not acquired. Keep the assignment on a separate line:
 with `eval \"$(sluice acquire ...)\"` or `export claim=$(sluice acquire ...)`, the shell continues
 even if the command fails.
+
+In background jobs and pipelines, use `sluice run`. In a subshell, $$ is still the main script, so
+the slots of a job that fails stay held until the script exits. To acquire in a subshell, store
+its own process ID first, on a separate line. In bash, job=$BASHPID also works.
+
+  job=$(exec sh -c 'echo $PPID')
+  claim=$(sluice acquire --parent \"$job\" --slots matlab) || exit
 
 A background process renews the slots until you run `sluice release`, which frees them immediately,
 even if programs are still running.
@@ -83,8 +95,8 @@ them. To release the claim from a child script, pass the name to it as an argume
 pub(in crate::cli) struct Arguments {
     #[command(flatten)]
     request: RequestArgs,
-    /// Process that holds the slots; in a shell, use $$. The slots are released once it and its
-    /// programs have exited.
+    /// Process that holds the slots; in a shell, use $$, except in a subshell. The slots are
+    /// released once it and its programs have exited.
     #[arg(long, value_name = "PID", value_parser = clap::value_parser!(i32).range(1..))]
     parent: i32,
     /// Action to take on that process and its descendants if the slots are lost.
@@ -142,16 +154,18 @@ pub(in crate::cli) async fn run(arguments: Arguments) -> Result<u8, CliError> {
 async fn acquire(arguments: Arguments) -> Result<u8, CliError> {
     warn_if_unsignallable(&arguments);
     arguments.request.validate("")?;
-    let message = match Parent::of(arguments.parent) {
-        None => Some("no such process"),
-        Some(parent) if parent.is_host_init() => Some("the host's init process cannot hold slots"),
-        Some(_) => None,
-    };
-    if let Some(message) = message {
-        return Err(CliError::Usage(format!(
-            "--parent {}: {message}; in a shell, use --parent $$",
+    let parent = Parent::that_can_hold(arguments.parent).map_err(|cause| {
+        CliError::Usage(format!(
+            "--parent {}: {cause}. {PARENT_ADVICE}",
             arguments.parent
-        )));
+        ))
+    })?;
+    if parent.is_command_substitution() {
+        warnings::print(&format!(
+            "--parent {} is the subshell of a command substitution, so the slots are released \
+             at the end of that $(...). {PARENT_ADVICE}",
+            arguments.parent
+        ));
     }
 
     let mut signals = Signals::listen()?;

@@ -61,7 +61,7 @@ async fn list_is_not_silently_created_as_one_lock() {
     #[rustfmt::skip]
     check(&fixture, &[
         (&format!("{S} run --create --lock production,main -- echo started"), 2, rejected, "started"),
-        (&format!("{S} acquire --parent $$ --create --lock main,production"), 2, rejected, "claim-"),
+        (&format!("{S} acquire --parent $$ --create --lock main,production; exit"), 2, rejected, "claim-"),
         (&format!("{S} hold --create lock/main,production --for 1h"), 2, rejected, " holds "),
         (&format!("{S} lock --create production:shared -- echo started"), 2, rejected, "started"),
         (&format!("{S} hold --create lock/main,staging --for 1h"), 0, "warning: with --create", "error"),

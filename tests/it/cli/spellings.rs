@@ -106,7 +106,7 @@ async fn nested_command_reports_that_it_waits_for_its_caller() {
     check(&fixture, &[
         (&format!("{s} lock a -- {s} lock a --timeout 0 -- true"), 124, caller, "error"),
         (&format!("{s} lock a -- {s} lock b -- {s} hold lock/a --for 1h --timeout 0"), 124, caller, "error"),
-        (&format!("{s} run --slots gpu -- {s} acquire --parent $$ --slots gpu=2 --timeout 0"), 124, caller, "error"),
+        (&format!("{s} run --slots gpu -- {s} acquire --parent $$ --slots gpu=2 --timeout 0; exit"), 124, caller, "error"),
         (&format!("{s} run --slots gpu -- {s} run --slots gpu -- true"), 0, "", caller),
         (&format!("{s} lock a:shared -- {s} lock a:shared -- true"), 0, "", caller),
         (&format!("{exported}; {s} hold lock/a --for 2h --id ci"), 0, "claim/ci", caller),
@@ -134,7 +134,7 @@ async fn lock_per_branch_is_created_on_demand_and_shared_with_the_sdk() {
     check(&fixture, &[
         (&format!("{s} lock {busy} -- true"), 124, "is not free", "error"),
         (&format!("{s} run --lock {busy} -- true"), 124, "is not free", "error"),
-        (&format!("{s} acquire --parent $$ --lock {busy}"), 124, "is not free", "error"),
+        (&format!("{s} acquire --parent $$ --lock {busy}; exit"), 124, "is not free", "error"),
         (&format!("{s} hold --for 1h lock/{busy}"), 124, "is not free", "error"),
         (&format!("{s} lock --create feature/abc-12 -- echo ran"), 0, "ran", "warning"),
         (&format!("{s} hold --create 'lock/fix, größe' --shared --for 1h"), 0, "lock/fix, größe:shared", "warning"),

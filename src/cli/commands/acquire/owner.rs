@@ -35,15 +35,19 @@ fn owner_of_hold(claim: &str) -> Option<String> {
 
 /// Returns the value of [`VARIABLE`] for the script that invoked this command.
 pub(super) fn caller() -> String {
+    let caller = processes::ancestors()
+        .into_iter()
+        .find(|pid| !is_wrapper(*pid));
+    caller.and_then(script_of).unwrap_or_default()
+}
+
+/// Returns `true` for a wrapper of this command, such as `timeout`: its command line ends with ours.
+pub(super) fn is_wrapper(pid: Pid) -> bool {
     let own: Vec<Vec<u8>> = std::env::args_os()
         .skip(1)
         .map(|argument| argument.into_vec())
         .collect();
-    // Skip wrappers such as `timeout`, whose command line ends with ours.
-    let caller = processes::ancestors()
-        .into_iter()
-        .find(|pid| !arguments(*pid).ends_with(&own));
-    caller.and_then(script_of).unwrap_or_default()
+    arguments(pid).ends_with(&own)
 }
 
 /// Returns `true` if the calling script only inherited `claim` from an owner that is still running.

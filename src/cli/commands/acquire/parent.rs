@@ -2,10 +2,13 @@
 //!
 //! Process IDs can be reused, so the start time is also compared where available (Linux).
 
+use std::path::PathBuf;
+
 use nix::errno::Errno;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::{Pid, getsid};
 
+use super::owner;
 use crate::cli::process::platform;
 use crate::cli::process::processes::{self, Identity, Process};
 use crate::cli::process::signals::{handles, ignores};
@@ -17,7 +20,42 @@ pub(super) struct Parent {
     start_time: Option<u64>,
 }
 
+/// Why a process cannot hold slots.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
+pub(super) enum ParentError {
+    #[error("no such process")]
+    Missing,
+    #[error("the process has exited")]
+    Exited,
+    #[error("the host's init process cannot hold slots")]
+    HostInit,
+    /// A shell replaces itself with its last command, also in `$(sluice acquire --parent $BASHPID)`.
+    #[error("this is `sluice acquire` itself, whose exit would release the slots immediately")]
+    ThisCommand,
+    #[error(
+        "this process only runs `sluice acquire`, so its exit would release the slots immediately"
+    )]
+    Wrapper,
+}
+
 impl Parent {
+    /// Returns the process with this ID, unless it is known to exit with this command or cannot hold
+    /// slots for another reason.
+    pub(super) fn that_can_hold(pid: i32) -> Result<Self, ParentError> {
+        let parent = Self::of(pid).ok_or(ParentError::Missing)?;
+        if parent.pid == Pid::this() {
+            Err(ParentError::ThisCommand)
+        } else if parent.is_host_init() {
+            Err(ParentError::HostInit)
+        } else if Process::of(parent.pid).is_some_and(|process| process.has_exited()) {
+            Err(ParentError::Exited)
+        } else if owner::is_wrapper(parent.pid) {
+            Err(ParentError::Wrapper)
+        } else {
+            Ok(parent)
+        }
+    }
+
     /// Returns the process with this ID, if it exists.
     pub(super) fn of(pid: i32) -> Option<Self> {
         let pid = Pid::from_raw(pid);
@@ -38,10 +76,25 @@ impl Parent {
 
     /// Returns `true` for PID 1 of a host, as opposed to a container. It cannot hold slots, because
     /// signalling it would affect the whole machine.
-    pub(super) fn is_host_init(&self) -> bool {
+    fn is_host_init(&self) -> bool {
         let second = std::fs::read_to_string("/proc/2/comm");
         let is_kernel = second.is_ok_and(|name| name.trim() == "kthreadd");
         self.pid.as_raw() == 1 && (is_kernel || !cfg!(target_os = "linux"))
+    }
+
+    /// Returns `true` if the process is the subshell of the `$(...)` that captures this command's
+    /// output, as `$BASHPID` is in `$(sluice acquire ... 2>log)`. Such a subshell rarely does the
+    /// work, but it can. Linux only.
+    pub(super) fn is_command_substitution(&self) -> bool {
+        let (Some(process), Some(output)) = (Process::of(self.pid), stdout_of(Pid::this())) else {
+            return false;
+        };
+        let shell = process.parent;
+        let is_subshell = processes::arguments(self.pid) == processes::arguments(shell);
+        let is_pipe = output.to_string_lossy().starts_with("pipe:");
+        let is_read_by_shell =
+            stdout_of(shell).as_ref() != Some(&output) && open_files(shell).contains(&output);
+        is_subshell && is_pipe && is_read_by_shell && stdout_of(self.pid) == Some(output)
     }
 
     /// Returns `true` if the process runs as another user and cannot be signalled.
@@ -104,6 +157,21 @@ fn descendants(pid: Pid) -> Vec<Pid> {
     let mut found = processes::started_by(pid, "");
     found.retain(|descendant| getsid(Some(*descendant)) == session);
     found
+}
+
+/// Returns the name of a process's stdout, such as `pipe:[4711]`, if it is readable.
+fn stdout_of(pid: Pid) -> Option<PathBuf> {
+    std::fs::read_link(format!("/proc/{pid}/fd/1")).ok()
+}
+
+/// Returns the names of a process's open files. Empty if they are unreadable.
+fn open_files(pid: Pid) -> Vec<PathBuf> {
+    let Ok(descriptors) = std::fs::read_dir(format!("/proc/{pid}/fd")) else {
+        return Vec::new();
+    };
+    descriptors
+        .filter_map(|descriptor| std::fs::read_link(descriptor.ok()?.path()).ok())
+        .collect()
 }
 
 /// Returns the start time of the current process.
