@@ -9,9 +9,9 @@ from __future__ import annotations
 import concurrent.futures
 import functools
 import inspect
-from collections.abc import AsyncGenerator, Awaitable, Callable, Coroutine, Generator
+from collections.abc import AsyncGenerator, Awaitable, Callable, Coroutine, Generator, Iterator
 from contextlib import AbstractContextManager, _GeneratorContextManagerBase
-from types import CoroutineType, GeneratorType
+from types import CoroutineType, FunctionType, GeneratorType, MethodType
 from typing import Any, TypeVar
 
 from ._sluice import LockBase, Request, _warn
@@ -22,6 +22,10 @@ _NOT_STARTED = (Coroutine, Generator, AsyncGenerator, _GeneratorContextManagerBa
 """Results whose code runs only after the call has returned."""
 _POSSIBLY_UNFINISHED = (Awaitable, concurrent.futures.Future, map, filter)
 """Results that may represent unfinished work."""
+_CACHE_FUNCTIONS = ("cache_clear", "cache_info", "cache_parameters")
+"""The attributes of `functools.lru_cache` and its imitations, which never call the cached function."""
+_WRAPPERS_MAX = 100
+"""The number of nested wrappers that are inspected. `__wrapped__` can form a cycle."""
 
 
 def decorate(request: Request | LockBase, function: Any) -> Any:
@@ -31,13 +35,12 @@ def decorate(request: Request | LockBase, function: Any) -> Any:
     if not _calls(function, inspect.iscoroutinefunction):
         return decorate_sync(lambda: request, function)
 
-    @functools.wraps(function)
     async def run(*args: Any, **kwargs: Any) -> Any:
         async with request:
             result = await function(*args, **kwargs)
         return _finished(function, result)
 
-    return run
+    return _wrap(run, function)
 
 
 def decorate_sync(block: Callable[[], AbstractContextManager[Any]], function: Any) -> Any:
@@ -51,13 +54,68 @@ def decorate_sync(block: Callable[[], AbstractContextManager[Any]], function: An
     if _calls(function, inspect.iscoroutinefunction):
         raise TypeError(f"cannot limit {_name(function)}: it is asynchronous; use the asyncio variant of this call")
 
-    @functools.wraps(function)
     def run(*args: Any, **kwargs: Any) -> Any:
         with block():
             result = function(*args, **kwargs)
         return _finished(function, result)
 
-    return run
+    return _wrap(run, function)
+
+
+class _Uncovered(functools.partial[Any]):
+    """A copied attribute that warns when it is called. As a `partial`, it retains its signature and can be awaited."""
+
+    _warning: str
+
+    def __call__(self, /, *args: Any, **kwargs: Any) -> Any:
+        _warn(self._warning)
+        return super().__call__(*args, **kwargs)
+
+
+def _wrap(wrapper: Any, function: Any) -> Any:
+    """Like `functools.update_wrapper`, but warns about attributes that may run `function` without the wrapper.
+
+    Ray's `remote` is such an attribute. Nothing distinguishes it from a harmless one, so none is removed.
+    """
+    functools.update_wrapper(wrapper, function)
+    for owner in _callable_objects(function):
+        for name, value in list(getattr(owner, "__dict__", {}).items()):
+            if name.startswith("_") or name in _CACHE_FUNCTIONS or vars(wrapper).get(name) is not value:
+                continue
+            warning = (
+                f"the limit does not cover calls of {_name(function)}.{name}(), an attribute of the decorated "
+                f"{type(owner).__name__} object; put Sluice's decorator directly above `def`, or use `with` inside it"
+            )
+            # `isinstance` would evaluate a lazy proxy.
+            if issubclass(type(value), FunctionType | MethodType | functools.partial):
+                uncovered = _Uncovered(value)
+                functools.update_wrapper(uncovered, value)
+                uncovered._warning = warning
+                setattr(wrapper, name, uncovered)
+            elif callable(value) and _refers_to(value, owner):
+                # A substitute for an arbitrary object would lack its type and operators.
+                _warn(warning)
+    return wrapper
+
+
+def _callable_objects(function: Any) -> Iterator[Any]:
+    """Yields `function` and the callables that it wraps, except for functions, methods and classes."""
+    for _ in range(_WRAPPERS_MAX):
+        if not isinstance(function, FunctionType | MethodType | type):
+            yield function
+        function = _wrapped(function)
+        if function is None:
+            return
+
+
+def _wrapped(function: Any) -> Any:
+    return getattr(function, "__dict__", {}).get("__wrapped__")
+
+
+def _refers_to(value: object, owner: object) -> bool:
+    """Returns whether an attribute of `value` is `owner`, or the function that `owner` wraps."""
+    attributes = getattr(value, "__dict__", {}).values()
+    return any(found is owner or found is _wrapped(owner) for found in attributes if found is not None)
 
 
 def _calls(function: Any, is_kind: Callable[[Any], bool]) -> bool:

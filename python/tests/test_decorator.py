@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import functools
+import inspect
+import warnings
 from collections.abc import AsyncIterator, Callable, Iterator
 from concurrent.futures import Future
 from contextlib import asynccontextmanager, contextmanager
@@ -109,3 +111,79 @@ def test_possibly_unfinished_result_warns(limit: Any) -> None:
         with pytest.warns(RuntimeWarning, match="may not cover") as warned:
             assert limit(lambda value: value)(result) is result
         assert warned[0].filename == __file__
+
+
+class Remote:
+    """Imitates the result of `@ray.remote`, and the other ways in which an instance attribute can run a function."""
+
+    def __init__(self, function: Callable[..., bool]) -> None:
+        functools.update_wrapper(self, function)
+        self._function = function
+        self.retries = 3
+
+        async def awaitable(*args: object) -> bool:
+            return function(*args)
+
+        self.remote: Callable[..., bool] = lambda *args: function(*args)
+        self.method = self.__call__
+        self.partial = functools.partial(function)
+        self.function = function
+        self.awaitable = awaitable
+
+    def __call__(self, *args: object) -> bool:
+        return self._function(*args)
+
+
+class AsyncRemote(Remote):
+    __call__ = is_held_later  # type: ignore[assignment]
+
+    def __init__(self, function: Callable[..., bool]) -> None:
+        super().__init__(function)
+        self.method = super().__call__
+
+
+@pytest.mark.parametrize("name", ["remote", "method", "partial", "function"])
+def test_attribute_that_bypasses_the_limit_warns_when_called(limit: Any, name: str) -> None:
+    remote = Remote(is_held)
+    for decorated in (limit(remote), limit(AsyncRemote(is_held)), limit(logged(remote)), limit(limit(remote))):
+        with pytest.warns(RuntimeWarning, match=rf"does not cover calls of is_held\.{name}\(\)") as warned:
+            assert getattr(decorated, name)("argument") is False
+        assert [warning.filename for warning in warned] == [__file__]
+
+
+def test_asynchronous_attribute_warns_and_stays_a_coroutine_function(limit: Any) -> None:
+    awaitable = limit(Remote(is_held)).awaitable
+    assert inspect.iscoroutinefunction(awaitable)
+    with pytest.warns(RuntimeWarning, match="does not cover"):
+        assert asyncio.run(awaitable()) is False
+
+
+def test_object_that_bypasses_the_limit_warns_when_decorated(limit: Any) -> None:
+    remote: Any = Remote(is_held)
+    for target in (remote, is_held):
+        remote.local = Remote(target)
+        with pytest.warns(RuntimeWarning, match=r"does not cover calls of is_held\.local\(\)"):
+            assert limit(remote).local is remote.local
+
+
+def test_correct_uses_of_attributes_do_not_warn(limit: Any) -> None:
+    def function() -> bool:
+        return is_held()
+
+    remote: Any = Remote(is_held)
+    remote.fetcher, remote.error = Fetcher(), ValueError
+    vars(function)["describe"] = logged
+
+    with warnings.catch_warnings():
+        warnings.simplefilter("error")
+        assert Remote(limit(is_held)).remote() is True
+
+        decorated = limit(remote)
+        assert decorated() is True
+        assert (decorated.retries, decorated.fetcher, decorated.error) == (3, remote.fetcher, ValueError)
+        assert decorated.__wrapped__ is remote
+        assert remote.remote() is False
+
+        assert limit(function).describe is logged
+        assert limit(function).__wrapped__ is function
+        assert limit(functools.lru_cache(maxsize=7)(function)).cache_parameters()["maxsize"] == 7
