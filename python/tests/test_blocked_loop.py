@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import threading
 import time
+import warnings
 from collections.abc import AsyncIterator, Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import AbstractAsyncContextManager, AsyncExitStack, ExitStack, asynccontextmanager
@@ -17,6 +18,9 @@ from conftest import TIMEOUT, Backend
 
 # A warning then ends the wait. Every test that does not expect one fails.
 pytestmark = pytest.mark.filterwarnings("error:possible deadlock")
+
+LONG_WAIT = 10
+"""The wait after which the manual promises a warning for a limit of any size, in seconds."""
 
 Limiter: TypeAlias = sluice.Request | sluice.Lock
 
@@ -156,3 +160,82 @@ def test_finished_task_counts_as_the_caller(monkeypatch: pytest.MonkeyPatch) -> 
 
     with sluice.embedded(locks=["deploy"]):
         asyncio.run(notebook())
+
+
+def test_lock_of_a_previous_cell_advises_a_release() -> None:
+    lock = sluice.lock("deploy", timeout=0.1)
+
+    async def notebook() -> None:
+        await asyncio.create_task(lock.aacquire())
+        with pytest.raises(RuntimeWarning, match=r"call release\(\) first"):
+            enter(lock)
+        lock.release()
+
+    with sluice.embedded(locks=["deploy"]):
+        asyncio.run(notebook())
+
+
+def time_warnings(blocks: list[AbstractAsyncContextManager[None]], call: Callable[[], object]) -> dict[str, float]:
+    """Makes a call that times out beside `blocks`. Returns each warning, with the seconds for which it had waited."""
+    found: dict[str, float] = {}
+
+    def timed() -> None:
+        def record(message: Warning | str, _category: object, filename: str, *_: object) -> None:
+            assert filename == __file__
+            assert str(message) not in found
+            found[str(message)] = time.monotonic() - started
+
+        started = time.monotonic()
+        with warnings.catch_warnings(action="always", category=RuntimeWarning), pytest.raises(sluice.AcquireTimeout):
+            warnings.showwarning = record  # type: ignore[assignment]
+            call()
+
+    call_beside(blocks, timed)
+    return found
+
+
+@pytest.mark.parametrize("form", ["with", "aacquire"])
+def test_long_wait_warns_if_another_replica_holds_the_rest(backend: Backend, client: sluice.Client, form: str) -> None:
+    backend.create({"gpu": 2})
+    request = sluice.concurrency("gpu", timeout=LONG_WAIT + 4)
+    replica = backend.client().concurrency("gpu", timeout=TIMEOUT)
+
+    # Another thread holds the replica's slot, so that this thread's blocks do not include it.
+    with ThreadPoolExecutor(1) as threads:
+        slots = threads.submit(replica.acquire).result(TIMEOUT)
+        try:
+            [(message, waited)] = time_warnings([hold(request, form)], lambda: enter(request)).items()
+        finally:
+            slots.release()
+    assert "limit gpu has waited 10 s while tasks of its event loop hold that limit" in message
+    assert "deadlock" not in message
+    assert waited >= LONG_WAIT
+
+
+def test_long_wait_for_a_shared_lock_warns() -> None:
+    reader = sluice.lock("deploy", shared=True, timeout=LONG_WAIT + 4)
+    with sluice.embedded(locks=["deploy"]):
+        [message] = time_warnings([hold(sluice.lock("deploy"), "async with")], lambda: enter(reader))
+    assert "lock deploy has waited 10 s" in message
+
+
+def test_long_wait_does_not_repeat_the_deadlock_warning() -> None:
+    request = sluice.concurrency("gpu", timeout=LONG_WAIT + 4)
+    with sluice.embedded({"gpu": 1}):
+        [message] = time_warnings([hold(request, "async with")], lambda: enter(request))
+    assert message.startswith("possible deadlock")
+
+
+def test_long_wait_does_not_warn_if_tasks_hold_none_of_the_limit() -> None:
+    closed = sluice.concurrency("closed", timeout=LONG_WAIT + 4)
+    with sluice.embedded({"gpu": 1, "closed": 0}):
+        assert not time_warnings([hold(sluice.concurrency("gpu"), "with")], lambda: enter(closed))
+
+
+def test_grant_after_three_seconds_does_not_warn() -> None:
+    request = sluice.concurrency("gpu", timeout=TIMEOUT)
+    with sluice.embedded({"gpu": 2}), ThreadPoolExecutor(1) as threads, warnings.catch_warnings(action="error"):
+        release = threading.Timer(3, threads.submit(request.acquire).result(TIMEOUT).release)
+        release.start()
+        call_beside([hold(request, "async with")], lambda: enter(request))
+        release.join()

@@ -87,9 +87,10 @@ def test_nested_shared_lock_does_not_warn() -> None:
 
 # Simulates re-running a notebook cell. IPython's threads are daemon threads.
 TWICE = """
-import sluice, sys, threading, warnings
+import multiprocessing.pool, sluice, sys, threading, warnings
 ends = threading.Event()
-threading.Thread(target=ends.wait, daemon=sys.argv[1] == "daemon").start()
+threading.Thread(target=ends.wait, daemon=sys.argv[1] != "thread").start()
+pool = getattr(multiprocessing.pool, sys.argv[1])(1) if sys.argv[1].endswith("Pool") else None
 with sluice.embedded({"gpu": 1}, ["deploy"]):
     for request in sluice.concurrency("gpu", timeout=0.1), sluice.lock("deploy", timeout=0.1):
         slots = request.acquire()
@@ -98,10 +99,12 @@ with sluice.embedded({"gpu": 1}, ["deploy"]):
         except sluice.AcquireTimeout:
             (slots if isinstance(slots, sluice.Slots) else request).release()
 ends.set()
+if pool:
+    pool.terminate()
 """
 
 
-@pytest.mark.parametrize("other_thread", ["daemon", "thread"])
+@pytest.mark.parametrize("other_thread", ["daemon", "thread", "Pool", "ThreadPool"])
 def test_acquiring_twice_warns(other_thread: str) -> None:
     result = subprocess.run(
         [sys.executable, "-c", TWICE, other_thread], capture_output=True, text=True, timeout=TIMEOUT
@@ -113,7 +116,7 @@ def test_acquiring_twice_warns(other_thread: str) -> None:
         "possible deadlock: waiting for lock deploy, but this thread already holds it; call release() first. "
         "If the object that acquired it is gone, exit the process or restart the notebook's kernel",
     ]
-    # A non-daemon thread could still release this thread's slots.
+    # A non-daemon thread or a pool could still release this thread's slots.
     assert list(filter(None, messages)) == (own if other_thread == "daemon" else [])
 
 

@@ -24,6 +24,11 @@ use crate::with_blocks::{enclosing_tokens, suspended_tokens};
 /// request for free slots waits for a round trip, and must not pay for a read of the limit.
 const LOOP_CHECK_DELAY: Duration = Duration::from_millis(500);
 
+/// How long a synchronous call can block a loop whose tasks hold any of the same limit without a
+/// warning. Other processes may hold the rest and be blocked in the same way, which only the
+/// duration reveals. This is well above a grant on a slow API server.
+const LONG_WAIT: Duration = Duration::from_secs(10);
+
 /// The code that holds slots, relative to a waiting call.
 #[derive(Clone, Copy, PartialEq)]
 enum Holder {
@@ -123,75 +128,139 @@ pub(super) fn warn_if_held_by_caller(
     Ok(())
 }
 
-/// Blocks until the acquisition finishes. Warns if it is overdue or times out because tasks of
-/// this thread's event loop hold the slots.
+/// Blocks until the acquisition finishes. Warns at most once: if it is overdue or times out because
+/// tasks of this thread's event loop hold the slots, or else after [`LONG_WAIT`] if they hold any.
 pub(super) fn wait_watching_loop(
     py: Python<'_>,
     args: &RequestArgs,
     client: &Client,
     mut acquiring: Acquiring,
 ) -> PyResult<AcquireResult> {
-    // This needs no timer, because `wait` polls periodically.
     let started = Instant::now();
-    let overdue = poll_fn(|_| {
-        if started.elapsed() < LOOP_CHECK_DELAY {
-            Poll::Pending
-        } else {
-            Poll::Ready(())
-        }
-    });
-
-    match wait(py, select(&mut acquiring, overdue))? {
+    match wait(
+        py,
+        select(&mut acquiring, elapsed(started, LOOP_CHECK_DELAY)),
+    )? {
         Either::Left((
             timed_out @ Err(TryAcquireError::Acquire(AcquireError::Timeout { .. })),
             _,
         )) => {
-            warn_if_held_by_tasks(py, args, client, std::future::pending::<()>())?;
-            Ok(timed_out)
+            warn_if_held_by_tasks(py, args, client, started, std::future::pending::<()>())?;
+            return Ok(timed_out);
         }
-        Either::Left((acquired, _)) => Ok(acquired),
-        Either::Right(((), _)) => match warn_if_held_by_tasks(py, args, client, &mut acquiring)? {
-            Some(acquired) => Ok(acquired),
-            None => wait(py, acquiring),
-        },
+        Either::Left((acquired, _)) => return Ok(acquired),
+        Either::Right(((), _)) => {}
     }
+
+    match warn_if_held_by_tasks(py, args, client, started, &mut acquiring)? {
+        Check::Overtaken(acquired) => return Ok(acquired),
+        Check::Warned => return wait(py, acquiring),
+        Check::Passed => {}
+    }
+
+    if let Either::Left((acquired, _)) =
+        wait(py, select(&mut acquiring, elapsed(started, LONG_WAIT)))?
+    {
+        return Ok(acquired);
+    }
+    warn_of_long_wait(py, args)?;
+    wait(py, acquiring)
+}
+
+/// Completes at its first poll after the delay. It needs no timer, because `wait` polls periodically.
+fn elapsed(started: Instant, delay: Duration) -> impl Future<Output = ()> + Send + Unpin {
+    poll_fn(move |_| {
+        if started.elapsed() < delay {
+            Poll::Pending
+        } else {
+            Poll::Ready(())
+        }
+    })
+}
+
+/// The result of comparing the slots of tasks with the size of their limits.
+enum Check<T> {
+    Passed,
+    Warned,
+    /// The acquisition finished first, with this output: reading the limits must not delay it.
+    Overtaken(T),
 }
 
 /// Warns if the request cannot be granted until tasks of this thread's event loop release their slots.
-///
-/// Returns the output of `acquiring` instead if it finishes first: reading the limits must not delay it.
 fn warn_if_held_by_tasks<F>(
     py: Python<'_>,
     args: &RequestArgs,
     client: &Client,
+    started: Instant,
     acquiring: F,
-) -> PyResult<Option<F::Output>>
+) -> PyResult<Check<F::Output>>
 where
     F: Future<Output: Send> + Send + Unpin,
 {
     let overlaps = held_by_tasks(py, args)?;
     if overlaps.is_empty() {
-        return Ok(None);
+        return Ok(Check::Passed);
     }
 
     let limits = overlaps.iter().filter(|overlap| !overlap.is_lock);
     let keys = limits.map(|overlap| overlap.key.clone()).collect();
     let client = client.with(py, Clone::clone)?;
-    let sizes = Box::pin(read_sizes(client, keys));
-    match wait(py, select(acquiring, sizes))? {
-        Either::Left((acquired, _)) => Ok(Some(acquired)),
-        Either::Right((sizes, _)) => {
-            py.import("sluice._deadlock")?
-                .call_method1("warn_if_loop_is_blocked", (overlaps, sizes))?;
-            Ok(None)
-        }
+    // A read without a response must not delay the warning about a long wait.
+    let reading = select(
+        Box::pin(read_sizes(client, keys)),
+        elapsed(started, LONG_WAIT),
+    );
+    let sizes = match wait(py, select(acquiring, reading))? {
+        Either::Left((acquired, _)) => return Ok(Check::Overtaken(acquired)),
+        Either::Right((Either::Left((sizes, _)), _)) => sizes,
+        Either::Right((Either::Right(_), _)) => HashMap::new(),
+    };
+
+    let has_warned = py
+        .import("sluice._deadlock")?
+        .call_method1("warn_if_loop_is_blocked", (overlaps, sizes))?
+        .is_truthy()?;
+    Ok(if has_warned {
+        Check::Warned
+    } else {
+        Check::Passed
+    })
+}
+
+/// Warns if tasks of this thread's event loop hold a requested limit or lock, in any amount or mode.
+fn warn_of_long_wait(py: Python<'_>, args: &RequestArgs) -> PyResult<()> {
+    if !is_blocking_loop(py)? {
+        return Ok(());
     }
+
+    let locks = args.options().locks();
+    let is_requested = |token: &Token| {
+        if token.lock {
+            locks.iter().any(|(key, _)| *key == token.key)
+        } else {
+            args.slots_needed(token).is_some()
+        }
+    };
+    let mut held = suspended_tokens(py);
+    held.extend(thread_holds::of_this_thread(py)?.by_tasks);
+
+    if let Some(token) = held.into_iter().find(is_requested) {
+        let arguments = (token.lock, token.key, LONG_WAIT.as_secs());
+        py.import("sluice._deadlock")?
+            .call_method1("warn_of_long_wait", arguments)?;
+    }
+    Ok(())
+}
+
+/// Returns whether a synchronous wait on this thread blocks an event loop.
+fn is_blocking_loop(py: Python<'_>) -> PyResult<bool> {
+    // A waiting greenlet blocks neither its thread nor the other greenlets.
+    Ok(running_loop(py)?.is_some() && gevent_waker(py)?.is_none())
 }
 
 /// Returns the overlaps in which tasks of the event loop that this call blocks have a part.
 fn held_by_tasks(py: Python<'_>, args: &RequestArgs) -> PyResult<Vec<Overlap>> {
-    // A waiting greenlet blocks neither its thread nor the other greenlets.
-    if running_loop(py)?.is_none() || gevent_waker(py)?.is_some() {
+    if !is_blocking_loop(py)? {
         return Ok(Vec::new());
     }
 
