@@ -4,7 +4,7 @@ import re
 from pathlib import Path
 
 REPOSITORY = Path(__file__).resolve().parents[2]
-PAGES = "".join((REPOSITORY / "docs" / page).read_text() for page in ("integrations.md", "install.md", "python.md"))
+PAGES = "".join((REPOSITORY / f"docs/{page}.md").read_text() for page in ("integrations", "install", "python", "locks"))
 
 
 def section(heading: str) -> str:

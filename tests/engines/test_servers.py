@@ -45,7 +45,20 @@ async def handle():
         return slots.state
 """
 
-ASGI = snippet("uvicorn", "python") + ROUTES
+# Inside the manual's lifespan, one worker holds a lock as docs/locks.md describes.
+SCHEDULER = """
+@asynccontextmanager
+async def with_scheduler(app):
+    async with lifespan(app):
+        task = asyncio.create_task(in_one_replica(asyncio.Event().wait))
+        yield
+        task.cancel()
+        await asyncio.wait([task])
+
+app.router.lifespan_context = with_scheduler
+"""
+
+ASGI = snippet("uvicorn", "python") + snippet("Run something in one replica", "python") + SCHEDULER + ROUTES
 
 WSGI = """
 def app(environ, start):
@@ -152,3 +165,25 @@ def test_sigterm_finishes_the_request_and_releases_everything(servers, namespace
     requests = ("--annotations=sluice.dev/slots=db", "--annotations=sluice.dev/locks=scheduler")
     namespace.kubectl("run", "successor", "--image=successor", "--restart=Never", *requests)
     namespace.kubectl("wait", "pod/successor", "--for=condition=PodScheduled", f"--timeout={STOP_SECONDS}s")
+
+
+LIFESPAN_TESTS = """
+import asyncio
+
+async def test():
+    async with app.router.lifespan_context(app):
+        async with sluice.concurrency("embedded-only"):
+            pass
+
+for _ in range(2):
+    sluice.use(sluice.embedded({"embedded-only": 1}))
+    asyncio.run(test())
+try:
+    asyncio.run(test())
+except sluice.ClientClosed:
+    print("closed")
+"""
+
+
+def test_lifespan_runs_again_only_with_a_new_client(servers):
+    assert servers.run("python", "-c", snippet("uvicorn", "python") + LIFESPAN_TESTS) == "closed\n"
