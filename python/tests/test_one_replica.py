@@ -122,6 +122,9 @@ def test_rolling_update_passes_the_work_on(deployment: Deployment, client: sluic
     deployment.wait_for_events(["start old"])
     deployment.start("new")
     wait_for_usage(client, "lock/scheduler", held=1, waiting=1)
+    # The standby must outlast a later request, whose timeout is longer than its client's default.
+    assert not client.lock("scheduler").acquire(timeout=3)
+    wait_for_usage(client, "lock/scheduler", held=1, waiting=1)
 
     deployment.terminate("old")
     # An expiry instead of a release would take two thirds of the lease or more.
