@@ -92,16 +92,7 @@ impl Ledger {
             .on_term_start(self.context.now);
         self.work_queue.clear_timers();
         let all: Vec<Uid> = self.requests.keys().cloned().collect();
-        for uid in &all {
-            if self
-                .requests
-                .get(uid)
-                .is_some_and(|request| !request.view().is_gate_open())
-            {
-                self.schedule_wait_event(uid);
-            }
-        }
-
+        self.schedule_all_wait_events();
         self.emit_quarantines();
         self.work_queue.enqueue_requests(all);
         for key in self.context.limits.keys() {

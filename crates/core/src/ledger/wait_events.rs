@@ -7,7 +7,9 @@
 use super::Ledger;
 use super::event_recorder::{RESERVED_FROM_UPDATES, RESERVED_FROM_WAITS};
 use super::timers::Timer;
-use crate::data::bounds::{RECHECK_EVERY, WAIT_CHECKS_PER_SECOND, WAIT_EVENT_DELAY};
+use crate::data::bounds::{
+    EVENTS_PER_SECOND, RECHECK_EVERY, WAIT_CHECKS_PER_SECOND, WAIT_EVENT_DELAY,
+};
 use crate::data::{Span, Uid};
 use crate::messages::{Cause, EventMessage, WaitMessage};
 use crate::queue::QueueState;
@@ -35,6 +37,27 @@ impl Ledger {
         if self.options.events {
             let at = self.context.now.tick.after(WAIT_EVENT_DELAY);
             self.work_queue.set_timer(at, Timer::WaitEvent(uid.clone()));
+        }
+    }
+
+    /// Schedules an event for every waiting request, at the start of a term.
+    ///
+    /// The checks are spread at the sustained rate. Simultaneous ones would stay simultaneous, and
+    /// only one burst of them would get an event in each interval.
+    pub(super) fn schedule_all_wait_events(&mut self) {
+        if !self.options.events {
+            return;
+        }
+        let first_at = self.context.now.tick.after(WAIT_EVENT_DELAY);
+        let waiting = self
+            .requests
+            .iter()
+            .filter(|(_, request)| !request.view().is_gate_open());
+        for (index, (uid, _)) in (0_u64..).zip(waiting) {
+            let beyond_burst = index.saturating_sub(RESERVED_FROM_UPDATES);
+            let delay = Span(beyond_burst.saturating_mul(1_000) / EVENTS_PER_SECOND);
+            self.work_queue
+                .set_timer(first_at.after(delay), Timer::WaitEvent(uid.clone()));
         }
     }
 

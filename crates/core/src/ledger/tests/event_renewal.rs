@@ -182,7 +182,7 @@ fn new_leader_emits_one_event_for_each_waiting_pod() {
     assert_eq!(run(&mut harness, 25 * MINUTE).len(), 2);
 }
 
-/// Returns the times of the events in queues of 20 pods that never move, in milliseconds, by position and queue.
+/// Returns the times of a new leader's events in queues of 20 pods that never move, in milliseconds, by position and queue.
 fn events_of_queues(queues: u64, minutes: u64) -> BTreeMap<(u64, u64), Vec<u64>> {
     let mut harness = harness(&[]);
     let mut identities = BTreeMap::new();
@@ -196,6 +196,9 @@ fn events_of_queues(queues: u64, minutes: u64) -> BTreeMap<(u64, u64), Vec<u64>>
         }
         harness.drain();
     }
+
+    harness.crash(0);
+    harness.drain();
 
     // The harness audits the whole ledger after each step, which would take minutes.
     let mut ledger = harness.ledger().clone();
@@ -233,6 +236,10 @@ fn three_thousand_pods_have_their_events_in_time_and_beyond_that_the_front_does(
         assert_eq!(events.len() as u64, queues * 20);
 
         for ((position, queue), times) in &events {
+            assert!(
+                times[0] <= (queues + 5) * 1_000,
+                "20 first events per second: {times:?}"
+            );
             let gap = longest_gap_minutes(times, MINUTES);
             assert!(
                 gap < 40 || *position > positions_in_time,
