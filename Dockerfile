@@ -1,6 +1,7 @@
 # The controller and the command, as a static binary in an empty image:
 #
 #   docker build -t sluice .
+#   docker build -t sluice --build-arg PROFILE=source .     # for a trial: a faster build of a slower controller
 #   docker build -t sluice --build-arg PROFILE=shipped .    # with link-time optimisation, as released; a slower build
 
 FROM rust:1.95-alpine AS build
