@@ -224,17 +224,12 @@ fn blocked_by_paused_names(snapshot: &LiveSnapshot) -> impl Iterator<Item = Bloc
 /// Returns a problem for each stuck update or scale-down whose pod is still waiting.
 fn rollouts(snapshot: &LiveSnapshot, is_selected: &dyn Fn(&Name) -> bool) -> Vec<ProblemRow> {
     let problems = snapshot
-        .deadlocks
-        .iter()
-        .filter_map(|(uid, (stuck, diagnosis))| {
-            let pod = snapshot.cluster.requests.get(uid)?;
-            if pod.view.is_gate_open() || pod.view.deleting || !is_selected(&pod.view.namespace) {
-                return None;
-            }
-
+        .stuck_rollouts()
+        .filter(|(pod, ..)| is_selected(&pod.view.namespace))
+        .map(|(pod, stuck, diagnosis)| {
             let first = request_row::found(snapshot, pod);
             let who = format!("pod {}/{}", first.namespace, first.name);
-            Some(ProblemRow {
+            ProblemRow {
                 kind: ProblemKind::Rollout,
                 headline: Some(stuck.headline()),
                 reason: Reason::WaitingForSlots.to_string(),
@@ -244,7 +239,7 @@ fn rollouts(snapshot: &LiveSnapshot, is_selected: &dyn Fn(&Name) -> bool) -> Vec
                 remedy: diagnosis.remedy(),
                 who,
                 first,
-            })
+            }
         });
     problems.collect()
 }

@@ -122,7 +122,7 @@ async fn check_installation(context: &CheckContext, namespace: Option<&str>) -> 
         }
         Err(finding) => {
             findings.extend(admission::check(context, None).await);
-            let is_denied = finding.result == CheckStatus::Unknown;
+            let is_denied = finding.is_denied;
             findings.push(finding);
             if is_denied {
                 findings.push(deployment::default_leader(context).await);
