@@ -27,7 +27,9 @@ use futures::future::BoxFuture;
 use futures::{FutureExt as _, TryFutureExt as _};
 use tokio_util::sync::CancellationToken;
 
-use crate::claim::{self, Hooks, PendingAcquire, Slots, Submission, SubmissionError, WaitMode};
+use crate::claim::{
+    self, Decider, Hooks, PendingAcquire, Slots, Submission, SubmissionError, WaitMode,
+};
 use crate::client::Client;
 use crate::data::{AcquireError, ClaimRef, IfUnavailable, OnLoss, Plan, RunError, TryAcquireError};
 use crate::engine::Engine;
@@ -338,8 +340,11 @@ async fn acquire_in_queue(request: Request) -> Result<Slots, AcquireError> {
 
 /// Acquires without creating locks, and follows up a submission that expired without a claim.
 async fn acquire_existing(request: Request) -> Result<Slots, AcquireError> {
-    let is_remote = request.client.engine().store().direct().is_none();
-    let mode = WaitMode::first(request.draft.timeout, request.draft.deducted, is_remote);
+    let decider = match request.client.engine().store().direct() {
+        None => Decider::Controller,
+        Some(_) => Decider::InProcess,
+    };
+    let mode = WaitMode::first(request.draft.timeout, request.draft.deducted, decider);
     let Some(follow_up) = mode.follow_up() else {
         return submit(request, mode, Duration::ZERO)?.held().await;
     };

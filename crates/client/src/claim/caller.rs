@@ -3,6 +3,18 @@
 //! The caller gets exactly one result. The task sends it with `succeed` or a `fail` method, unless
 //! the caller *gives up* first: its deadline expires, it is cancelled, its client closes, or it drops
 //! the guard. Every wait of the task therefore races against [`Caller::wait_for_give_up`].
+//!
+//! A timeout error promises that the slots were in use, so an expired wait gets one only with evidence:
+//!
+//! | the wait ends with | [`Evidence`] | error |
+//! |---|---|---|
+//! | the controller's own timeout | `Current` | `Timeout` |
+//! | [`Expiry::TimedOut`] | `Earlier` | `Timeout`, or `Unavailable` if the API server now fails |
+//! | [`Expiry::Unreported`] | `None` | the same, and the message names the missing controller |
+//! | [`Expiry::Undecided`] | | `Unavailable` |
+//! | [`Expiry::InProcess`] | | none: a follow-up submission tries once |
+//!
+//! During a recount, each `Timeout` becomes `Unavailable`.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -15,7 +27,7 @@ use tokio::time::Instant;
 use tracing::{info, warn};
 
 use super::countdown::Countdown;
-use super::deadline::{Deadline, Expiry, LocalWait};
+use super::deadline::{Deadline, Expiry, LocalWait, Response};
 use super::diagnosis::diagnose;
 use super::events::StoreResponse;
 use super::{Hooks, Reply, Submission, SubmissionError};
@@ -48,6 +60,7 @@ enum Evidence {
     Current,
     /// The controller reported it as blocked earlier, or its own process blocks it.
     Earlier,
+    /// No controller has reported on the request.
     None,
 }
 
@@ -78,10 +91,13 @@ pub(crate) struct Caller {
     last_error: Option<StoreError>,
     /// Whether the controller last reported a recount, which is no evidence that the slots are in use.
     was_recounting: bool,
+    /// Whether this wait has checked once that a controller is running.
     has_checked_controller: bool,
+    /// Whether the deadline expired before the request had a claim.
     has_expired_in_process: bool,
     closing: watch::Receiver<bool>,
     intents: watch::Receiver<Intent>,
+    /// Whether the guard's drop has been reported. The channel would report it on every poll.
     guard_dropped: bool,
 }
 
@@ -199,14 +215,14 @@ impl Caller {
             | Err(StoreError::Exists(_) | StoreError::NotFound(_) | StoreError::Refused(_)) => None,
             Err(error) => Some(error.clone()),
         };
-        let has_claim = match response {
-            Ok(StoreResponse::Written(_) | StoreResponse::Found { .. }) => true,
-            Ok(_) => false,
+        let response = match response {
+            Ok(StoreResponse::Written(_) | StoreResponse::Found { .. }) => Response::Claim,
+            Ok(_) => Response::Other,
             Err(_) => return,
         };
 
         let now = self.timer_started.elapsed();
-        self.deadline.on_response(has_claim, now);
+        self.deadline.on_response(response, now);
         self.check_controller();
     }
 
@@ -339,6 +355,7 @@ impl Caller {
         let total = (self.spent + waited).as_secs();
         if !self.deadline.has_claim() || self.last_error.is_some() {
             let cause = match self.last_error.take() {
+                // The credential plugin failed, so no request reached the API server.
                 Some(error @ StoreError::NoCredentials(_)) => {
                     return self.fail(error.for_request(&request));
                 }
@@ -426,6 +443,7 @@ impl Caller {
 
         let probe = match evidence {
             Evidence::Current => None,
+            // The latest request succeeded, so a slow probe does not indicate an outage.
             Evidence::Earlier if self.last_error.is_none() => Some(OutageEvidence::Failure),
             Evidence::Earlier | Evidence::None => Some(OutageEvidence::FailureOrDelay),
         };

@@ -3,17 +3,17 @@
 //! Only the controller knows whether slots are free, so a deadline can be deferred until it has
 //! reported. Times are durations since the start of the submission.
 //!
-//! | [`WaitMode`] | deadline | [`ReportWait`] | follow-up if it expires in the process |
-//! |---|---|---|---|
-//! | `Plain` | the timeout, if any | `Never` | |
-//! | `Long` | the timeout | `OnceAfterExpiry` | `AfterLong` |
-//! | `Short` | the timeout | `Full` | `AfterShort` |
-//! | `Remainder` | the timeout | `Brief` | `AfterLong` |
-//! | `TryOnce` | [`DECISION_TIMEOUT`] | `Full` | |
-//! | `AfterShort` | [`REPORT_TIMEOUT`] | `Full` | |
-//! | `AfterLong` | [`CONFIRM_TIMEOUT`] | `Brief` | |
-//! | `Resume` | [`RESUME_TIMEOUT`] | `Never` | |
-//! | `Background` | none | `Never` | |
+//! | [`WaitMode`] | chosen for | deadline | [`ReportWait`] | follow-up if it expires in the process |
+//! |---|---|---|---|---|
+//! | `Plain` | no timeout, or an in-process store | the timeout, if any | `Never` | |
+//! | `Long` | a timeout of at least [`REPORT_TIMEOUT`] | the timeout | `OnceAfterExpiry` | `AfterLong` |
+//! | `Short` | a shorter timeout | the timeout | `Full` | `AfterShort` |
+//! | `Remainder` | a long timeout that a login or a debt has made short | the timeout | `Brief` | `AfterLong` |
+//! | `TryOnce` | a timeout of zero | [`DECISION_TIMEOUT`] | `Full` | |
+//! | `AfterShort` | the follow-up of `Short` | [`REPORT_TIMEOUT`] | `Full` | |
+//! | `AfterLong` | the follow-up of `Long` or `Remainder` | [`CONFIRM_TIMEOUT`] | `Brief` | |
+//! | `Resume` | `resume` of a detached claim | [`RESUME_TIMEOUT`] | `Never` | |
+//! | `Background` | a claim for a pool or an allotment | none | `Never` | |
 //!
 //! In every mode, a slow response also defers a timeout of at most [`DECISION_TIMEOUT`]. Any deferral
 //! ends once the request is known to be blocked, or the API server is failing.
@@ -33,6 +33,24 @@ const CONFIRM_TIMEOUT: Duration = Duration::from_secs(2);
 const RESUME_TIMEOUT: Duration = Duration::from_secs(30);
 /// A response that takes this long indicates a slow API server.
 const SLOW_RESPONSE: Duration = Duration::from_millis(500);
+
+/// Where a request is decided.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Decider {
+    /// A controller, which reports through the API server.
+    Controller,
+    /// A ledger in this process, which decides immediately.
+    InProcess,
+}
+
+/// The content of a successful response from the API server.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Response {
+    /// The submission's claim, which therefore exists.
+    Claim,
+    /// Anything that precedes the claim, such as a created lock or a read that found no claim.
+    Other,
+}
 
 /// How a submission waits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -60,12 +78,11 @@ pub(crate) enum WaitMode {
 
 impl WaitMode {
     /// Returns the mode of a request's first submission, after `deducted` of its timeout has been used.
-    /// `is_remote` is false for an in-process store.
-    pub(crate) fn first(timeout: Option<Duration>, deducted: Duration, is_remote: bool) -> Self {
+    pub(crate) fn first(timeout: Option<Duration>, deducted: Duration, decider: Decider) -> Self {
         match timeout {
             Some(Duration::ZERO) => Self::TryOnce,
             None => Self::Plain,
-            Some(_) if !is_remote => Self::Plain,
+            Some(_) if decider == Decider::InProcess => Self::Plain,
             Some(timeout) if timeout >= REPORT_TIMEOUT => Self::Long,
             Some(timeout) if timeout + deducted >= REPORT_TIMEOUT => Self::Remainder,
             Some(_) => Self::Short,
@@ -236,14 +253,15 @@ impl Deadline {
         }
     }
 
-    /// Records a response, which may contain the claim. Until the claim exists, each one extends
+    /// Records a response. Until the claim exists, each one extends
     /// the wait for the report, because the time that the server takes is no evidence that the
     /// slots are in use.
-    pub(super) fn on_response(&mut self, has_claim: bool, now: Duration) {
+    pub(super) fn on_response(&mut self, response: Response, now: Duration) {
+        // Later responses are polls and renewals, whose latency delays no report.
         let Progress::Creating { since } = self.progress else {
             return;
         };
-        if has_claim {
+        if response == Response::Claim {
             self.progress = Progress::Created { since: now };
         }
 
@@ -256,11 +274,10 @@ impl Deadline {
             return;
         }
 
-        let allowance = if has_claim {
-            self.report_allowance(latency, now)
-        } else {
+        let allowance = match response {
+            Response::Claim => self.report_allowance(latency, now),
             // Another request must precede the claim.
-            RESPONSE_TIMEOUT_MIN
+            Response::Other => RESPONSE_TIMEOUT_MIN,
         };
         self.deferred_until = Some(now + allowance);
     }
@@ -362,7 +379,10 @@ mod tests {
     /// Returns the seconds after which a request gives up, and the meaning of that.
     fn expire(timeout: u32, reached: Reached, local_wait: LocalWait) -> (u64, Expiry) {
         let timeout = Some(timeout * SECOND);
-        let deadline = Deadline::new(WaitMode::first(timeout, Duration::ZERO, true), timeout);
+        let deadline = Deadline::new(
+            WaitMode::first(timeout, Duration::ZERO, Decider::Controller),
+            timeout,
+        );
         run(deadline, reached, local_wait)
     }
 
@@ -371,7 +391,7 @@ mod tests {
             deadline.on_creating(Duration::ZERO);
         }
         if matches!(reached, Reached::SilentController | Reached::Report) {
-            deadline.on_response(true, Duration::ZERO);
+            deadline.on_response(Response::Claim, Duration::ZERO);
         }
         if reached == Reached::Report {
             deadline.on_blocked();
@@ -450,7 +470,7 @@ mod tests {
         ] {
             let mut deadline = Deadline::new(mode, timeout);
             deadline.on_creating(Duration::ZERO);
-            deadline.on_response(true, SECOND);
+            deadline.on_response(Response::Claim, SECOND);
             assert_eq!(deadline.due(), None, "{mode:?}");
         }
     }
@@ -458,12 +478,12 @@ mod tests {
     #[test]
     fn remainder_of_a_long_timeout_expires_like_a_long_one() {
         for left in [Duration::from_millis(1), Duration::from_millis(4_990)] {
-            let mode = WaitMode::first(Some(left), 5 * SECOND - left, true);
+            let mode = WaitMode::first(Some(left), 5 * SECOND - left, Decider::Controller);
             let mut deadline = Deadline::new(mode, Some(left));
             deadline.on_creating(Duration::ZERO);
             assert_eq!(deadline.due(), Some(5 * SECOND));
 
-            deadline.on_response(true, Duration::ZERO);
+            deadline.on_response(Response::Claim, Duration::ZERO);
             let due = left + 2 * SECOND;
             assert_eq!(deadline.due(), Some(due));
             assert_eq!(
@@ -478,7 +498,7 @@ mod tests {
         for (latency, expected) in [(0, 2), (1, 6), (3, 18)] {
             let mut deadline = Deadline::new(WaitMode::AfterLong, Some(Duration::ZERO));
             deadline.on_creating(Duration::ZERO);
-            deadline.on_response(true, latency * SECOND);
+            deadline.on_response(Response::Claim, latency * SECOND);
             assert_eq!(deadline.due(), Some(expected * SECOND));
         }
     }

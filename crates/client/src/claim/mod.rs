@@ -73,7 +73,7 @@ pub(crate) use begin::{
 pub(crate) use caller::Caller;
 use claiming::{AcquireParams, Claimed};
 use context::event_context;
-pub(crate) use deadline::{REPORT_TIMEOUT, WaitMode};
+pub(crate) use deadline::{Decider, REPORT_TIMEOUT, WaitMode};
 pub(crate) use in_process::begin_in_process;
 use lifecycle::ClaimLifecycle;
 pub use slots::Slots;
