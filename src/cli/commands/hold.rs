@@ -15,6 +15,7 @@ mod claims;
 mod end_time;
 mod manifest;
 mod receipt;
+mod timer;
 mod waiter;
 
 use std::time::Duration;

@@ -22,6 +22,7 @@ use std::time::Duration;
 
 use sluice_core::bounds::SHORT_TIMEOUT_MAX;
 
+use crate::data::remaining_timeout;
 use crate::store::{DECISION_TIMEOUT, DECISION_WRITES, RESPONSE_TIMEOUT_MIN};
 
 /// A claim with a shorter timeout waits until the controller grants it or reports it as blocked.
@@ -133,7 +134,7 @@ enum ReportWait {
 
 /// The meaning of an expired deadline.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Expiry {
+pub enum Expiry {
     /// The request has waited for its timeout, and is known to be blocked.
     TimedOut,
     /// The request has waited for a long timeout, and no controller has reported it as blocked.
@@ -146,7 +147,7 @@ pub(super) enum Expiry {
 
 /// What a submission without a report is waiting for in its own process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum LocalWait {
+pub enum LocalWait {
     /// A holder that excludes it, or a claim that is reported as blocked.
     Blocked,
     /// A permit, a pooled claim or an allotment, without evidence that its slots are in use.
@@ -175,7 +176,7 @@ enum Progress {
 
 /// The deadline of one submission.
 #[derive(Debug)]
-pub(super) struct Deadline {
+pub struct Deadline {
     mode: WaitMode,
     /// The request's timeout.
     timeout: Option<Duration>,
@@ -201,8 +202,23 @@ impl Deadline {
         }
     }
 
+    /// Returns the deadline of a request to a controller, after `spent` of its `timeout` has been used.
+    pub fn for_request(timeout: Option<Duration>, spent: Duration) -> Self {
+        let left = timeout.map(|timeout| remaining_timeout(timeout, spent));
+        let deducted = timeout
+            .unwrap_or_default()
+            .saturating_sub(left.unwrap_or_default());
+        Self::new(WaitMode::first(left, deducted, Decider::Controller), left)
+    }
+
+    /// Records that the submission is about to create another claim, on which nothing is reported yet.
+    pub fn restart(&mut self, now: Duration) {
+        *self = Self::new(self.mode, self.timeout);
+        self.on_creating(now);
+    }
+
     /// Returns when the submission gives up, if ever.
-    pub(super) fn due(&self) -> Option<Duration> {
+    pub fn due(&self) -> Option<Duration> {
         let due = match self.mode {
             WaitMode::Plain | WaitMode::Long | WaitMode::Short | WaitMode::Remainder => {
                 self.timeout?
@@ -246,7 +262,7 @@ impl Deadline {
     }
 
     /// Records that the submission is about to create its claim.
-    pub(super) fn on_creating(&mut self, now: Duration) {
+    pub fn on_creating(&mut self, now: Duration) {
         self.progress = Progress::Creating { since: now };
         if self.depends_on_report() {
             self.deferred_until = Some(now + RESPONSE_TIMEOUT_MIN);
@@ -256,7 +272,7 @@ impl Deadline {
     /// Records a response. Until the claim exists, each one extends
     /// the wait for the report, because the time that the server takes is no evidence that the
     /// slots are in use.
-    pub(super) fn on_response(&mut self, response: Response, now: Duration) {
+    pub fn on_response(&mut self, response: Response, now: Duration) {
         // Later responses are polls and renewals, whose latency delays no report.
         let Progress::Creating { since } = self.progress else {
             return;
@@ -297,7 +313,7 @@ impl Deadline {
     }
 
     /// Records that the request is known to be blocked, so that its timeout can expire.
-    pub(super) fn on_blocked(&mut self) {
+    pub fn on_blocked(&mut self) {
         self.is_blocked = true;
     }
 
@@ -308,7 +324,7 @@ impl Deadline {
 
     /// Defers a long timeout that has expired while its claim has no report, at most once. Returns
     /// whether it did.
-    pub(super) fn defer(&mut self, now: Duration, local_wait: impl FnOnce() -> LocalWait) -> bool {
+    pub fn defer(&mut self, now: Duration, local_wait: impl FnOnce() -> LocalWait) -> bool {
         if self.mode.report_wait() != ReportWait::OnceAfterExpiry {
             return false;
         }
@@ -337,7 +353,7 @@ impl Deadline {
 
     /// Returns what it means that the deadline has expired. `local_wait` is called only if the
     /// submission has no report.
-    pub(super) fn expiry(&self, now: Duration, local_wait: impl FnOnce() -> LocalWait) -> Expiry {
+    pub fn expiry(&self, now: Duration, local_wait: impl FnOnce() -> LocalWait) -> Expiry {
         let is_in_process = self.progress == Progress::InProcess;
         match self.mode {
             // Only a decision ends a try, and it would have arrived before the deadline.
@@ -491,6 +507,34 @@ mod tests {
                 Expiry::Unreported
             );
         }
+    }
+
+    /// The manual: the timeout that the user wrote selects the row, even if a login has used part of it.
+    #[test]
+    fn login_does_not_change_the_result_without_a_controller() {
+        for (timeout, login, expected) in [
+            (0, 10, (15, Expiry::Undecided)),
+            (2, 10, (15, Expiry::Undecided)),
+            (6, 3, (5, Expiry::Unreported)),
+            (6, 10, (2, Expiry::Unreported)),
+            (60, 10, (52, Expiry::Unreported)),
+        ] {
+            let deadline = Deadline::for_request(Some(timeout * SECOND), login * SECOND);
+            let found = run(deadline, Reached::SilentController, LocalWait::Dedicated);
+            assert_eq!(found, expected, "{timeout} s after a login of {login} s");
+        }
+    }
+
+    #[test]
+    fn report_on_an_earlier_claim_does_not_time_out_the_next() {
+        let mut deadline = Deadline::for_request(Some(2 * SECOND), Duration::ZERO);
+        deadline.on_creating(Duration::ZERO);
+        deadline.on_blocked();
+
+        deadline.restart(SECOND);
+        deadline.on_response(Response::Claim, SECOND);
+
+        assert_eq!(deadline.due(), Some(16 * SECOND));
     }
 
     #[test]

@@ -1,6 +1,7 @@
 //! Drives [`ClaimLifecycle`] while a claim that no client owns is waiting.
 //!
-//! `sluice hold` creates and confirms its claim itself, because other commands may share it.
+//! `sluice hold` creates and confirms its claim itself, because other commands may share it. Its
+//! timeout follows the same [`Deadline`] as a client's.
 
 use std::sync::Arc;
 
@@ -8,6 +9,7 @@ use futures::StreamExt as _;
 use tokio::time::Instant;
 
 use super::claiming::{AcquireParams, Claimed};
+pub use super::deadline::{Deadline, Expiry, LocalWait, Response};
 use super::events::{Action, EventContext, LifecycleEvent, StoreCall, StoreResponse};
 use super::lifecycle::ClaimLifecycle;
 use super::recreate;

@@ -28,6 +28,14 @@ use checks::{bad_limit, bad_lock, check_id, invalid, seconds_within, warn_if_rou
 /// Lower bound for the remainder of a timeout, because a timeout of zero means trying once.
 const REMAINING_MIN: Duration = Duration::from_millis(1);
 
+/// Returns what is left of a timeout after `spent`. Only a timeout of zero leaves zero.
+pub(crate) fn remaining_timeout(timeout: Duration, spent: Duration) -> Duration {
+    if timeout.is_zero() {
+        return timeout;
+    }
+    timeout.saturating_sub(spent).max(REMAINING_MIN)
+}
+
 /// The caller's request options, not yet validated.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Draft {
@@ -127,7 +135,7 @@ impl Draft {
         if self.id.is_some() {
             self.original_timeout.get_or_insert(timeout);
         }
-        let remaining = timeout.saturating_sub(spent).max(REMAINING_MIN);
+        let remaining = remaining_timeout(timeout, spent);
         self.deducted += timeout.saturating_sub(remaining);
         self.timeout = Some(remaining);
     }

@@ -30,7 +30,7 @@ pub(super) fn random_name() -> String {
 }
 
 /// Returns the request's timeout if it is so short that only the controller's report may end the wait.
-pub(super) fn short_timeout(request: &ValidatedRequest) -> Option<Duration> {
+fn short_timeout(request: &ValidatedRequest) -> Option<Duration> {
     let short = Duration::from_millis(SHORT_TIMEOUT_MAX.0);
     request.timeout.filter(|timeout| *timeout < short)
 }

@@ -8,11 +8,11 @@ use std::cell::{Cell, OnceCell, RefCell};
 use std::time::{Duration, Instant};
 
 use jiff::Timestamp;
-use tokio::sync::watch;
 
 use super::claims::{Claims, failed};
 use super::end_time::{self, EndTime, Hold};
 use super::manifest;
+use super::timer::Timer;
 use crate::api::ClaimPhase;
 use crate::cli::acquisition::acquire_error::to_cli_error;
 use crate::cli::acquisition::backend::{Backend, Detail};
@@ -26,15 +26,10 @@ use crate::cli::exit;
 use crate::cli::process::signals::Signals;
 use crate::cli::query::read::limits;
 use crate::cli::query::report::mode::Inactive;
-use crate::client::store::{
-    ClaimVersion, DECISION_TIMEOUT, DECISION_WRITES, NewClaim, RESPONSE_TIMEOUT_MIN, Retry,
-    StoreError,
-};
+use crate::client::external::{Expiry, Response};
+use crate::client::store::{ClaimVersion, NewClaim, Retry, StoreError};
 use crate::client::{AcquireError, Store as _, TryAcquireError, external, random};
 use crate::ledger::{Micros, Reason};
-
-/// The time that a new claim gets for its grant, even if the login has used up a long timeout.
-const GRANT_ALLOWANCE: Duration = Duration::from_secs(2);
 
 /// Delay before reading a claim again that another client or the controller is changing.
 const CONFLICT_DELAY: Duration = Duration::from_millis(300);
@@ -63,10 +58,6 @@ pub(super) struct Waiter<'a> {
     /// The session of the claim to cancel on failure, once such a claim may exist.
     session: RefCell<Option<String>>,
     origin: Cell<Origin>,
-    /// The time before which the timeout does not apply, because the slots may be free.
-    undecided_until: watch::Sender<Instant>,
-    /// Whether the controller has reported the claim as blocked.
-    is_blocked: Cell<bool>,
     /// The controller's explanation, if the claim is waiting for something other than capacity.
     reported: RefCell<Option<String>>,
 }
@@ -81,8 +72,6 @@ impl<'a> Waiter<'a> {
             has_id: id.is_some(),
             session: RefCell::default(),
             origin: Cell::new(Origin::Created),
-            undecided_until: watch::Sender::new(Instant::now()),
-            is_blocked: Cell::new(false),
             reported: RefCell::default(),
         }
     }
@@ -104,31 +93,23 @@ impl<'a> Waiter<'a> {
         let claims = Claims::open(self.scope).await?;
         let claims = self.claims.get_or_init(|| claims);
 
-        let timeout = match request.timeout {
-            Some(Duration::ZERO) => DECISION_TIMEOUT,
-            Some(timeout) => timeout.saturating_sub(request.spent),
-            None => Duration::MAX,
-        };
-        let connected = Instant::now();
-        self.defer_timeout(RESPONSE_TIMEOUT_MIN);
+        let timer = Timer::start(&request);
         loop {
-            let remaining = timeout.saturating_sub(connected.elapsed());
             let granted = tokio::select! {
                 biased;
-                granted = self.granted_before(claims, &request, end) => granted,
-                () = self.expire(remaining) => {
-                    let needs_report = manifest::short_timeout(&request).is_some();
-                    if needs_report && !self.is_blocked.get() {
-                        return Err(self.undecided(claims, &request).await);
+                granted = self.granted_before(claims, &request, &timer, end) => granted,
+                expiry = timer.expired() => match expiry {
+                    Expiry::TimedOut | Expiry::Unreported => Ok(None),
+                    Expiry::Undecided | Expiry::InProcess => {
+                        return Err(self.undecided(claims, &request, since.elapsed()).await);
                     }
-                    Ok(None)
-                }
+                },
             };
 
             let result = match granted {
                 Ok(Some(claim)) => {
                     match end_time::extend(claims, &self.name, Some(&claim.uid), end).await {
-                        Err(_) if self.has_lapsed(claims, &request).await => continue,
+                        Err(_) if self.has_lapsed(claims, &request, &timer).await => continue,
                         confirmed => confirmed,
                     }
                 }
@@ -152,33 +133,12 @@ impl<'a> Waiter<'a> {
         }
     }
 
-    /// Keeps the timeout from expiring within `allowance`.
-    fn defer_timeout(&self, allowance: Duration) {
-        self.undecided_until
-            .send_replace(Instant::now() + allowance);
-    }
-
-    /// Returns once `timeout` has passed and is not deferred.
-    async fn expire(&self, timeout: Duration) {
-        tokio::time::sleep(timeout).await;
-
-        let mut undecided_until = self.undecided_until.subscribe();
-        loop {
-            let deadline = *undecided_until.borrow_and_update();
-            if tokio::time::timeout_at(deadline.into(), undecided_until.changed())
-                .await
-                .is_err()
-            {
-                return;
-            }
-        }
-    }
-
     /// Waits for the grant. Returns `None` once the time of `--until` has passed.
     async fn granted_before(
         &self,
         claims: &Claims,
         request: &ValidatedRequest,
+        timer: &Timer,
         end: EndTime,
     ) -> Result<Option<ClaimVersion>, CliError> {
         let (duration, timeout) = match end {
@@ -191,7 +151,7 @@ impl<'a> Waiter<'a> {
 
         let granting = async {
             check_limits(claims, request, duration).await?;
-            self.granted(claims, request).await
+            self.granted(claims, request, timer).await
         };
         tokio::time::timeout(timeout, granting)
             .await
@@ -200,10 +160,10 @@ impl<'a> Waiter<'a> {
     }
 
     /// Returns `true` if the grant expired during its confirmation, and may be queued again.
-    async fn has_lapsed(&self, claims: &Claims, request: &ValidatedRequest) -> bool {
+    async fn has_lapsed(&self, claims: &Claims, request: &ValidatedRequest, timer: &Timer) -> bool {
         match claims.get(&self.name).await {
             Ok(Some(claim)) if claim.is_ending() && claim.spec.renew.seq == 0 => {
-                matches!(self.decided(claims, request, claim).await, Ok(None))
+                matches!(self.decided(claims, request, timer, claim).await, Ok(None))
             }
             _ => false,
         }
@@ -244,9 +204,11 @@ impl<'a> Waiter<'a> {
         &self,
         claims: &Claims,
         request: &ValidatedRequest,
+        timer: &Timer,
     ) -> Result<ClaimVersion, CliError> {
         let mut recreations = 0;
         loop {
+            timer.on_enqueueing();
             for lock in request
                 .mentions
                 .iter()
@@ -255,17 +217,13 @@ impl<'a> Waiter<'a> {
                 if let Err(error) = lock.create(&claims.store).await {
                     return Err(to_cli_error(&claims.server, request, error.into()).await);
                 }
-                self.defer_timeout(RESPONSE_TIMEOUT_MIN);
+                timer.on_response(Response::Other);
             }
 
-            let sent = Instant::now();
-            let claim = self.enqueue(claims, request).await?;
-            self.defer_timeout(match manifest::short_timeout(request) {
-                Some(_) => DECISION_TIMEOUT,
-                None => (sent.elapsed() * DECISION_WRITES).clamp(GRANT_ALLOWANCE, DECISION_TIMEOUT),
-            });
+            let claim = self.enqueue(claims, request, timer).await?;
+            timer.on_response(Response::Claim);
 
-            let Some(claim) = self.decided(claims, request, claim).await? else {
+            let Some(claim) = self.decided(claims, request, timer, claim).await? else {
                 continue;
             };
             if claim.status.phase == ClaimPhase::Granted && !claim.is_ending() {
@@ -285,6 +243,7 @@ impl<'a> Waiter<'a> {
         &self,
         claims: &Claims,
         request: &ValidatedRequest,
+        timer: &Timer,
     ) -> Result<ClaimVersion, CliError> {
         let session = format!("{:016x}", random::bits() >> 64);
         let spec = manifest::spec(request, claims.user().await?, session, claims.now().await?);
@@ -317,7 +276,7 @@ impl<'a> Waiter<'a> {
                 None => {
                     self.origin.set(Origin::Created);
                     self.session.replace(Some(new.spec.session.clone()));
-                    self.defer_timeout(RESPONSE_TIMEOUT_MIN);
+                    timer.on_response(Response::Other);
                     match claims.retry(|| claims.store.create(&new)).await {
                         Ok(claim) => return end_time::ensure_stored(&claim).map(|()| claim),
                         Err(StoreError::Exists(_)) => {}
@@ -333,6 +292,7 @@ impl<'a> Waiter<'a> {
         &self,
         claims: &Claims,
         request: &ValidatedRequest,
+        timer: &Timer,
         claim: ClaimVersion,
     ) -> Result<Option<ClaimVersion>, CliError> {
         // The controller does not time out a claim that an earlier command created without one.
@@ -342,8 +302,7 @@ impl<'a> Waiter<'a> {
 
         let report = |observed: Result<&ClaimVersion, &StoreError>| {
             if observed.is_ok_and(|claim| !claim.status.reason.is_empty()) {
-                self.is_blocked.set(true);
-                self.defer_timeout(Duration::ZERO);
+                timer.on_blocked();
             }
 
             let message = match observed.map(|claim| &claim.status) {
@@ -421,8 +380,17 @@ impl<'a> Waiter<'a> {
     }
 
     /// Returns the error for a claim that the controller has neither granted nor found blocked.
-    async fn undecided(&self, claims: &Claims, request: &ValidatedRequest) -> CliError {
+    async fn undecided(
+        &self,
+        claims: &Claims,
+        request: &ValidatedRequest,
+        waited: Duration,
+    ) -> CliError {
         let cause = match self.probe(claims).await {
+            // The controller is responding, but postpones the decision on a try during a recount.
+            Ok(Some(claim)) if !claim.status.reason.is_empty() => {
+                return self.timed_out(claims, request, waited).await;
+            }
             Ok(Some(_)) => "no controller is responding; run `sluice check`".to_owned(),
             Ok(None) => "the API server did not create the claim in time".to_owned(),
             Err(error) => format!("the API server is not responding: {error}"),
