@@ -20,6 +20,7 @@ use crate::data::{AcquireError, Health, IfUnavailable, Stamp, locked, merged};
 use crate::request::Request;
 use crate::reuse::KnownLimit;
 use crate::store::Take;
+use debt::GrantAfterDebts;
 
 /// The timeout for reading a limit.
 pub(crate) const READ_TIMEOUT: Duration = Duration::from_secs(5);
@@ -47,6 +48,50 @@ struct RateCharge {
     /// server would delay every repetition too.
     was_delayed: bool,
     started: Stamp,
+}
+
+/// The outcome of one attempt to take the slots. All but the first require another attempt.
+enum Attempt {
+    /// The caller can start its call.
+    Usable,
+    /// The caller was polled too long after the grant, as in a blocked event loop.
+    Stale,
+    /// A refund that lowered the take expired during the wait, so the take was too small.
+    DiscountExpired,
+    /// The grant paid a debt that another call reported during the wait.
+    Forfeited,
+    /// Another call started a back-off during the wait.
+    BackedOff,
+}
+
+/// A granted take.
+struct Taken {
+    /// The time of the grant, if the caller had to wait for it.
+    granted_at: Option<Stamp>,
+    size: Size,
+}
+
+/// The size of a request, compared with the bursts of its limits.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Size {
+    WithinBurst,
+    /// The request exceeds the burst of a per-minute limit. Only the burst is taken, and
+    /// [`RateCharge::charge_remainder`] charges the rest.
+    AboveBurst,
+}
+
+/// Whether a grant is recent enough to start a call.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Freshness {
+    Fresh,
+    Stale,
+}
+
+/// The state of the discounts by which refunds have lowered a take.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Discounts {
+    Valid,
+    Revoked,
 }
 
 /// Takes the slots of a request from its rate limits.
@@ -77,31 +122,14 @@ async fn charge(mut request: Request) -> Result<(), AcquireError> {
     let mut charge = RateCharge::begin(request).await;
     let mut tolerance = FRESH_FOR;
     loop {
-        charge.wait_for_back_offs().await?;
-        charge.pay_debts().await?;
-
-        let (granted_at, is_large) = charge.take_slots().await?;
-        let mut is_stale = charge.is_stale(granted_at, tolerance, is_large).await;
-        if charge.revoke_expired_discounts() {
-            continue;
+        match charge.attempt(tolerance).await? {
+            Attempt::Usable => break,
+            Attempt::Stale => tolerance = tolerance.saturating_mul(2),
+            Attempt::DiscountExpired | Attempt::Forfeited | Attempt::BackedOff => {}
         }
-        if !is_stale && is_large {
-            // The slots are consumed even if the caller gives up during the delay.
-            charge.settle();
-            let due = charge.charge_remainder().await?;
-            is_stale = charge.is_stale(due, tolerance, true).await;
-        }
-
-        let is_forfeited = !is_stale && !charge.pay_debts_after_grant().await?;
-        if is_forfeited || charge.revoke_expired_discounts() || !charge.back_off_left().is_zero() {
-            continue;
-        }
-        if !is_stale {
-            charge.settle();
-            return Ok(());
-        }
-        tolerance = tolerance.saturating_mul(2);
     }
+    charge.settle();
+    Ok(())
 }
 
 /// Reads a limit into the client's account of it.
@@ -160,6 +188,44 @@ impl RateCharge {
         charge
     }
 
+    /// Takes the slots once, and checks that nothing has invalidated the grant during the wait.
+    async fn attempt(&mut self, tolerance: Duration) -> Result<Attempt, AcquireError> {
+        self.wait_for_back_offs().await?;
+        self.pay_debts().await?;
+
+        let Taken { granted_at, size } = self.take_slots().await?;
+        let mut freshness = self.check_freshness(granted_at, tolerance, size).await;
+        if self.revoke_expired_discounts() == Discounts::Revoked {
+            return Ok(Attempt::DiscountExpired);
+        }
+
+        if freshness == Freshness::Fresh && size == Size::AboveBurst {
+            // The slots are consumed even if the caller gives up during the delay.
+            self.settle();
+            let due = self.charge_remainder().await?;
+            freshness = self.check_freshness(Some(due), tolerance, size).await;
+        }
+
+        if freshness == Freshness::Fresh {
+            match self.pay_debts_after_grant().await? {
+                GrantAfterDebts::Retained => {}
+                GrantAfterDebts::Forfeited => return Ok(Attempt::Forfeited),
+            }
+        }
+        // A payment is another wait, during which a refund can expire.
+        if self.revoke_expired_discounts() == Discounts::Revoked {
+            return Ok(Attempt::DiscountExpired);
+        }
+        if !self.back_off_left().is_zero() {
+            return Ok(Attempt::BackedOff);
+        }
+
+        Ok(match freshness {
+            Freshness::Fresh => Attempt::Usable,
+            Freshness::Stale => Attempt::Stale,
+        })
+    }
+
     fn client(&self) -> &Client {
         &self.request.client
     }
@@ -200,23 +266,23 @@ impl RateCharge {
         join_all(unread.map(|limit| read_limit(self.client(), limit, within))).await;
     }
 
-    /// Takes the slots. Returns the grant time if the caller had to wait, and whether the request
-    /// exceeds the burst of a per-minute limit. In that case only the burst is taken, and
-    /// [`Self::charge_remainder`] charges the rest.
-    async fn take_slots(&mut self) -> Result<(Option<Stamp>, bool), AcquireError> {
+    /// Takes the slots, but no more than the burst of a per-minute limit.
+    async fn take_slots(&mut self) -> Result<Taken, AcquireError> {
         let mut request = self.remaining_request();
-        let mut is_large = false;
+        let mut size = Size::WithinBurst;
         for ((_, slots), take) in request.draft.slots.iter_mut().zip(&self.takes) {
             let pace = self
                 .client()
                 .pace(&take.limit)
                 .filter(|pace| (pace.at_once..=pace.most).contains(&take.slots));
             *slots = pace.map_or(take.slots, |pace| pace.at_once);
-            is_large |= *slots < take.slots;
+            if *slots < take.slots {
+                size = Size::AboveBurst;
+            }
         }
 
         let wait = match self.client().engine().store().direct() {
-            Some(direct) if is_large => Some(direct.least_wait(&self.takes)),
+            Some(direct) if size == Size::AboveBurst => Some(direct.least_wait(&self.takes)),
             Some(_) | None => None,
         };
         // A request that can meet its timeout waits in the queue instead, where later ones cannot
@@ -228,7 +294,10 @@ impl RateCharge {
 
         // The guard holds nothing, so dropping it does not return the slots.
         let slots = request.acquire().await?;
-        Ok((self.granted_at(&slots), is_large))
+        Ok(Taken {
+            granted_at: self.granted_at(&slots),
+            size,
+        })
     }
 
     /// Returns the time of a grant for which the caller had to wait.
@@ -296,54 +365,66 @@ impl RateCharge {
 
     /// Charges the rest of a large request, and waits until the one-minute window has capacity for
     /// it. Returns the end of that wait.
-    async fn charge_remainder(&self) -> Result<Option<Stamp>, AcquireError> {
+    async fn charge_remainder(&self) -> Result<Stamp, AcquireError> {
         let direct = self.client().engine().store().direct();
         let wait = direct.map_or(Duration::ZERO, |direct| direct.let_through(&self.takes));
         let now = self.now();
         self.sleep(wait, self.request.draft.timeout, EXCEEDS_BURST)
             .await?;
-        Ok(Some(Stamp {
+        Ok(Stamp {
             monotonic: now.monotonic + wait,
             wall: now.wall + wait,
-        }))
+        })
     }
 
-    /// Returns whether the caller was polled too long after the grant.
-    async fn is_stale(&self, granted: Option<Stamp>, tolerance: Duration, is_large: bool) -> bool {
+    /// Checks whether the caller was polled soon enough after the grant. May read the limits.
+    async fn check_freshness(
+        &self,
+        granted: Option<Stamp>,
+        tolerance: Duration,
+        size: Size,
+    ) -> Freshness {
         let age = || granted.map_or(Duration::ZERO, |at| self.now().at_most_since(at));
         if age() <= tolerance {
-            return false;
+            return Freshness::Fresh;
         }
-        if is_large {
-            return true;
+        if size == Size::AboveBurst {
+            return Freshness::Stale;
         }
 
         // A delay in which no slot refills cannot add one to any window.
         Box::pin(self.read_limits()).await;
         let debt = locked(self.client().rate_debt());
-        self.takes
+        let may_have_refilled = self
+            .takes
             .iter()
             .map(|take| debt.slot_time(&take.limit))
-            .any(|time| time.is_none_or(|time| age() > time))
+            .any(|time| time.is_none_or(|time| age() > time));
+        if may_have_refilled {
+            Freshness::Stale
+        } else {
+            Freshness::Fresh
+        }
     }
 
-    /// Removes the discounts whose credit expired while the request was waiting. Returns whether there were any.
-    fn revoke_expired_discounts(&mut self) -> bool {
+    /// Removes the discounts whose credit expired while the request was waiting.
+    fn revoke_expired_discounts(&mut self) -> Discounts {
+        // A request above the burst is settled before its delay, and has then used its discounts.
         if self.is_settled {
-            return false;
+            return Discounts::Valid;
         }
 
         let client = &self.request.client;
-        let mut is_revoked = false;
+        let mut discounts = Discounts::Valid;
         for take in self.takes.iter_mut().filter(|take| take.slots < take.named) {
             let discount = take.named - take.slots;
             let now = client.engine().now();
             if locked(client.rate_debt()).revoke_expired(&take.limit, discount, FRESH_FOR, now) {
                 take.slots = take.named;
-                is_revoked = true;
+                discounts = Discounts::Revoked;
             }
         }
-        is_revoked
+        discounts
     }
 
     /// Records the grant in the client's accounts, once.

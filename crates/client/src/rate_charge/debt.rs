@@ -55,6 +55,23 @@ struct Debt {
     target: u64,
 }
 
+/// What became of a grant, once the debts that arose during its wait were handled.
+#[derive(Clone, Copy)]
+pub(super) enum GrantAfterDebts {
+    /// No debt remains, so the call can use the grant.
+    Retained,
+    /// The grant counts as a payment, and the call must queue again.
+    Forfeited,
+}
+
+/// The result of waiting for a payment.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Payment {
+    Paid,
+    /// The limit is missing or denies the payment, or the call proceeds without slots in an outage.
+    Unpayable,
+}
+
 impl RateCharge {
     /// Returns the debts that this call must wait for.
     fn debts(&self) -> Vec<Debt> {
@@ -73,18 +90,19 @@ impl RateCharge {
     /// Waits until the debts that have been reported so far are paid.
     pub(super) async fn pay_debts(&mut self) -> Result<(), AcquireError> {
         for Debt { index, target } in self.debts() {
-            if !Box::pin(self.pay_until(index, target)).await? {
+            let payment = Box::pin(self.pay_until(index, target)).await?;
+            if payment == Payment::Unpayable {
                 self.unpayable.push(self.takes[index].limit.clone());
             }
         }
         Ok(())
     }
 
-    /// Pays the debts that arose while the call was queued. Returns false if it forfeited its grant.
-    pub(super) async fn pay_debts_after_grant(&mut self) -> Result<bool, AcquireError> {
+    /// Pays the debts that arose while the call was queued.
+    pub(super) async fn pay_debts_after_grant(&mut self) -> Result<GrantAfterDebts, AcquireError> {
         let debts = self.debts();
         if debts.is_empty() {
-            return Ok(true);
+            return Ok(GrantAfterDebts::Retained);
         }
 
         let client = self.client().clone();
@@ -96,25 +114,26 @@ impl RateCharge {
             while !self.debts().is_empty() {
                 self.pay_debts().await?;
             }
-            Ok(true)
+            Ok(GrantAfterDebts::Retained)
         };
-        let is_paid = tokio::select! {
+        let grant = tokio::select! {
             biased;
             paid = pay_all => paid,
-            () = client.engine().sleep(FRESH_FOR), if roles.is_none() => Ok(false),
+            () = client.engine().sleep(FRESH_FOR), if roles.is_none() => Ok(GrantAfterDebts::Forfeited),
         };
 
-        if !matches!(is_paid, Ok(true)) {
+        // After an error the call does not start either, so its slots are a payment too.
+        if !matches!(grant, Ok(GrantAfterDebts::Retained)) {
             for take in &self.takes {
                 locked(client.rate_debt()).pay(&take.limit, take.slots);
             }
             client.debt_changed().notify_waiters();
         }
-        is_paid
+        grant
     }
 
-    /// Waits until the payments on a limit reach `target`. Returns false if the debt cannot be paid now.
-    async fn pay_until(&self, index: usize, target: u64) -> Result<bool, AcquireError> {
+    /// Waits until the payments on a limit reach `target`.
+    async fn pay_until(&self, index: usize, target: u64) -> Result<Payment, AcquireError> {
         let client = self.client();
         let limit = &self.takes[index].limit;
         let proceeds = self.request.draft.if_unavailable == IfUnavailable::Proceed;
@@ -125,10 +144,10 @@ impl RateCharge {
             let changed = client.debt_changed().notified();
             let slots = locked(client.rate_debt()).owed(limit, target).min(most);
             if slots == 0 {
-                return Ok(true);
+                return Ok(Payment::Paid);
             }
             if proceeds && client.health() != Health::Healthy {
-                return Ok(false);
+                return Ok(Payment::Unpayable);
             }
 
             let payer = Role::Payer(Payer {
@@ -153,7 +172,7 @@ impl RateCharge {
             let paid = tokio::select! {
                 biased;
                 paid = self.pay(index, slots) => paid,
-                () = wait_until_paid(client, limit, target) => return Ok(true),
+                () = wait_until_paid(client, limit, target) => return Ok(Payment::Paid),
             };
             match paid {
                 // A controller that ignores `minSlots` considers the total.
@@ -164,7 +183,7 @@ impl RateCharge {
                 }
                 // The call's own take applies the caller's policy.
                 Err(AcquireError::Missing { .. } | AcquireError::Denied { .. }) => {
-                    return Ok(false);
+                    return Ok(Payment::Unpayable);
                 }
                 paid => paid?,
             }
