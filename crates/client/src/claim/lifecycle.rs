@@ -37,7 +37,7 @@ use super::claiming::{AcquireParams, Claimed, Claiming};
 use super::countdown::Countdown;
 use super::events::{Action, EventContext, LifecycleEvent, StoreCall, TaskOutcome};
 use super::holding;
-use super::releasing::Releasing;
+use super::releasing::{Fallback, Releasing};
 use crate::data::{AcquireError, LeaseState, Loss, OnLoss, Plan, Stamp, lease_or_default};
 use crate::holder::{ClaimLease, Intent, Origin, RenewalSequence};
 use crate::store::ClaimVersion;
@@ -496,10 +496,15 @@ impl ClaimLifecycle {
         // Do not wait for an in-flight read or renewal.
         self.abandon_request();
 
+        let fallback = if self.is_pod_bound() {
+            Fallback::PodTermination
+        } else {
+            Fallback::LeaseExpiry
+        };
         let releasing = Releasing::until_confirmed(
             self.claim.at(),
             self.sequence(lease),
-            self.is_pod_bound(),
+            fallback,
             lease.map(ClaimLease::duration).unwrap_or_default(),
             cx.now,
         );

@@ -11,7 +11,7 @@ use tokio::time::Instant;
 use tracing::{debug, warn};
 
 use super::context::event_context;
-use super::releasing::Releasing;
+use super::releasing::{DuringOutage, Fallback, Releasing};
 use super::store_calls;
 use crate::data::{Backoff, Plan};
 use crate::engine::Engine;
@@ -27,6 +27,7 @@ const BACKOFF_MAX: Duration = Duration::from_secs(5);
 
 /// Spawns a task that finds and releases this client's claim with this name.
 pub(crate) fn reap(engine: &Arc<Engine>, name: &str) {
+    // An earlier create with this name may already have started a search.
     if !engine.add_orphan(name) {
         return;
     }
@@ -72,8 +73,13 @@ pub(super) fn release(
     let weak = Arc::downgrade(engine);
     let name = at.name.clone();
     let sequence = RenewalSequence::new(last);
-    let mut releasing =
-        Releasing::until_confirmed(at, sequence, false, Duration::ZERO, engine.now());
+    let mut releasing = Releasing::until_confirmed(
+        at,
+        sequence,
+        Fallback::LeaseExpiry,
+        Duration::ZERO,
+        engine.now(),
+    );
 
     async move {
         while let Some(engine) = weak.upgrade() {
@@ -81,10 +87,12 @@ pub(super) fn release(
                 store_calls::send(&engine, &name, &Plan::default(), releasing.request()).await;
             let retry_after = response.as_ref().err().map(StoreError::pause);
             let cx = event_context(&engine);
-            match releasing.on_response(response, true, &cx) {
+            match releasing.on_response(response, DuringOutage::KeepRetrying, &cx) {
+                Some(Ok(())) => return,
                 Some(Err(error)) => return warn_unreleased(&name, &error.to_string()),
-                None if !engine.is_closed() => drop(engine),
-                _ => return,
+                None if engine.is_closed() => return,
+                // A pending retry must not keep a dropped client alive.
+                None => drop(engine),
             }
 
             tokio::time::sleep(
@@ -121,6 +129,7 @@ async fn search(engine: &Arc<Engine>, name: &str) {
         let timed_out = Instant::now() >= deadline;
         let retry_after = match engine.store().get(name).await {
             Ok(Some(found)) => {
+                // That acquisition may have started during the read.
                 let is_ours =
                     found.spec.session == engine.session() && engine.update_sender(name).is_none();
                 if is_ours && !found.is_ending() && !engine.is_excluded(&found.uid) {
@@ -138,6 +147,7 @@ async fn search(engine: &Arc<Engine>, name: &str) {
                 }
                 return;
             }
+            // The create may still be in flight.
             Ok(None) => Duration::ZERO,
             Err(error) => error.pause(),
         };

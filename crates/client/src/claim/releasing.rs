@@ -19,6 +19,24 @@ const BACKOFF_MIN: Duration = Duration::from_millis(200);
 /// Maximum retry backoff.
 const BACKOFF_MAX: Duration = Duration::from_secs(5);
 
+/// What frees a claim's slots if its release is never confirmed.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Fallback {
+    /// The lease expires.
+    LeaseExpiry,
+    /// The claim is pod-bound, so it lasts until its pod terminates.
+    PodTermination,
+}
+
+/// How an outage affects the retries of a release.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum DuringOutage {
+    /// The retries end with their budget.
+    GiveUp,
+    /// The budget restarts, so only a rejection ends the retries.
+    KeepRetrying,
+}
+
 /// A release in progress.
 #[derive(Debug)]
 pub(super) struct Releasing {
@@ -37,17 +55,19 @@ pub(super) struct Releasing {
 }
 
 impl Releasing {
-    /// Retries until the release is confirmed or the lease expires. `pod` means that the claim is
-    /// pod-bound.
+    /// Retries until the release is confirmed or the lease expires.
     pub(super) fn until_confirmed(
         at: ClaimAt,
         sequence: RenewalSequence,
-        pod: bool,
+        fallback: Fallback,
         lease: Duration,
         now: Stamp,
     ) -> Self {
         let expiry = lease.mul_f64(1.0 + 1.0 / EXPIRY_MARGIN as f64);
-        let minimum = if pod { BUDGET_POD_MIN } else { BUDGET_MIN };
+        let minimum = match fallback {
+            Fallback::LeaseExpiry => BUDGET_MIN,
+            Fallback::PodTermination => BUDGET_POD_MIN,
+        };
         Self::within(at, sequence, minimum.max(expiry), now)
     }
 
@@ -81,14 +101,16 @@ impl Releasing {
     }
 
     /// Handles a response. Returns `None` while the release is still in progress, and the last
-    /// error if it could not be confirmed. With `outlasts_outage`, only a rejection ends the retries.
+    /// error if it could not be confirmed.
     pub(super) fn on_response(
         &mut self,
         response: Result<StoreResponse, StoreError>,
-        outlasts_outage: bool,
+        during_outage: DuringOutage,
         cx: &EventContext,
     ) -> Option<Result<(), UnconfirmedRelease>> {
-        if outlasts_outage && response.as_ref().is_err_and(StoreError::is_outage) {
+        if during_outage == DuringOutage::KeepRetrying
+            && response.as_ref().is_err_and(StoreError::is_outage)
+        {
             self.budget.restart(cx.now);
         }
 

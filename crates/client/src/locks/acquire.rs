@@ -23,6 +23,15 @@ use sluice_api::status::LockMode;
 /// Retry interval while the same holder is waiting for the lock in another process.
 const RETRY_INTERVAL: Duration = Duration::from_millis(250);
 
+/// The state of a call that is waiting for another acquisition by its holder.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum WaitState {
+    /// The timeout has not expired, or the controller may still decide.
+    Continue,
+    /// The timeout has expired, and the lock is known to be in use.
+    Busy,
+}
+
 impl Locks {
     pub(super) async fn acquire_lock(
         &self,
@@ -74,7 +83,7 @@ impl Locks {
                 // The same holder is waiting for the lock in another process, with different
                 // timeouts.
                 Err(AcquireError::IdConflict { .. }) => {
-                    if self.is_busy(key_holder, started, timeout).await? {
+                    if self.check_wait(key_holder, started, timeout).await? == WaitState::Busy {
                         return Ok(false);
                     }
                     self.client.engine().sleep(RETRY_INTERVAL).await;
@@ -112,23 +121,23 @@ impl Locks {
             if let Either::Left((guard, _)) = select(Box::pin(entry.lock()), timer).await {
                 return Ok(Some(guard));
             }
-            if self.is_busy(key_holder, started, Some(timeout)).await? {
+            if self.check_wait(key_holder, started, Some(timeout)).await? == WaitState::Busy {
                 return Ok(None);
             }
             delay = RETRY_INTERVAL;
         }
     }
 
-    /// Returns whether a call that is waiting for another acquisition by its holder has timed out on
-    /// a busy lock. Fails if the controller has had time to decide, and there is no such evidence.
-    async fn is_busy(
+    /// Once the timeout has expired, reads the claim and the lock for evidence that the lock is in
+    /// use. Fails if the controller has had time to decide, and there is no such evidence.
+    async fn check_wait(
         &self,
         key_holder: &KeyHolder<'_>,
         started: Stamp,
         timeout: Option<Duration>,
-    ) -> Result<bool, LockError> {
+    ) -> Result<WaitState, LockError> {
         if timeout.is_none_or(|timeout| !self.remaining(started, timeout).is_zero()) {
-            return Ok(false);
+            return Ok(WaitState::Continue);
         }
 
         let id = key_holder.id.clone();
@@ -138,7 +147,7 @@ impl Locks {
             .map_err(|error| read_failed(key_holder.key, error))?
             .is_some_and(|claim| !claim.is_held() && !claim.status.reason.is_empty())
         {
-            return Ok(true);
+            return Ok(WaitState::Busy);
         }
 
         // The controller writes that reason with a delay.
@@ -146,14 +155,14 @@ impl Locks {
         if let Ok(lock) = self.read_lock(key_holder.key, Retry::SHORT).await
             && (lock.holders.iter().any(is_other) || !lock.idle.is_empty())
         {
-            return Ok(true);
+            return Ok(WaitState::Busy);
         }
 
         if self.remaining(started, DECISION_TIMEOUT).is_zero() {
             let error = AcquireError::Unavailable(NO_CONTROLLER.to_owned());
             return Err(key_holder.failed(error));
         }
-        Ok(false)
+        Ok(WaitState::Continue)
     }
 
     /// Requests the lock. A timeout means that it is busy.

@@ -8,7 +8,7 @@ use sluice_core::{Reason, is_missing};
 
 use super::{ClaimLifecycle, LifecycleState, ReleaseCause};
 use crate::claim::events::{Action, EventContext, StoreCall, TaskOutcome};
-use crate::claim::releasing::Releasing;
+use crate::claim::releasing::{Fallback, Releasing};
 use crate::data::{AcquireError, Loss, Plan, advice};
 use crate::holder::{ClaimLease, Intent};
 use crate::store::ClaimVersion;
@@ -126,7 +126,13 @@ impl ClaimLifecycle {
         let sequence = self.sequence(lease);
         // The controller never expires a pod-bound claim, so only this release frees its slots.
         let releasing = if *loss == Loss::Expired && self.is_pod_bound() {
-            Releasing::until_confirmed(claim, sequence, true, Duration::ZERO, cx.now)
+            Releasing::until_confirmed(
+                claim,
+                sequence,
+                Fallback::PodTermination,
+                Duration::ZERO,
+                cx.now,
+            )
         } else {
             Releasing::once(claim, sequence, cx.now)
         };

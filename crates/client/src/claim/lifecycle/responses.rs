@@ -7,6 +7,7 @@ use crate::claim::claiming::Claimed;
 use crate::claim::countdown::Countdown;
 use crate::claim::events::{Action, EventContext, StoreCall, StoreResponse, TaskOutcome};
 use crate::claim::holding;
+use crate::claim::releasing::DuringOutage;
 use crate::holder::ClaimLease;
 use crate::store::{ClaimVersion, StoreError};
 
@@ -89,9 +90,13 @@ impl ClaimLifecycle {
             }
             &mut LifecycleState::Releasing(ref mut releasing, cause) => {
                 // The new claim needs this one's name, so the release is retried through an outage.
-                let outlasts_outage = cause == ReleaseCause::Requeue && is_wanted;
+                let during_outage = if cause == ReleaseCause::Requeue && is_wanted {
+                    DuringOutage::KeepRetrying
+                } else {
+                    DuringOutage::GiveUp
+                };
                 let is_outage = response.as_ref().is_err_and(StoreError::is_outage);
-                let released = releasing.on_response(response, outlasts_outage, cx)?;
+                let released = releasing.on_response(response, during_outage, cx)?;
 
                 if is_outage && let StoreCall::Release(at, last) = request {
                     self.actions.push(Action::ReleaseLater(at.clone(), *last));
