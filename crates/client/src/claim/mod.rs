@@ -20,6 +20,7 @@
 //! | `watch_dispatch` | routes events from the client's single watch to claim tasks |
 //! | `transit` | how long a grant was delayed on its way to the client |
 //! | `recreate` | creates limits and locks again that were deleted during a wait |
+//! | `task::recovery` | the task's handling of failures, losses and takeovers |
 //! | `task::requeue` | the task's handling of work that continues after a loss |
 //! | `orphans` | releases claims that this client created and no longer wants |
 //! | `reap_after_restart` | releases claims left by a previous process in this container |

@@ -71,7 +71,7 @@ async fn call_store(
             };
             let created = store.create_limit(&key, template).await;
             if matches!(created, Ok(()) | Err(StoreError::Exists(_))) {
-                engine.record_limit(&key, true);
+                engine.record_limit(&key);
             }
             if matches!(created, Err(StoreError::Exists(_))) {
                 engine.spawn(warn_if_size_differs(Arc::clone(store), key, template.slots));

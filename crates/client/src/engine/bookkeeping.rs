@@ -171,12 +171,15 @@ impl Engine {
         self.inner().known_limits.contains(key)
     }
 
-    /// Records whether a limit exists.
-    pub(crate) fn record_limit(&self, key: &str, exists: bool) {
+    /// Records that a limit is missing.
+    pub(crate) fn forget_limit(&self, key: &str) {
+        self.inner().known_limits.remove(key);
+    }
+
+    /// Records that a limit exists.
+    pub(crate) fn record_limit(&self, key: &str) {
         let known = &mut self.inner().known_limits;
-        if !exists {
-            known.remove(key);
-        } else if known.len() < KNOWN_LIMITS_MAX {
+        if known.len() < KNOWN_LIMITS_MAX {
             known.insert(key.to_owned());
         }
     }

@@ -8,6 +8,7 @@ use std::time::Duration;
 use futures::future::OptionFuture;
 use tracing::warn;
 
+use super::recovery::EarlierCreate;
 use super::{NextClaim, Task};
 use crate::claim::enqueue;
 use crate::claim::events::TaskOutcome;
@@ -71,7 +72,7 @@ impl Task {
         outcome: &TaskOutcome,
         delay: Option<Duration>,
     ) -> NextClaim {
-        let mut create_in_doubt = false;
+        let mut earlier_create = EarlierCreate::Settled;
         if let TaskOutcome::NoClaim {
             error: Some(error),
             in_doubt,
@@ -79,7 +80,9 @@ impl Task {
         } = outcome
         {
             self.on_requeue_failed(error);
-            create_in_doubt = *in_doubt;
+            if *in_doubt {
+                earlier_create = EarlierCreate::InDoubt;
+            }
         }
 
         self.caller.requeue_work();
@@ -100,7 +103,7 @@ impl Task {
             return NextClaim::Unwanted;
         }
 
-        self.restart_lifecycle(create_in_doubt);
+        self.restart_lifecycle(earlier_create);
         NextClaim::Ready
     }
 
