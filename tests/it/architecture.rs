@@ -65,7 +65,7 @@ const LAYERS: [(&str, &str); 8] = [
     ),
     (
         "crates/client/src",
-        "data convert store cluster embedded holder engine claim reuse client",
+        "data rate_account convert store cluster embedded holder engine claim reuse client",
     ),
     ("src", "connections listen election controller webhook cli"),
     (

@@ -13,8 +13,8 @@ use tracing::warn;
 
 use crate::client::Client;
 use crate::data::{AcquireError, Draft, Keys, Loss, OnLoss, locked, seconds};
+use crate::rate_account::Extended;
 use crate::request::Request;
-use crate::reuse::Extended;
 
 /// The longest back-off.
 const BACK_OFF_MAX: Duration = Duration::from_secs(3_600);

@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use crate::data::{Draft, Health, Pod, Wanted, resolved_key};
 use crate::engine::{DrainReport, Engine};
-use crate::reuse::{BackOffs, RateDebt, ReuseCache};
+use crate::rate_account::{BackOffs, RateDebt};
+use crate::reuse::ReuseCache;
 use crate::store::{Pace, Store, explain};
 use tokio::sync::Notify;
 

@@ -78,6 +78,7 @@ mod holder;
 mod locks;
 mod look;
 mod rate;
+mod rate_account;
 mod rate_charge;
 mod request;
 mod reuse;

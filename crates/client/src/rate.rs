@@ -10,9 +10,9 @@ use crate::acquire::full_if_timed_out;
 use crate::client::Client;
 use crate::data::{AcquireError, Draft, Explanation, IfUnavailable, Keys, TryAcquireError, locked};
 use crate::holder::ScopeTracker;
+use crate::rate_account::Spend;
 use crate::rate_charge::{READ_TIMEOUT, take};
 use crate::request::{LimitTemplate, Request};
-use crate::reuse::Spend;
 use sluice_api::claim::{ClaimIfMissing, ClaimKind};
 use sluice_api::worker::parse_key;
 

@@ -17,8 +17,8 @@ use crate::acquire::{after_login, until_cancelled};
 use crate::claim::Slots;
 use crate::client::Client;
 use crate::data::{AcquireError, Health, IfUnavailable, Stamp, locked, merged};
+use crate::rate_account::KnownLimit;
 use crate::request::Request;
-use crate::reuse::KnownLimit;
 use crate::store::Take;
 use debt::GrantAfterDebts;
 

@@ -15,7 +15,7 @@ use super::{FRESH_FOR, RateCharge};
 use crate::claim::REPORT_TIMEOUT;
 use crate::client::Client;
 use crate::data::{AcquireError, Health, IfUnavailable, Wanted, locked};
-use crate::reuse::{PAYER_TURN, Payer, Role};
+use crate::rate_account::{PAYER_TURN, Payer, Role};
 
 /// The explanation of a timeout while a debt is being paid.
 const IN_DEBT: &str =

@@ -16,21 +16,16 @@
 //! | `allotments` | prefetched shares of rate limits; no I/O |
 //! | `bucket`, `take_queue` | an allotment's token bucket, and the order of waiting takes; no I/O |
 //! | `rate` | serves takes from allotments |
-//! | `rate_debt`, `credit` | debts and refunds from `spent`; no I/O |
-//! | `back_offs` | the deadlines of the client's back-offs; no I/O |
 //! | this file | lends claims, orders more, and releases idle ones |
 //!
 //! Pooling is never used with an in-process store, which already decides in memory. Tested by
 //! `tests/workloads` and `tests/it/sdk/reuse.rs`.
 
 mod allotments;
-mod back_offs;
 mod bucket;
 mod claim_pool;
 mod copies;
-mod credit;
 mod rate;
-mod rate_debt;
 mod take_queue;
 mod waiting;
 
@@ -46,11 +41,9 @@ use crate::data::{AcquireError, Plan, locked};
 use crate::engine::{DrainReport, Engine, is_io_thread};
 use crate::holder::{BackingClaim, EventKind, HolderState, InlineGuard, Intent};
 
-pub(crate) use back_offs::{BackOffs, Extended};
 use claim_pool::{Checkin, ClaimOrder, PoolScope};
 use copies::ReusedClaim;
 use rate::Rates;
-pub(crate) use rate_debt::{KnownLimit, PAYER_TURN, Payer, RateDebt, Role, Spend};
 
 /// After an order has been pending for this long, idle claims on the same limits are evicted.
 const EVICT_AFTER: Duration = Duration::from_millis(20);
