@@ -2,8 +2,8 @@
 
 use serde_json::Value;
 
-use super::mutate::metadata_value;
 use crate::api::names;
+use crate::webhook::patch::metadata_value;
 
 /// The annotation in which kubectl and Argo CD store the manifest of a client-side apply.
 const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";

@@ -24,6 +24,7 @@ mod ca_injector;
 mod certificate;
 mod mutate;
 mod mutate_job;
+mod patch;
 mod pod_group;
 pub(crate) mod pod_rules;
 mod review;

@@ -6,11 +6,12 @@
 
 use serde_json::{Value, json};
 
-use super::apply::Update;
-use super::pod_group::leave_implicit_group;
 use crate::api::names;
 use crate::controller::translate::{add, metadata_path, remove};
 use crate::controller::transport::PatchOperation;
+use crate::webhook::apply::Update;
+use crate::webhook::patch::{metadata_value, remove_annotations, set};
+use crate::webhook::pod_group::leave_implicit_group;
 
 /// Maximum number of digits in an attempt that can be raised. Longer values are left unchanged.
 const ATTEMPT_DIGITS_MAX: usize = 9;
@@ -78,17 +79,6 @@ fn missing_gate(pod: &Value) -> Option<PatchOperation> {
     }
 }
 
-/// Returns operations that remove the annotations listed in `record`, where present.
-pub(super) fn remove_annotations(object: &Value, record: &[&str]) -> Vec<PatchOperation> {
-    let mut patch = Vec::new();
-    for key in record {
-        if metadata_value(object, "annotations", key).is_some() {
-            patch.push(remove(&metadata_path("annotations", key)));
-        }
-    }
-    patch
-}
-
 /// The "attempt" policy: raises the attempt when a waiting pod's request is edited, invalidating
 /// all earlier decisions about the pod.
 ///
@@ -133,21 +123,6 @@ pub(super) fn claim_user(claim: &Value, creator: &str) -> Vec<PatchOperation> {
     match claim.pointer("/spec/user").and_then(Value::as_str) {
         None | Some("") => vec![add("/spec/user", creator.into())],
         Some(_) => Vec::new(),
-    }
-}
-
-/// Returns the value of a label or annotation.
-pub(super) fn metadata_value<'a>(object: &'a Value, map: &str, key: &str) -> Option<&'a str> {
-    object.get("metadata")?.get(map)?.get(key)?.as_str()
-}
-
-/// Returns an operation that sets a label or annotation, creating the map if necessary.
-pub(super) fn set(object: &Value, map: &str, key: &str, value: &str) -> PatchOperation {
-    let all = format!("/metadata/{map}");
-    if object.pointer(&all).is_some_and(Value::is_object) {
-        add(&metadata_path(map, key), value.into())
-    } else {
-        add(&all, json!({key: value}))
     }
 }
 

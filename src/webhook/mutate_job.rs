@@ -5,11 +5,12 @@
 
 use serde_json::Value;
 
-use super::apply::{Update, manifest_sets_label};
-use super::mutate::{metadata_value, missing_label, raised_attempt as raised, remove_annotations};
 use crate::api::names;
 use crate::controller::translate::{JobWire, add, metadata_path};
 use crate::controller::transport::PatchOperation;
+use crate::webhook::apply::{Update, manifest_sets_label};
+use crate::webhook::mutate::{missing_label, raised_attempt as raised};
+use crate::webhook::patch::{metadata_value, remove_annotations};
 
 /// The "job-gate" policy: suspends and labels a Job that requests slots as a whole.
 ///

@@ -6,9 +6,9 @@
 
 use serde_json::Value;
 
-use super::mutate::{metadata_value, remove_annotations, set};
 use crate::controller::translate::remove;
 use crate::controller::transport::PatchOperation;
+use crate::webhook::patch::{metadata_value, remove_annotations, set};
 
 /// Annotation on a Job's pod template: its pods stay in their group.
 const KEEP_GROUP: &str = "scheduling.sluice.dev/keep-group";

@@ -8,7 +8,7 @@ use std::str::FromStr;
 
 use serde_json::{Value, json};
 
-use super::mutate::metadata_value;
+use super::patch::metadata_value;
 use crate::api::names;
 use crate::controller::translate::{add, metadata_path};
 use crate::controller::transport::PatchOperation;
