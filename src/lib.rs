@@ -42,19 +42,17 @@ pub mod bridge {
 mod build;
 #[cfg(feature = "cli")]
 pub mod cli;
-#[cfg(feature = "controller")]
-mod connections;
+#[cfg(all(doctest, feature = "client", feature = "blocking"))]
+mod compatibility_doctests;
 #[cfg(feature = "controller")]
 pub mod controller;
-#[cfg(all(doctest, feature = "client", feature = "blocking"))]
-mod earlier_programs;
 #[cfg(feature = "controller")]
 #[doc(hidden)]
 pub mod election;
 #[cfg(feature = "controller")]
-mod listen;
+mod listener;
 #[cfg(all(test, feature = "controller"))]
-mod mock;
+mod mock_api_server;
 #[cfg(feature = "controller")]
 pub mod webhook;
 

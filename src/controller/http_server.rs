@@ -21,9 +21,8 @@ use tokio::sync::{oneshot, watch};
 use tracing::{debug, error, info};
 
 use super::metrics::Metrics;
-use crate::connections::accept;
 use crate::election::Heartbeat;
-use crate::listen::listen;
+use crate::listener::{accept, listen};
 
 /// Content type of `/metrics` responses.
 const OPEN_METRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
@@ -181,7 +180,7 @@ mod tests {
     use std::net::TcpStream;
 
     use super::*;
-    use crate::connections::CONNECTIONS_MAX;
+    use crate::listener::CONNECTIONS_MAX;
 
     /// Number of idle connections to open: ten times the per-port limit.
     const FLOOD: usize = 10 * CONNECTIONS_MAX;

@@ -21,7 +21,7 @@
 //! process starts, deletes it twice within one duration, or clears its holder while the response to
 //! a candidate's write is in flight. Safety does not depend on mandates.
 //!
-//! Tested by a case table in `decide_tests` and by random two-candidate histories in `histories`.
+//! Tested by a case table in `decide_tests` and by random two-candidate histories in `history_tests`.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Table-driven tests of [`super::decide`]. Randomized tests are in `histories`.
+//! Table-driven tests of [`super::decide`]. Randomized tests are in `history_tests`.
 
 use std::time::Duration;
 

@@ -14,7 +14,7 @@
 //!
 //! The Lease is compatible with client-go: `kubectl get lease` displays it, and a client-go elector
 //! on the same object would respect it. Tested by a case table (`decide_tests`), random
-//! two-candidate histories (`histories`), an in-memory store (`task_tests`), and on a real control
+//! two-candidate histories (`history_tests`), an in-memory store (`task_tests`), and on a real control
 //! plane (`tests/it/election.rs`).
 
 mod decide;
@@ -29,7 +29,7 @@ mod timing;
 #[cfg(test)]
 mod decide_tests;
 #[cfg(test)]
-mod histories;
+mod history_tests;
 #[cfg(test)]
 mod task_tests;
 

@@ -41,7 +41,7 @@ use tokio::task::JoinSet;
 use tracing::info;
 
 use crate::client::ServerClock;
-use crate::listen::listen;
+use crate::listener::listen;
 
 pub use pod_rules::{PodRules, PodRulesError};
 

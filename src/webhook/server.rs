@@ -21,7 +21,7 @@ use tracing::{debug, warn};
 
 use super::PodRules;
 use super::review::{self, ReviewError};
-use crate::connections::next;
+use crate::listener::next;
 
 /// Maximum number of concurrent connections. Further connections wait to be accepted.
 const CONNECTIONS_MAX: usize = 512;

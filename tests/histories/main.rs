@@ -4,7 +4,7 @@
 
 mod limits;
 mod liveness;
-mod manual;
+mod reference_model;
 mod requests;
 
 use std::collections::{BTreeMap, BTreeSet};

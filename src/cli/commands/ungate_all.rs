@@ -236,7 +236,7 @@ mod tests {
 
     use super::*;
     use crate::api::names;
-    use crate::mock::slow_mock_client;
+    use crate::mock_api_server::slow_mock_client;
 
     /// Returns a mock server that lists the pods in `remaining` with Sluice's finalizer. A patch
     /// takes three seconds, and removes its pod from that set.

@@ -82,7 +82,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::mock::mock_client;
+    use crate::mock_api_server::mock_client;
 
     /// Returns a mock client whose responses depend on the continue token.
     fn pods(respond: fn(Option<&str>) -> (u16, String)) -> Client {

@@ -12,7 +12,7 @@ use tokio::time::Instant;
 use super::*;
 use crate::controller::transport::Kind;
 use crate::controller::wire::resource;
-use crate::mock::slow_mock_client;
+use crate::mock_api_server::slow_mock_client;
 
 /// The request that the server expects, and its response.
 #[derive(Clone)]

@@ -13,7 +13,7 @@
 //! | `generate.rs` | the random histories |
 //!
 //! A driver passes each [`Action`] to the [`Model`] and to a cluster, and reports what it observes.
-//! `tests/histories/manual` drives the ledger, and `tests/it/scenarios/manual.rs` a real
+//! `tests/histories/reference_model` drives the ledger, and `tests/it/scenarios/reference_model.rs` a real
 //! control plane.
 //!
 //! The model assumes that a round makes one change, which the controller observes before that

@@ -4,7 +4,7 @@
 //! are equal. Contents are compared, because generations would miss an edit of the worker. The same
 //! function computes the update in `worker.rs`, so the comparison and the update cannot disagree.
 //!
-//! Tested against the model of the manual in `tests/histories/manual`.
+//! Tested against the model of the manual in `tests/histories/reference_model`.
 
 use std::sync::Arc;
 

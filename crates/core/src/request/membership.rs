@@ -10,7 +10,7 @@
 //! | `gpu:a`, by label | `podLabel` changes | the worker that the new label selects |
 //! | `gpu:a`, by label or key | `gpu` becomes plain | `gpu` |
 //!
-//! Tested against the model of the manual in `tests/histories/manual`.
+//! Tested against the model of the manual in `tests/histories/reference_model`.
 
 use super::Request;
 use super::resolve::worker_of;

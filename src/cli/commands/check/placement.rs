@@ -110,7 +110,7 @@ mod tests {
     use super::super::CheckStatus;
     use super::*;
     use crate::client::ServerClock;
-    use crate::mock::mock_client;
+    use crate::mock_api_server::mock_client;
 
     /// Checks replicas on these nodes. `others` are the remaining nodes, or null if listing them is denied.
     async fn check_status(replicas: &[&str], others: Value) -> Option<CheckStatus> {

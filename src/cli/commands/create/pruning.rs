@@ -83,7 +83,7 @@ mod tests {
     use crate::cli::args::target;
     use crate::cli::fixtures;
     use crate::cli::query::read::limits;
-    use crate::mock::mock_client;
+    use crate::mock_api_server::mock_client;
 
     /// Creates a limit on a mock server that prunes the newer fields from request number `prunes_from`
     /// on. Returns the error, if any, and the requests.

@@ -25,7 +25,7 @@ use crate::cli::live::live_snapshot::{LiveSnapshot, SnapshotPublisher, Staleness
 use crate::cli::live::views::{Route, View, commands, view};
 use crate::cli::live::watches::Live;
 use crate::cli::output::format;
-use crate::connections::accept;
+use crate::listener::accept;
 
 /// The timeout for reading request headers.
 const HEADER_TIMEOUT: Duration = Duration::from_secs(5);

@@ -10,7 +10,7 @@ use crate::cli::fixtures;
 use crate::cli::query::read::snapshot::Snapshot;
 use crate::cli::query::report::explain::explain;
 use crate::client::ServerClock;
-use crate::mock::mock_client;
+use crate::mock_api_server::mock_client;
 
 fn within(namespace: &str, mut object: DynamicObject) -> DynamicObject {
     object.metadata.namespace = Some(namespace.to_owned());

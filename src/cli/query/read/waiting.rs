@@ -119,7 +119,7 @@ mod tests {
 
     use super::*;
     use crate::client::ServerClock;
-    use crate::mock::mock_client;
+    use crate::mock_api_server::mock_client;
 
     /// Returns an empty mock server that responds with 404 for one kind.
     fn server(unknown: &'static str) -> Server {

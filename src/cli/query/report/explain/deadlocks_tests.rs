@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use super::*;
 use crate::cli::fixtures;
 use crate::cli::query::model::visibility::HiddenRequests;
-use crate::mock::mock_client;
+use crate::mock_api_server::mock_client;
 
 /// A full limit `db`, and the workloads that use it.
 #[derive(Default)]

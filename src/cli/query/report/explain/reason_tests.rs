@@ -12,7 +12,7 @@ use crate::cli::fixtures::{self, limit, named_limit, waiting};
 use crate::cli::query::read::controller_health::{ControllerHealth, Controllers};
 use crate::client::ServerClock;
 use crate::ledger::bounds::LEASES_MAX;
-use crate::mock::mock_client;
+use crate::mock_api_server::mock_client;
 
 /// The limits and the requests, starting with the explained one.
 type Objects = (Vec<DynamicObject>, Vec<DynamicObject>);
