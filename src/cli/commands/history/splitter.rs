@@ -3,6 +3,8 @@
 //! A container that exceeds [`ENTRY_BYTES_MAX`] is opened, and its children are handled in the same
 //! way. As in [`parse`](super::parse), only the values under known keys are used.
 
+use std::ops::ControlFlow::{self, Break, Continue};
+
 use super::parse::is_wrapper_key;
 
 /// Maximum size of an entry, in bytes. Longer ones are split if they are JSON, or else skipped.
@@ -16,6 +18,9 @@ pub(super) enum Part<'a> {
     /// A value that is too large and cannot be split.
     Oversized,
 }
+
+/// The reason to stop scanning.
+struct EndOfDocument;
 
 /// An incremental scanner for one document.
 #[derive(Default)]
@@ -53,19 +58,20 @@ impl Splitter {
         bytes: &'a [u8],
         emit: &mut dyn FnMut(Part<'_>),
     ) -> Option<&'a [u8]> {
-        let end = bytes.iter().position(|byte| !self.step(*byte, emit))?;
+        let end = bytes
+            .iter()
+            .position(|byte| self.step(*byte, emit).is_break())?;
         bytes.get(end + 1..)
     }
 
-    /// Returns `false` at the end of the document.
-    fn step(&mut self, byte: u8, emit: &mut dyn FnMut(Part<'_>)) -> bool {
+    fn step(&mut self, byte: u8, emit: &mut dyn FnMut(Part<'_>)) -> ControlFlow<EndOfDocument> {
         if self.value.is_empty() && !b"{[\"".contains(&byte) {
             return self.step_between_values(byte);
         }
 
         match (self.string, byte) {
             // The document was truncated, and the next line is something else.
-            (StringState::Inside, b'\n') => return false,
+            (StringState::Inside, b'\n') => return Break(EndOfDocument),
             (StringState::Inside, b'\\') => self.string = StringState::Escaped,
             (StringState::Inside, b'"') => self.string = StringState::Outside,
             (StringState::Escaped, _) | (StringState::Outside, b'"') => {
@@ -73,7 +79,7 @@ impl Splitter {
             }
             (StringState::Outside, b'{' | b'[') => self.depth += 1,
             (StringState::Outside, b'}' | b']') => self.depth -= 1,
-            (StringState::Outside, b'\n') => return true,
+            (StringState::Outside, b'\n') => return Continue(()),
             _ => {}
         }
 
@@ -82,19 +88,35 @@ impl Splitter {
         }
         if self.depth == 0 && self.string == StringState::Outside {
             self.end_value(emit);
-            return !self.opened.is_empty();
+            return self.continue_in_container();
         }
 
-        self.is_oversized || self.value.len() <= ENTRY_BYTES_MAX || self.open(emit)
+        // An oversized value cannot be opened, and is being skipped.
+        if self.is_oversized || self.value.len() <= ENTRY_BYTES_MAX {
+            return Continue(());
+        }
+        self.open(emit)
     }
 
-    fn step_between_values(&mut self, byte: u8) -> bool {
+    fn step_between_values(&mut self, byte: u8) -> ControlFlow<EndOfDocument> {
         match (byte, self.opened.last_mut()) {
             (b',', Some(container)) => container.has_known_key = None,
-            (b'}' | b']', _) => return self.opened.pop().is_some() && !self.opened.is_empty(),
+            (b'}' | b']', _) => {
+                self.opened.pop();
+                return self.continue_in_container();
+            }
             _ => {}
         }
-        true
+        Continue(())
+    }
+
+    /// After a value or container has ended, continues only if an opened container remains.
+    fn continue_in_container(&self) -> ControlFlow<EndOfDocument> {
+        if self.opened.is_empty() {
+            Break(EndOfDocument)
+        } else {
+            Continue(())
+        }
     }
 
     fn is_wanted(&self) -> bool {
@@ -121,11 +143,11 @@ impl Splitter {
     }
 
     /// Opens the current value and scans its contents again, or else skips it.
-    fn open(&mut self, emit: &mut dyn FnMut(Part<'_>)) -> bool {
+    fn open(&mut self, emit: &mut dyn FnMut(Part<'_>)) -> ControlFlow<EndOfDocument> {
         if self.value.starts_with(b"\"") || self.opened.len() == OPENED_MAX {
             self.is_oversized = true;
             emit(Part::Oversized);
-            return true;
+            return Continue(());
         }
 
         let value = std::mem::take(&mut self.value);
@@ -137,7 +159,7 @@ impl Splitter {
 
         self.depth = 0;
         self.string = StringState::Outside;
-        self.feed(value.get(1..).unwrap_or_default(), emit)
-            .is_none()
+        let contents = value.get(1..).unwrap_or_default();
+        contents.iter().try_for_each(|byte| self.step(*byte, emit))
     }
 }
