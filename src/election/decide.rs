@@ -63,12 +63,20 @@ pub struct State {
     highest_epoch: u64,
     /// Lowest epoch in which every status can be written.
     epoch_needed: u64,
-    warm: bool,
+    are_caches_synced: bool,
     leaving: bool,
-    /// False while the reconciler is hung.
-    works: bool,
+    reconciler: Reconciler,
     /// Latency of the last Lease request.
     last_latency: Duration,
+}
+
+/// The health of this process's reconciler.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Reconciler {
+    /// It handles its commands.
+    Responsive,
+    /// It has stopped making progress, so another replica must become the leader.
+    Hung,
 }
 
 /// The last observed state of the Lease.
@@ -142,9 +150,9 @@ impl State {
             term: None,
             highest_epoch: 0,
             epoch_needed: 1,
-            warm: false,
+            are_caches_synced: false,
             leaving: false,
-            works: true,
+            reconciler: Reconciler::Responsive,
             last_latency: Duration::ZERO,
         }
     }
@@ -160,13 +168,13 @@ impl State {
     }
 
     /// Records that the caches are synced, which allows this candidate to become leader.
-    pub fn warmed(&mut self) {
-        self.warm = true;
+    pub fn on_caches_synced(&mut self) {
+        self.are_caches_synced = true;
     }
 
-    /// Records whether the reconciler is responsive (`true`) or hung (`false`).
-    pub fn works(&mut self, works: bool) {
-        self.works = works;
+    /// Records the health of the reconciler.
+    pub fn set_reconciler(&mut self, reconciler: Reconciler) {
+        self.reconciler = reconciler;
     }
 
     /// Requests that the candidate release the Lease and leave the election.
@@ -193,18 +201,19 @@ impl State {
     pub fn seen(&mut self, now: Mono, lease: LeaseObject) {
         match &self.seen {
             SeenLease::Present(known) if lease.version <= known.version => {}
+            // Without a known version, a delayed event cannot be told from a new Lease.
             SeenLease::Absent | SeenLease::Unread => self.must_read = true,
             SeenLease::Present(_) => self.observe(now, Some(lease)),
         }
     }
 
     /// Forces a read of the Lease, after the watch was interrupted or reported a deletion.
-    pub fn lost_sight(&mut self) {
+    pub fn on_watch_gap(&mut self) {
         self.must_read = true;
     }
 
     /// Handles the response to a read or write that was sent at `started`.
-    pub fn answered(&mut self, started: Mono, now: Mono, response: Answer) {
+    pub fn on_response(&mut self, started: Mono, now: Mono, response: Answer) {
         self.last_latency = now.0.saturating_sub(started.0);
         match response {
             Answer::Written(lease) => self.on_written(started, now, lease),
@@ -257,6 +266,7 @@ impl State {
             let free = holder.is_empty() || holder == self.identity;
             let claimed = Duration::from_secs(u64::from(lease.record.duration_seconds));
             let duration = match claimed {
+                // A Lease that was created from a manifest may have no duration.
                 Duration::ZERO => self.timing.lease_duration,
                 claimed => claimed.min(FOREIGN_DURATION_MAX),
             };
@@ -326,9 +336,41 @@ impl State {
     }
 }
 
+/// Deprecated names.
+impl State {
+    /// See [`State::on_caches_synced`].
+    #[deprecated(note = "use `on_caches_synced`")]
+    pub fn warmed(&mut self) {
+        self.on_caches_synced();
+    }
+
+    /// See [`State::set_reconciler`].
+    #[deprecated(note = "use `set_reconciler`")]
+    pub fn works(&mut self, works: bool) {
+        self.set_reconciler(if works {
+            Reconciler::Responsive
+        } else {
+            Reconciler::Hung
+        });
+    }
+
+    /// See [`State::on_watch_gap`].
+    #[deprecated(note = "use `on_watch_gap`")]
+    pub fn lost_sight(&mut self) {
+        self.on_watch_gap();
+    }
+
+    /// See [`State::on_response`].
+    #[deprecated(note = "use `on_response`")]
+    pub fn answered(&mut self, started: Mono, now: Mono, response: Answer) {
+        self.on_response(started, now, response);
+    }
+}
+
 /// Returns the candidate's next action.
 pub fn decide(now: Instants, state: &State) -> Step {
-    if !state.works && !state.leaving {
+    // Renewing would prevent a failover, but releasing the Lease speeds one up.
+    if state.reconciler == Reconciler::Hung && !state.leaving {
         return Step::Wait(Some(now.mono.after(state.timing.retry_period)));
     }
     if state.term.is_some()
@@ -415,7 +457,7 @@ fn follow(now: Instants, state: &State) -> Step {
             Step::Read
         };
     }
-    if !state.warm {
+    if !state.are_caches_synced {
         return Step::Wait(None);
     }
     let at = state.takeover.due().max(state.next_attempt);

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use super::decide::Reconciler;
 use super::*;
 
 const TIMING: Timing = Timing {
@@ -39,8 +40,8 @@ fn lease(version: u128, holder: &str, epoch: u64) -> LeaseObject {
 /// Returns a synced candidate `a` whose initial read returned `found`.
 fn candidate(found: Option<LeaseObject>) -> State {
     let mut state = State::new("a".to_owned(), TIMING);
-    state.warmed();
-    state.answered(mono(0), mono(0), Answer::Found(found));
+    state.on_caches_synced();
+    state.on_response(mono(0), mono(0), Answer::Found(found));
     state
 }
 
@@ -48,7 +49,7 @@ fn candidate(found: Option<LeaseObject>) -> State {
 /// time 0.
 fn leader() -> State {
     let mut state = candidate(None);
-    state.answered(mono(0), mono(100), Answer::Written(lease(5, "a", 1)));
+    state.on_response(mono(0), mono(100), Answer::Written(lease(5, "a", 1)));
     state
 }
 
@@ -76,7 +77,7 @@ fn summary(step: &Step) -> String {
 /// Completes a read that finds version 3 of the Lease, which `b` holds.
 fn read_unchanged(state: &mut State, started: u64, now: u64) {
     let found = Answer::Found(Some(lease(3, "b", 4)));
-    state.answered(mono(started), mono(now), found);
+    state.on_response(mono(started), mono(now), found);
 }
 
 /// A mutation applied to the state before deciding.
@@ -86,7 +87,7 @@ type Change = fn(&mut State);
 fn decides_next_step_for_each_state() {
     let unread = || {
         let mut state = State::new("a".to_owned(), TIMING);
-        state.warmed();
+        state.on_caches_synced();
         state
     };
     let free = |version| candidate(Some(lease(version, "", 4)));
@@ -97,7 +98,7 @@ fn decides_next_step_for_each_state() {
         (
             "a read failed",
             unread(),
-            |it| it.answered(mono(0), mono(50), Answer::Failed),
+            |it| it.on_response(mono(0), mono(50), Answer::Failed),
             50,
             "wait until 2000",
         ),
@@ -143,7 +144,7 @@ fn decides_next_step_for_each_state() {
             "a failed request restarts the wait",
             held(),
             |it| {
-                it.answered(mono(13_000), mono(20_000), Answer::Failed);
+                it.on_response(mono(13_000), mono(20_000), Answer::Failed);
                 read_unchanged(it, 20_000, 20_000);
             },
             20_000,
@@ -184,7 +185,7 @@ fn decides_next_step_for_each_state() {
             "deleted meanwhile: waits for the maximum duration",
             held(),
             |it| {
-                it.answered(mono(9_000), mono(9_000), Answer::Found(None));
+                it.on_response(mono(9_000), mono(9_000), Answer::Found(None));
             },
             9_000,
             "wait until 39000",
@@ -192,14 +193,14 @@ fn decides_next_step_for_each_state() {
         (
             "lost the race",
             free(3),
-            |it| it.answered(mono(0), mono(5), Answer::Conflict),
+            |it| it.on_response(mono(0), mono(5), Answer::Conflict),
             5,
             "wait until 105",
         ),
         (
             "lost the race, and reads",
             free(3),
-            |it| it.answered(mono(0), mono(5), Answer::Conflict),
+            |it| it.on_response(mono(0), mono(5), Answer::Conflict),
             105,
             "read",
         ),
@@ -207,8 +208,8 @@ fn decides_next_step_for_each_state() {
             "an acquisition that was applied but got no response",
             free(3),
             |it| {
-                it.answered(mono(0), mono(5_000), Answer::Failed);
-                it.answered(
+                it.on_response(mono(0), mono(5_000), Answer::Failed);
+                it.on_response(
                     mono(5_000),
                     mono(5_001),
                     Answer::Found(Some(lease(4, "a", 5))),
@@ -235,7 +236,7 @@ fn decides_next_step_for_each_state() {
         (
             "cannot renew",
             leader(),
-            |it| it.answered(mono(2_000), mono(7_000), Answer::Failed),
+            |it| it.on_response(mono(2_000), mono(7_000), Answer::Failed),
             7_000,
             "read",
         ),
@@ -243,8 +244,8 @@ fn decides_next_step_for_each_state() {
             "cannot renew in time: continues its term",
             leader(),
             |it| {
-                it.answered(mono(2_000), mono(7_000), Answer::Failed);
-                it.answered(
+                it.on_response(mono(2_000), mono(7_000), Answer::Failed);
+                it.on_response(
                     mono(7_000),
                     mono(10_500),
                     Answer::Found(Some(lease(5, "a", 1))),
@@ -257,8 +258,8 @@ fn decides_next_step_for_each_state() {
             "cannot renew in time, and another candidate holds the Lease",
             leader(),
             |it| {
-                it.answered(mono(2_000), mono(7_000), Answer::Failed);
-                it.answered(
+                it.on_response(mono(2_000), mono(7_000), Answer::Failed);
+                it.on_response(
                     mono(7_000),
                     mono(16_000),
                     Answer::Found(Some(lease(6, "b", 2))),
@@ -270,14 +271,14 @@ fn decides_next_step_for_each_state() {
         (
             "its reconciler is hung",
             leader(),
-            |it| it.works(false),
+            |it| it.set_reconciler(Reconciler::Hung),
             2_000,
             "wait until 4000",
         ),
         (
             "its reconciler is hung, and the Lease is free",
             free(3),
-            |it| it.works(false),
+            |it| it.set_reconciler(Reconciler::Hung),
             0,
             "wait until 2000",
         ),
@@ -285,7 +286,7 @@ fn decides_next_step_for_each_state() {
             "its deadline is measured from the start of the attempt",
             leader(),
             |it| {
-                it.answered(mono(2_000), mono(6_900), Answer::Written(lease(6, "a", 1)));
+                it.on_response(mono(2_000), mono(6_900), Answer::Written(lease(6, "a", 1)));
                 assert_eq!(it.mandate(), Some((1, mono(12_000))));
             },
             12_000,
@@ -294,7 +295,7 @@ fn decides_next_step_for_each_state() {
         (
             "another writer touched the Lease",
             leader(),
-            |it| it.answered(mono(2_000), mono(2_005), Answer::Conflict),
+            |it| it.on_response(mono(2_000), mono(2_005), Answer::Conflict),
             2_105,
             "read",
         ),
@@ -315,7 +316,7 @@ fn decides_next_step_for_each_state() {
         (
             "its Lease was deleted",
             leader(),
-            |it| it.answered(mono(500), mono(500), Answer::Found(None)),
+            |it| it.on_response(mono(500), mono(500), Answer::Found(None)),
             500,
             "create a epoch 2",
         ),
@@ -330,7 +331,7 @@ fn decides_next_step_for_each_state() {
             "a restored Lease has a lower epoch",
             leader(),
             |it| {
-                it.answered(mono(500), mono(500), Answer::Found(Some(lease(2, "a", 0))));
+                it.on_response(mono(500), mono(500), Answer::Found(Some(lease(2, "a", 0))));
             },
             500,
             "write a on 2: epoch 1 transitions 0",
@@ -347,7 +348,7 @@ fn decides_next_step_for_each_state() {
             leader(),
             |it| {
                 it.need_epoch(4);
-                it.answered(mono(500), mono(500), Answer::Found(Some(lease(5, "a", 1))));
+                it.on_response(mono(500), mono(500), Answer::Found(Some(lease(5, "a", 1))));
             },
             500,
             "write a on 5: epoch 4 transitions 0",
@@ -364,7 +365,7 @@ fn decides_next_step_for_each_state() {
             leader(),
             |it| {
                 it.leave();
-                it.answered(mono(500), mono(505), Answer::Written(lease(6, "", 1)));
+                it.on_response(mono(500), mono(505), Answer::Written(lease(6, "", 1)));
             },
             505,
             "stand down: Left",
@@ -395,7 +396,7 @@ fn slow_responses_extend_lease_duration() {
             record,
             ..lease(6, "a", 1)
         };
-        state.answered(mono(started), mono(now), Answer::Written(lease));
+        state.on_response(mono(started), mono(now), Answer::Written(lease));
         let record = renewal(&state, now.max(started + 2_000));
         (record, state.mandate().unwrap().1)
     };
@@ -415,7 +416,7 @@ fn slow_responses_extend_lease_duration() {
 #[test]
 fn unsynced_candidate_waits() {
     let mut state = State::new("a".to_owned(), TIMING);
-    state.answered(mono(0), mono(0), Answer::Found(None));
+    state.on_response(mono(0), mono(0), Answer::Found(None));
     assert_eq!(decide(at(0), &state), Step::Wait(None));
 }
 

@@ -51,7 +51,7 @@ struct SimCandidate {
 impl SimCandidate {
     fn new(identity: &str, rate: u64) -> Self {
         let mut state = State::new(identity.to_owned(), TIMING);
-        state.warmed();
+        state.on_caches_synced();
         Self {
             state,
             rate,
@@ -206,7 +206,7 @@ impl Simulation {
                         candidate.epoch_read = candidate.epoch_read.max(lease.record.epoch);
                     }
                     let clock = candidate.clock(self.now);
-                    candidate.state.answered(started, clock, response);
+                    candidate.state.on_response(started, clock, response);
                 }
                 if candidate.paused_until <= self.now
                     && matches!(
@@ -267,7 +267,7 @@ impl Simulation {
                     if let Some(message) = late {
                         let clock = self.candidates[index].clock(self.now);
                         self.candidates[index].response = None;
-                        self.candidates[index].state.answered(
+                        self.candidates[index].state.on_response(
                             message.started,
                             clock,
                             Answer::Failed,
@@ -342,7 +342,7 @@ impl Simulation {
             candidate.delivered += 1;
             candidate.state.seen(clock, lease.clone());
         } else if self.deleted && self.lease.is_none() {
-            candidate.state.lost_sight();
+            candidate.state.on_watch_gap();
         }
     }
 
@@ -380,7 +380,7 @@ fn check_histories(cases: u32, with_deletions: bool) {
         if with_deletions {
             sim.put(Record { holder: "before".to_owned(), duration_seconds: 15, ..Record::default() });
             for candidate in &mut sim.candidates {
-                candidate.state.answered(mono(0), mono(0), Answer::Found(sim.lease.clone()));
+                candidate.state.on_response(mono(0), mono(0), Answer::Found(sim.lease.clone()));
             }
         }
         for action in &actions {

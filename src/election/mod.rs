@@ -33,7 +33,7 @@ mod history_tests;
 #[cfg(test)]
 mod task_tests;
 
-pub use decide::{Answer, Instants, Loss, State, Step, decide};
+pub use decide::{Answer, Instants, Loss, Reconciler, State, Step, decide};
 pub use heartbeat::{HUNG_AFTER, Heartbeat};
 pub(crate) use mandate::changed;
 pub use mandate::{Mandate, MandateSeen};

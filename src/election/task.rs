@@ -14,7 +14,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until, timeout};
 use tracing::{debug, error, info, warn};
 
-use super::decide::{Answer, Instants, Loss, State, Step, decide};
+use super::decide::{Answer, Instants, Loss, Reconciler, State, Step, decide};
 use super::heartbeat::Heartbeat;
 use super::mandate::{Mandate, changed};
 use super::record::{LeaseObject, Record};
@@ -114,10 +114,14 @@ pub(crate) async fn run_election(
             );
         }
         was_responsive = is_responsive;
-        state.works(is_responsive);
+        state.set_reconciler(if is_responsive {
+            Reconciler::Responsive
+        } else {
+            Reconciler::Hung
+        });
         state.need_epoch(*candidate.needed.borrow_and_update());
         if *candidate.warm.borrow_and_update() {
-            state.warmed();
+            state.on_caches_synced();
         }
         if *candidate.leave.borrow_and_update() {
             state.leave();
@@ -131,7 +135,7 @@ pub(crate) async fn run_election(
             Step::Wait(until) => until,
             step => {
                 let response = execute(&store, step).await;
-                state.answered(now.mono, clock().mono, response);
+                state.on_response(now.mono, clock().mono, response);
                 let grace = state.mandate().map(|_| state.grace_until());
                 grace_until.send_replace(grace.and_then(|Mono(until)| start.checked_add(until)));
                 publish_mandate(&candidate.mandate, &state, start);
@@ -144,11 +148,11 @@ pub(crate) async fn run_election(
             biased;
             update = updates.next() => match update {
                 Some(LeaseNews::Seen(lease)) => state.seen(clock().mono, lease),
-                Some(LeaseNews::Doubt) => state.lost_sight(),
+                Some(LeaseNews::Doubt) => state.on_watch_gap(),
                 None => {
                     warn!("Lease watch ended; restarting it");
                     updates = store.watch();
-                    state.lost_sight();
+                    state.on_watch_gap();
                     tokio::time::sleep(candidate.timing.retry_period).await;
                 }
             },
