@@ -2,6 +2,15 @@
 //!
 //! A worker is registered in its family's status by compare-and-swap, so that the maximum holds
 //! across all controllers. Tested in `tests/workers.rs`.
+//!
+//! | a worker is | if |
+//! |---|---|
+//! | registered | its family's status has an entry for it |
+//! | busy | a holder is running on it |
+//! | needed | it is busy, or a request is waiting for it and it does not yield (`worker_demand.rs`) |
+//! | idle | it is not needed, and deleting its limit would lose no state |
+//! | disowned | its limit belongs to a previous incarnation of the family |
+//! | exempt | its limit only records the forced release of a running holder, so `maxWorkers` omits it |
 
 use std::collections::BTreeSet;
 
@@ -41,6 +50,7 @@ impl Ledger {
         // its limit does not exist.
         workers.retain(|worker| {
             let key = key.child(worker);
+            // A user has created a plain limit with the worker's name.
             if self.context.limits.is_user_limit(&key) {
                 return false;
             }
@@ -195,6 +205,7 @@ impl Ledger {
             .take(available.saturating_add(1))
             .count();
         let retained = match waiting.min(available) {
+            // No eviction would admit a waiting worker.
             0 => idle.len(),
             admitted => available.saturating_sub(admitted),
         };

@@ -159,6 +159,10 @@ impl Request {
 
     /// Returns the slots by which this holder's leases in a family exceed its grant, because it has
     /// moved between workers.
+    ///
+    /// For example, a pod was granted 2 slots of `gpu:a`. The family's `podLabel` then changes, and
+    /// selects `gpu:b` for that pod. Both limits count 2 slots, 4 in total. The pod uses 2, so the
+    /// result is 2.
     pub(crate) fn slots_counted_twice(&self, family: &LimitKey, context: &Context) -> Units {
         let is_member = |key: &LimitKey| {
             key == family
