@@ -26,6 +26,26 @@ const DRAIN_STEPS_MAX: u64 = 20_000;
 /// is audited after every second message, and so on.
 const REQUESTS_AUDITED: usize = 50;
 
+/// A fault that is injected into one request.
+#[derive(Clone, Copy)]
+enum Fault {
+    RequestLost,
+    ResponseLost,
+    /// The sender times out, and the server applies the write later.
+    WriteDelayed,
+    WriteRejected,
+    ServerOverloaded,
+}
+
+/// The faults, in the order in which seeds select them.
+const FAULTS: [Fault; 5] = [
+    Fault::RequestLost,
+    Fault::ResponseLost,
+    Fault::WriteDelayed,
+    Fault::WriteRejected,
+    Fault::ServerOverloaded,
+];
+
 /// A controller's ledger and its in-flight messages.
 pub(crate) struct Controller {
     pub(crate) ledger: Ledger,
@@ -316,9 +336,9 @@ impl Harness {
             return false;
         };
         let fault = if self.faults > 0 && self.rng.one_in(self.faults) {
-            self.rng.roll(5)
+            Some(self.rng.one_of(&FAULTS))
         } else {
-            9
+            None
         };
         let response = match fault {
             _ if self.lose_next && is_write(&effect) => {
@@ -330,19 +350,22 @@ impl Harness {
                 self.deny_next = false;
                 rejected_response(&effect)
             }
-            0 => lost_response(&effect),
-            1 => {
+            Some(Fault::RequestLost) => lost_response(&effect),
+            Some(Fault::ResponseLost) => {
                 self.apply(&effect);
                 lost_response(&effect)
             }
-            2 if is_write(&effect) => {
+            Some(Fault::WriteDelayed) if is_write(&effect) => {
                 let response = lost_response(&effect);
                 self.controllers[index].late.push(effect);
                 response
             }
-            3 if is_write(&effect) => rejected_response(&effect),
-            4 if is_write(&effect) => overloaded_response(&effect),
-            _ => self.apply(&effect),
+            Some(Fault::WriteRejected) if is_write(&effect) => rejected_response(&effect),
+            Some(Fault::ServerOverloaded) if is_write(&effect) => overloaded_response(&effect),
+            // The last three faults do not affect reads.
+            Some(Fault::WriteDelayed | Fault::WriteRejected | Fault::ServerOverloaded) | None => {
+                self.apply(&effect)
+            }
         };
         let commands = self.stream(response);
         self.controllers[index].inbox.extend(commands);

@@ -55,6 +55,77 @@ const POISON: [(&str, &str); 4] = [
     ("nobody-made-this", ""),
 ];
 
+/// An action of the users.
+#[derive(Clone, Copy)]
+enum UserAction {
+    CreatePod,
+    DeletePod,
+    EditRequest,
+    Resize,
+    FlipMode,
+    DeleteLimit,
+    CreateLimits,
+    Touch,
+    ReplaceLimit,
+    EditLabels,
+    Forge,
+    OpenGate,
+    RemoveForeignGate,
+    ForceRelease,
+    ChangeNamespace,
+    EditFamily,
+    ForceDelete,
+    Quarantine,
+    ChangeDecay,
+    CleanUp,
+    UseClaims,
+    ReportExternalUsage,
+}
+
+/// The actions, with their weights. Changing a weight or the order changes every seed.
+const ACTIONS: [(UserAction, u64); 23] = [
+    (UserAction::CreatePod, 18),
+    (UserAction::DeletePod, 1),
+    (UserAction::EditRequest, 2),
+    (UserAction::Resize, 1),
+    (UserAction::FlipMode, 1),
+    (UserAction::DeleteLimit, 1),
+    (UserAction::CreateLimits, 2),
+    (UserAction::Touch, 1),
+    (UserAction::ReplaceLimit, 1),
+    (UserAction::EditLabels, 1),
+    (UserAction::Forge, 1),
+    (UserAction::OpenGate, 1),
+    (UserAction::RemoveForeignGate, 1),
+    (UserAction::ForceRelease, 1),
+    (UserAction::ChangeNamespace, 1),
+    (UserAction::EditFamily, 1),
+    (UserAction::ForceDelete, 1),
+    (UserAction::Quarantine, 2),
+    (UserAction::ChangeDecay, 1),
+    (UserAction::CleanUp, 1),
+    (UserAction::UseClaims, 12),
+    (UserAction::ReportExternalUsage, 1),
+    (UserAction::CleanUp, 1),
+];
+
+/// The request of a new pod.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum NewPod {
+    /// Usually one of [`REQUESTS`].
+    Random,
+    /// One of [`POISON`].
+    Poison,
+}
+
+/// The controller-owned field that a user writes.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Forgery {
+    RemoveLabel,
+    SetAttempt,
+    SetGrant,
+}
+
 impl Simulation {
     /// Creates the initial objects.
     pub(super) fn create_initial_objects(&mut self) {
@@ -71,8 +142,8 @@ impl Simulation {
             self.server.create_limit(&key, spec);
         }
         if self.plan.user_interval_ms > 0 {
-            self.create_pod(true);
-            self.create_pod(true);
+            self.create_pod(NewPod::Poison);
+            self.create_pod(NewPod::Poison);
         }
     }
 
@@ -81,31 +152,31 @@ impl Simulation {
             return;
         }
         self.trace_event(trace_kind::USER, 0);
-        // The width of each range is the weight of its action. Changing one changes every seed.
-        match self.rng.roll(54) {
-            0..=17 => self.create_pod(false),
-            18 => self.delete_pod(),
-            19 | 20 => self.edit_request(),
-            21 => self.resize(),
-            22 => self.flip_mode(),
-            23 => self.delete_limit(),
-            24 | 25 => self.create_limits(),
-            26 => self.touch(),
-            27 => self.replace_limit(),
-            28 => self.edit_labels(),
-            29 | 30 | 36 | 37 if self.plan.is_orderly => {}
-            29 => self.forge(),
-            30 => self.open_gate_manually(),
-            31 => self.remove_foreign_gate(),
-            32 => self.release_manually(),
-            33 => self.change_namespace(),
-            34 => self.edit_family(),
-            35 => self.force_delete(),
-            36 | 37 => self.quarantine(),
-            38 => self.change_decay(),
-            40..=51 => self.claimants_act(),
-            52 => self.report_outside(),
-            _ => self.clean_up(),
+        match self.random_action() {
+            UserAction::Forge | UserAction::OpenGate | UserAction::Quarantine
+                if self.plan.is_orderly => {}
+            UserAction::CreatePod => self.create_pod(NewPod::Random),
+            UserAction::DeletePod => self.delete_pod(),
+            UserAction::EditRequest => self.edit_request(),
+            UserAction::Resize => self.resize(),
+            UserAction::FlipMode => self.flip_mode(),
+            UserAction::DeleteLimit => self.delete_limit(),
+            UserAction::CreateLimits => self.create_limits(),
+            UserAction::Touch => self.touch(),
+            UserAction::ReplaceLimit => self.replace_limit(),
+            UserAction::EditLabels => self.edit_labels(),
+            UserAction::Forge => self.forge(),
+            UserAction::OpenGate => self.open_gate_manually(),
+            UserAction::RemoveForeignGate => self.remove_foreign_gate(),
+            UserAction::ForceRelease => self.release_manually(),
+            UserAction::ChangeNamespace => self.change_namespace(),
+            UserAction::EditFamily => self.edit_family(),
+            UserAction::ForceDelete => self.force_delete(),
+            UserAction::Quarantine => self.quarantine(),
+            UserAction::ChangeDecay => self.change_decay(),
+            UserAction::CleanUp => self.clean_up(),
+            UserAction::UseClaims => self.claimants_act(),
+            UserAction::ReportExternalUsage => self.report_outside(),
         }
 
         self.name_owners_act();
@@ -115,6 +186,19 @@ impl Simulation {
         }
         let delay = self.about_ms(self.plan.user_interval_ms);
         self.schedule(delay, Event::Users);
+    }
+
+    fn random_action(&mut self) -> UserAction {
+        let mut rolled = self
+            .rng
+            .roll(ACTIONS.iter().map(|(_, weight)| weight).sum());
+        for (action, weight) in ACTIONS {
+            if rolled < weight {
+                return action;
+            }
+            rolled -= weight;
+        }
+        UserAction::CleanUp
     }
 
     /// Picks how a new pod behaves on its node.
@@ -140,7 +224,7 @@ impl Simulation {
         self.rng.pick(&found).cloned()
     }
 
-    fn create_pod(&mut self, poison: bool) {
+    fn create_pod(&mut self, new_pod: NewPod) {
         let tenants: Vec<_> = self.tenants().collect();
         let others = self.server.pods().map(|seen| &seen.pod.namespace);
         if others.filter(|it| !tenants.contains(it)).count() >= PODS_MAX {
@@ -149,7 +233,7 @@ impl Simulation {
         }
 
         self.pods = self.pods.saturating_add(1);
-        let poison = poison || self.rng.one_in(30);
+        let poison = new_pod == NewPod::Poison || self.rng.one_in(30);
         let (slots, locks) = if poison {
             self.rng.one_of(&POISON)
         } else {
@@ -159,7 +243,7 @@ impl Simulation {
 
         // Half of the pods with a rate hold no slots. A pod that requests a rate of `net` never runs, so it must not occupy
         // a worker's limit.
-        let holds = rates.is_empty() || rates != "net" && self.rng.one_in(2);
+        let holds = rates.is_empty() || (rates != "net" && self.rng.one_in(2));
         let namespace = if self.rng.one_in(8) {
             other_namespace()
         } else {
@@ -301,13 +385,15 @@ impl Simulation {
         let Some(uid) = self.random_pod(|pod| pod.has_request()) else {
             return;
         };
-        let what = self.rng.roll(3);
-        let done = self.server.edit_pod_as_user(&uid, |pod| match what {
-            0 => {
+        let forgery =
+            self.rng
+                .one_of(&[Forgery::RemoveLabel, Forgery::SetAttempt, Forgery::SetGrant]);
+        let done = self.server.edit_pod_as_user(&uid, |pod| match forgery {
+            Forgery::RemoveLabel => {
                 pod.labels.remove(names::MANAGED);
             }
-            1 => pod.annotate(names::ATTEMPT, "7"),
-            _ => pod.annotate(names::GRANTED, "{}"),
+            Forgery::SetAttempt => pod.annotate(names::ATTEMPT, "7"),
+            Forgery::SetGrant => pod.annotate(names::GRANTED, "{}"),
         });
         self.reach(if done {
             "users: forged a field"
@@ -316,7 +402,7 @@ impl Simulation {
         });
 
         // A pod that has only lost our label must still be counted, so it is still checked.
-        if done && what > 0 {
+        if done && forgery != Forgery::RemoveLabel {
             self.checker.exempt(&uid);
         }
     }

@@ -277,36 +277,69 @@ impl World {
     }
 
     /// Returns a value that is equal for worlds that behave alike.
-    fn fingerprint(&self) -> [usize; 15] {
+    fn fingerprint(&self) -> Fingerprint {
         let observed = &self.observed;
-        let version = |it: Ticket| it.version.map_or(0, |version| version.0 as usize);
-        let is_current = |call: Call| usize::from(call.ticket.changes == observed.changes);
-        let state = match &observed.state {
-            State::Unknown => 0,
-            State::Present(_) => 1,
-            State::Deleted { last, was_omitted } => {
-                2 + usize::from(*was_omitted) + 2 * usize::from(last.uid.as_str() == "a")
-            }
+        let cached = match &observed.state {
+            State::Unknown => Cached::Unknown,
+            State::Present(_) => Cached::Present,
+            State::Deleted { last, was_omitted } => Cached::Deleted {
+                was_omitted: *was_omitted,
+                is_first_incarnation: last.uid.as_str() == "a",
+            },
         };
-        let executed = |call: Call| call.executed_at.map_or(1, |it| it + 2);
-        [
-            state,
-            version(observed.ticket()),
-            usize::from(observed.unwatched_since.is_some()),
-            usize::from(self.is_disputed),
-            self.server,
-            self.watch,
-            self.read.map_or(0, executed),
-            self.read.map_or(0, is_current),
-            self.read.map_or(0, |call| version(call.ticket)),
-            self.write.map_or(0, executed),
-            self.write.map_or(0, is_current),
-            self.list.map_or(0, |it| it + 1),
-            if self.has_fault { 0 } else { self.reached },
-            usize::from(self.has_fault),
-            usize::from(self.is_restored),
-        ]
+        let progress = |call: Call| CallProgress {
+            executed_at: call.executed_at,
+            is_current: call.ticket.changes == observed.changes,
+        };
+        Fingerprint {
+            cached,
+            cached_version: observed.ticket().version,
+            is_unwatched: observed.unwatched_since.is_some(),
+            is_disputed: self.is_disputed,
+            server: self.server,
+            watch: self.watch,
+            read: self.read.map(progress),
+            version_before_read: self.read.and_then(|call| call.ticket.version),
+            write: self.write.map(progress),
+            list: self.list,
+            reached_without_fault: (!self.has_fault).then_some(self.reached),
+            is_restored: self.is_restored,
+        }
     }
+}
+
+/// The part of a [`World`] that determines its behaviour.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Fingerprint {
+    cached: Cached,
+    cached_version: Option<Version>,
+    is_unwatched: bool,
+    is_disputed: bool,
+    server: usize,
+    watch: usize,
+    read: Option<CallProgress>,
+    version_before_read: Option<Version>,
+    write: Option<CallProgress>,
+    list: Option<usize>,
+    reached_without_fault: Option<usize>,
+    is_restored: bool,
+}
+
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum Cached {
+    Unknown,
+    Present,
+    Deleted {
+        was_omitted: bool,
+        is_first_incarnation: bool,
+    },
+}
+
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct CallProgress {
+    executed_at: Option<usize>,
+    /// Whether the cache is unchanged since the call started.
+    is_current: bool,
 }
 
 /// The steps that led to the world being checked, printed if a check fails.
