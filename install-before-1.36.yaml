@@ -2568,11 +2568,12 @@ spec:
   - expression: request.operation == 'DELETE'
     message: Sluice's service account may only change the status of a claim
     reason: Forbidden
+  # A take from a rate limit has consumed its slots once it is granted. An allotment is held until its release.
   - expression: >-
       request.operation != 'DELETE' || oldObject.spec.?release.orValue(false)
       || oldObject.?status.?phase.orValue('Pending') in ['Denied', 'TimedOut', 'Revoked', 'Released']
-      || oldObject.?status.?phase.orValue('Pending') == 'Granted' && oldObject.spec.?kind.orValue('') == 'RateLimit'
-      && (!oldObject.spec.?reusable.orValue(false) || size(oldObject.spec.?slots.orValue([])) != 1)
+      || (oldObject.?status.?phase.orValue('Pending') == 'Granted' && oldObject.spec.?kind.orValue('') == 'RateLimit'
+        && (!oldObject.spec.?reusable.orValue(false) || size(oldObject.spec.?slots.orValue([])) != 1))
     message: Sluice's service account may delete only claims that were released, are in a final phase, or have consumed their slots
     reason: Forbidden
 ---
@@ -2609,7 +2610,7 @@ spec:
   matchConditions:
   - name: served
     expression: "!(request.namespace in ['kube-system'])"
-  - name: not-its-user
+  - name: not-the-owner
     expression: request.userInfo.username != oldObject.spec.?user.orValue('')
   - name: not-the-controller
     expression: request.userInfo.username != 'system:serviceaccount:sluice-system:sluice'
@@ -2622,17 +2623,17 @@ spec:
     expression: "request.operation == 'DELETE' ? dyn({}) : dyn(object.metadata)"
   - name: oldMetadata
     expression: dyn(oldObject.metadata)
-  - name: kept
+  - name: serverManagedFields
     expression: "['managedFields', 'resourceVersion', 'generation']"
-  - name: changes
+  - name: changesClaim
     expression: >-
       request.operation == 'DELETE' || object.spec != oldObject.spec
-      || variables.metadata.exists(k, !(k in variables.kept)
+      || variables.metadata.exists(k, !(k in variables.serverManagedFields)
         && !(k in variables.oldMetadata && variables.metadata[k] == variables.oldMetadata[k]))
-      || variables.oldMetadata.exists(k, !(k in variables.kept) && !(k in variables.metadata))
+      || variables.oldMetadata.exists(k, !(k in variables.serverManagedFields) && !(k in variables.metadata))
   validations:
   - expression: >-
-      !variables.changes || (request.userInfo.username == 'system:serviceaccount:sluice-system:sluice-cleanup'
+      !variables.changesClaim || (request.userInfo.username == 'system:serviceaccount:sluice-system:sluice-cleanup'
         || authorizer.group('sluice.dev').resource('concurrencylimits').check('bypass').allowed())
     messageExpression: >-
       'this claim belongs to ' + strings.quote(oldObject.spec.?user.orValue(''))
@@ -2702,7 +2703,7 @@ spec:
     expression: request.operation == 'CREATE'
   - name: user
     expression: object.spec.?user.orValue('')
-  - name: label
+  - name: sessionLabel
     expression: object.metadata.?labels[?'sluice.dev/session']
   - name: slots
     expression: "variables.creates ? object.spec.?slots.orValue([]) : []"
@@ -2768,10 +2769,10 @@ spec:
     reason: Forbidden
   # A holder selects its claims by this label.
   - expression: >-
-      variables.label == optional.none() || variables.label.value() == object.spec.?session.orValue('')
-      || (!variables.creates && variables.label == oldObject.metadata.?labels[?'sluice.dev/session'])
+      variables.sessionLabel == optional.none() || variables.sessionLabel.value() == object.spec.?session.orValue('')
+      || (!variables.creates && variables.sessionLabel == oldObject.metadata.?labels[?'sluice.dev/session'])
     messageExpression: >-
-      'label sluice.dev/session: ' + strings.quote(variables.label.value().size() > 64 ? variables.label.value().substring(0, 64) + '...' : variables.label.value()) + (variables.label.value().find('[^ -~]') == '' ? '' : ' (contains an invisible or non-ASCII character)')
+      'label sluice.dev/session: ' + strings.quote(variables.sessionLabel.value().size() > 64 ? variables.sessionLabel.value().substring(0, 64) + '...' : variables.sessionLabel.value()) + (variables.sessionLabel.value().find('[^ -~]') == '' ? '' : ' (contains an invisible or non-ASCII character)')
       + ' does not match spec.session ' + strings.quote(object.spec.?session.orValue('')) + '; set both to the same value'
 ---
 # Warns when an annotation is added to an existing pod or changed, and cannot make that pod wait, and when one write removes our
@@ -2802,7 +2803,7 @@ spec:
   matchConditions:
   - name: edited-by-an-operator
     expression: >-
-      has(object.metadata.annotations) && object.metadata.annotations.exists(k, k.startsWith('sluice'))
+      (has(object.metadata.annotations) && object.metadata.annotations.exists(k, k.startsWith('sluice')))
       && !(request.userInfo.username in ['system:serviceaccount:sluice-system:sluice', 'system:serviceaccount:sluice-system:sluice-cleanup'])
       && !(request.namespace in ['kube-system'])
       && (object.metadata.annotations != oldObject.metadata.?annotations.orValue({})
@@ -2816,11 +2817,11 @@ spec:
         && !(k in variables.before && variables.before[k] == object.metadata.annotations[k]))
   - name: wasGated
     expression: oldObject.spec.?schedulingGates.orValue([]).exists(g, g.name == 'sluice.dev/slots')
-  - name: late
+  - name: lateRequestKeys
     expression: >-
       variables.wasGated ? []
       : variables.changed.filter(k, k in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest'])
-  - name: unknown
+  - name: unknownKeys
     expression: >-
       variables.changed.filter(k, (k.startsWith('sluice.dev/') ? !(k in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest', 'sluice.dev/rules']) && !(k in ['sluice.dev/attempt', 'sluice.dev/granted', 'sluice.dev/tokens', 'sluice.dev/lock-tokens', 'sluice.dev/confirmed-by'] || k.startsWith('sluice.dev/slot-names.')) : k.matches('^sluice(([.-][a-z]+)?[/.](slot|lock|rate-limit)s?)?$')))
   - name: slotNames
@@ -2858,9 +2859,9 @@ spec:
       + ' limit; to remove only your own gate, delete it by name: kubectl patch pod ' + request.name + ' -n ' + request.namespace
       + ' -p \'{"spec":{"schedulingGates":[{"name":"' + variables.removedGates.filter(name, name != 'sluice.dev/slots')[0]
       + '","$patch":"delete"}]}}\''
-  - expression: variables.late.size() == 0 || variables.isDenied
+  - expression: variables.lateRequestKeys.size() == 0 || variables.isDenied
     messageExpression: >-
-      'annotation ' + variables.late[0] + ('sluice.dev/granted' in variables.before
+      'annotation ' + variables.lateRequestKeys[0] + ('sluice.dev/granted' in variables.before
       ? ' has no effect, because the pod already has its slots; create a new pod'
       : ' cannot make an existing pod wait: set it in the pod template of the workload, or create a new pod with it' + variables.labelAdvice)
   - expression: "!variables.isPriorityLowered"
@@ -2871,9 +2872,9 @@ spec:
     messageExpression: >-
       'annotation ' + variables.slotNames[0] + ' now differs from the names that Sluice granted, so two pods may use the'
       + ' same name: remove it from the manifest, and create a new pod'
-  - expression: variables.unknown.size() == 0 || variables.isDenied
+  - expression: variables.unknownKeys.size() == 0 || variables.isDenied
     messageExpression: >-
-      'annotation ' + variables.unknown[0] + ' is unknown and has no effect; supported annotations are sluice.dev/slots, locks, rate-limits, timeout, on-timeout, priority, if-missing and only-latest; set sluice.dev/worker as a label'
+      'annotation ' + variables.unknownKeys[0] + ' is unknown and has no effect; supported annotations are sluice.dev/slots, locks, rate-limits, timeout, on-timeout, priority, if-missing and only-latest; set sluice.dev/worker as a label'
 ---
 # Warns about settings of a family that match no pod, as `worker::unmatched_setting` in crates/api does, and about a
 # change to the mode of a worker's limit, which the controller reverts. It denies nothing, so existing manifests apply.
@@ -2979,18 +2980,18 @@ spec:
   - name: concerns-sluice
     expression: >-
       request.userInfo.username in ['system:serviceaccount:sluice-system:sluice', 'system:serviceaccount:sluice-system:sluice-cleanup']
-      || !(request.namespace in ['kube-system']) && (
-        has(object.metadata.annotations) && object.metadata.annotations.exists(k, k.startsWith('sluice.dev/'))
-        || has(oldObject.metadata.annotations) && oldObject.metadata.annotations.exists(k, k.startsWith('sluice.dev/'))
-        || has(object.metadata.labels) && object.metadata.labels.exists(k, k.startsWith('sluice.dev/'))
-        || has(oldObject.metadata.labels) && oldObject.metadata.labels.exists(k, k.startsWith('sluice.dev/'))
-        || has(object.metadata.finalizers) && object.metadata.finalizers.exists(k, k.startsWith('sluice.dev/'))
-        || has(oldObject.metadata.finalizers) && oldObject.metadata.finalizers.exists(k, k.startsWith('sluice.dev/'))
-        || has(oldObject.spec.schedulingGates) && oldObject.spec.schedulingGates.exists(g, g.name == 'sluice.dev/slots'))
+      || (!(request.namespace in ['kube-system']) && (
+        (has(object.metadata.annotations) && object.metadata.annotations.exists(k, k.startsWith('sluice.dev/')))
+        || (has(oldObject.metadata.annotations) && oldObject.metadata.annotations.exists(k, k.startsWith('sluice.dev/')))
+        || (has(object.metadata.labels) && object.metadata.labels.exists(k, k.startsWith('sluice.dev/')))
+        || (has(oldObject.metadata.labels) && oldObject.metadata.labels.exists(k, k.startsWith('sluice.dev/')))
+        || (has(object.metadata.finalizers) && object.metadata.finalizers.exists(k, k.startsWith('sluice.dev/')))
+        || (has(oldObject.metadata.finalizers) && oldObject.metadata.finalizers.exists(k, k.startsWith('sluice.dev/')))
+        || (has(oldObject.spec.schedulingGates) && oldObject.spec.schedulingGates.exists(g, g.name == 'sluice.dev/slots')))
       && (object.metadata.?annotations != oldObject.metadata.?annotations
         || object.metadata.?labels != oldObject.metadata.?labels
         || object.metadata.?finalizers != oldObject.metadata.?finalizers
-        || object.spec.?schedulingGates != oldObject.spec.?schedulingGates)
+        || object.spec.?schedulingGates != oldObject.spec.?schedulingGates))
   # The API server sets up every variable for every pod, even if it is unused, so keep their number small.
   variables:
   # Read by the validations of _cage.tpl.
@@ -3217,7 +3218,7 @@ spec:
     messageExpression: >-
       !variables.guarded ? '' : 'annotation ' + variables.tooLong[0] + ': too long; at most 4096 bytes are allowed'
   - expression: >-
-      !variables.guarded || variables.slots.size() <= 64 && variables.locks.size() <= 64 && variables.rates.size() <= 64
+      !variables.guarded || (variables.slots.size() <= 64 && variables.locks.size() <= 64 && variables.rates.size() <= 64)
     messageExpression: >-
       !variables.guarded ? '' : 'annotation sluice.dev/'
       + (variables.slots.size() > 64 ? 'slots' : variables.locks.size() > 64 ? 'locks' : 'rate-limits') + ': has '
@@ -3322,25 +3323,25 @@ spec:
       + strings.quote(variables.annotations['sluice.dev/priority'].size() > 64 ? variables.annotations['sluice.dev/priority'].substring(0, 64) + '...' : variables.annotations['sluice.dev/priority']) + (variables.annotations['sluice.dev/priority'].find('[^ -~]') == '' ? '' : ' (contains an invisible or non-ASCII character)')
       + ' is not a whole number from -2147483648 to 2147483647'
   - expression: >-
-      !variables.caged || dyn(object.metadata).all(k, k in ['annotations', 'labels', 'finalizers', 'managedFields', 'resourceVersion', 'generation'] || (k in dyn(oldObject.metadata) && dyn(object.metadata)[k] == dyn(oldObject.metadata)[k]))
-        && dyn(oldObject.metadata).all(k, k in ['annotations', 'labels', 'finalizers', 'managedFields', 'resourceVersion', 'generation'] || k in dyn(object.metadata))
+      !variables.caged || (dyn(object.metadata).all(k, k in ['annotations', 'labels', 'finalizers', 'managedFields', 'resourceVersion', 'generation'] || (k in dyn(oldObject.metadata) && dyn(object.metadata)[k] == dyn(oldObject.metadata)[k]))
+        && dyn(oldObject.metadata).all(k, k in ['annotations', 'labels', 'finalizers', 'managedFields', 'resourceVersion', 'generation'] || k in dyn(object.metadata)))
     message: Sluice's service account may not change this part of a pod's metadata
     reason: Forbidden
   - expression: >-
       !variables.caged
-      || variables.annotations.all(k, (k in variables.oldAnnotations && variables.annotations[k] == variables.oldAnnotations[k])
+      || (variables.annotations.all(k, (k in variables.oldAnnotations && variables.annotations[k] == variables.oldAnnotations[k])
            || ((k.startsWith('sluice.dev/') || k in ['openshift.io/scc', 'security.openshift.io/validated-scc-subject-type']) ? variables.wasGated : (variables.wasGated || variables.oldAnnotations.exists(a, a.startsWith('sluice.dev/')))))
-        && variables.oldAnnotations.all(k, k in variables.annotations || variables.wasGated && (k.startsWith('sluice.dev/') || k in ['openshift.io/scc', 'security.openshift.io/validated-scc-subject-type']))
+        && variables.oldAnnotations.all(k, k in variables.annotations || (variables.wasGated && (k.startsWith('sluice.dev/') || k in ['openshift.io/scc', 'security.openshift.io/validated-scc-subject-type']))))
     message: >-
       Sluice's service account may only change sluice.dev annotations, and only while the pod is waiting at the gate
       sluice.dev/slots. Other policies may add or change annotations in its requests, but not remove any
     reason: Forbidden
   - expression: >-
       !variables.caged || variables.labels == variables.oldLabels
-      || variables.labels.all(k, k == 'sluice.dev/managed'
+      || (variables.labels.all(k, k == 'sluice.dev/managed'
            || (k in variables.oldLabels ? variables.labels[k] == variables.oldLabels[k]
                : !k.startsWith('sluice.dev/') && (variables.wasGated || variables.oldAnnotations.exists(a, a.startsWith('sluice.dev/')))))
-        && variables.oldLabels.all(k, k == 'sluice.dev/managed' || k in variables.labels)
+        && variables.oldLabels.all(k, k == 'sluice.dev/managed' || k in variables.labels))
     messageExpression: >-
       variables.labels == variables.oldLabels ? ''
       : "Sluice's service account may only change the label sluice.dev/managed. Other policies may add labels in its requests, but not change "
@@ -3351,11 +3352,11 @@ spec:
     reason: Forbidden
   - expression: >-
       !variables.caged
-      || object.metadata.?finalizers.orValue([]).all(f, f == 'sluice.dev/confirm-end'
+      || (object.metadata.?finalizers.orValue([]).all(f, f == 'sluice.dev/confirm-end'
            || f in oldObject.metadata.?finalizers.orValue([])
-           || !f.startsWith('sluice.dev/') && (variables.wasGated || variables.oldAnnotations.exists(a, a.startsWith('sluice.dev/'))))
+           || (!f.startsWith('sluice.dev/') && (variables.wasGated || variables.oldAnnotations.exists(a, a.startsWith('sluice.dev/')))))
         && oldObject.metadata.?finalizers.orValue([]).all(f, f == 'sluice.dev/confirm-end'
-             || f in object.metadata.?finalizers.orValue([]))
+             || f in object.metadata.?finalizers.orValue([])))
     message: >-
       Sluice's service account may only change the finalizer sluice.dev/confirm-end. Other policies may add finalizers in its
       requests, but not remove any
@@ -3367,10 +3368,10 @@ spec:
     message: Sluice's service account may add the finalizer sluice.dev/confirm-end only when it removes the gate sluice.dev/slots
     reason: Forbidden
   - expression: >-
-      !variables.caged || dyn(object.spec).all(k, k == 'schedulingGates' || (k in dyn(oldObject.spec) && dyn(object.spec)[k] == dyn(oldObject.spec)[k]))
-        && dyn(oldObject.spec).all(k, k == 'schedulingGates' || k in dyn(object.spec))
+      !variables.caged || ((dyn(object.spec).all(k, k == 'schedulingGates' || (k in dyn(oldObject.spec) && dyn(object.spec)[k] == dyn(oldObject.spec)[k]))
+        && dyn(oldObject.spec).all(k, k == 'schedulingGates' || k in dyn(object.spec)))
         && object.spec.?schedulingGates.orValue([]).filter(g, g.name != 'sluice.dev/slots')
-           == oldObject.spec.?schedulingGates.orValue([]).filter(g, g.name != 'sluice.dev/slots')
+           == oldObject.spec.?schedulingGates.orValue([]).filter(g, g.name != 'sluice.dev/slots'))
     messageExpression: >-
       "Sluice's service account may only change the scheduling gate sluice.dev/slots in a pod's spec, not "
       + (dyn(object.spec).filter(k, !(k in dyn(oldObject.spec)) || dyn(object.spec)[k] != dyn(oldObject.spec)[k])
@@ -3379,13 +3380,13 @@ spec:
     message: Sluice's service account may only change the scheduling gate sluice.dev/slots in a pod's spec
     reason: Forbidden
   - expression: >-
-      !variables.caged || !variables.isStatus || dyn(object).?status.orValue({}).all(k, k in ['phase', 'reason', 'message', 'conditions'] || (k in dyn(oldObject).?status.orValue({}) && dyn(object).?status.orValue({})[k] == dyn(oldObject).?status.orValue({})[k]))
-        && dyn(oldObject).?status.orValue({}).all(k, k in ['phase', 'reason', 'message', 'conditions'] || k in dyn(object).?status.orValue({}))
+      !variables.caged || !variables.isStatus || (dyn(object).?status.orValue({}).all(k, k in ['phase', 'reason', 'message', 'conditions'] || (k in dyn(oldObject).?status.orValue({}) && dyn(object).?status.orValue({})[k] == dyn(oldObject).?status.orValue({})[k]))
+        && dyn(oldObject).?status.orValue({}).all(k, k in ['phase', 'reason', 'message', 'conditions'] || k in dyn(object).?status.orValue({})))
     message: Sluice's service account may change only phase, reason, message and conditions of a pod's status
     reason: Forbidden
   - expression: >-
-      !variables.caged || !variables.isStatus || variables.wasGated && object.status.?phase.orValue('') == 'Failed'
-        && variables.oldAnnotations[?'sluice.dev/attempt'].orValue('') == 'timed-out'
+      !variables.caged || !variables.isStatus || (variables.wasGated && object.status.?phase.orValue('') == 'Failed'
+        && variables.oldAnnotations[?'sluice.dev/attempt'].orValue('') == 'timed-out')
     message: Sluice's service account may write the status only of a pod that has timed out at the gate sluice.dev/slots
     reason: Forbidden
 ---
@@ -3432,8 +3433,8 @@ spec:
     expression: >-
       !(has(object.metadata.ownerReferences) && object.metadata.ownerReferences.exists(o, o.?controller.orValue(false)))
       && (request.kind.kind != 'Pod'
-        || has(object.metadata.annotations) && object.metadata.annotations.exists(k, k.startsWith('sluice'))
-        || has(object.metadata.labels) && object.metadata.labels.exists(k, k.startsWith('sluice.dev/')))
+        || (has(object.metadata.annotations) && object.metadata.annotations.exists(k, k.startsWith('sluice')))
+        || (has(object.metadata.labels) && object.metadata.labels.exists(k, k.startsWith('sluice.dev/'))))
       && !(request.namespace in ['kube-system'])
   variables:
   - name: kind
@@ -3520,8 +3521,8 @@ spec:
     expression: >-
       ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].exists(k, k in variables.podAnnotations)
       && (dyn(variables.podTemplate).spec.?schedulingGroup.hasValue()
-        || variables.kind in ['Job', 'CronJob'] && dyn(variables.kind == 'Job' ? object.spec : object.spec.jobTemplate.spec).?scheduling.hasValue()
-          && (variables.parallelPods > 1 || dyn(variables.kind == 'Job' ? object.spec : object.spec.jobTemplate.spec).scheduling.?schedulingPolicy.?gang.hasValue()))
+        || (variables.kind in ['Job', 'CronJob'] && dyn(variables.kind == 'Job' ? object.spec : object.spec.jobTemplate.spec).?scheduling.hasValue()
+          && (variables.parallelPods > 1 || dyn(variables.kind == 'Job' ? object.spec : object.spec.jobTemplate.spec).scheduling.?schedulingPolicy.?gang.hasValue())))
   # The exclusive locks of a Deployment with rolling updates. An update repeats the warning only if it concerns the rollout.
   - name: rolloutLocks
     expression: >-
@@ -3690,7 +3691,7 @@ spec:
     expression: >-
       request.userInfo.username in ['system:serviceaccount:sluice-system:sluice', 'system:serviceaccount:sluice-system:sluice-cleanup']
   variables:
-  - name: waits
+  - name: wasWaiting
     expression: >-
       (oldObject.spec.?suspend.orValue(false)
         && oldObject.metadata.?labels[?'sluice.dev/managed'].orValue('') == 'true'
@@ -3700,8 +3701,8 @@ spec:
         && !('kueue.x-k8s.io/queue-name' in oldObject.metadata.?labels.orValue({}))
         && !oldObject.metadata.?ownerReferences.orValue([]).exists(o, o.?controller.orValue(false)
           && !(o.kind == 'CronJob' && o.apiVersion.startsWith('batch/')))))
-  - name: gaveUp
-    expression: variables.waits && oldObject.metadata.?annotations[?'sluice.dev/attempt'].orValue('') == 'timed-out'
+  - name: hasTimedOut
+    expression: variables.wasWaiting && oldObject.metadata.?annotations[?'sluice.dev/attempt'].orValue('') == 'timed-out'
   - name: annotations
     expression: object.metadata.?annotations.orValue({})
   - name: oldAnnotations
@@ -3712,7 +3713,7 @@ spec:
     expression: oldObject.metadata.?labels.orValue({})
   # Sluice's accounts cannot make this true for another Job: they can write sluice.dev annotations only while a Job is
   # waiting.
-  - name: uses
+  - name: usesSluice
     expression: variables.oldAnnotations.exists(k, k.startsWith('sluice.dev/'))
   # dyn allows comparing key by key, which also covers fields added by future Kubernetes versions.
   - name: metadata
@@ -3724,42 +3725,43 @@ spec:
   - name: oldSpec
     expression: dyn(oldObject.spec)
   # The API server maintains the last three.
-  - name: openMetadata
+  - name: writableMetadata
     expression: "['annotations', 'labels', 'finalizers', 'managedFields', 'resourceVersion', 'generation']"
-  - name: openSpec
-    expression: "variables.gaveUp ? ['suspend', 'parallelism', 'activeDeadlineSeconds'] : variables.waits ? ['suspend'] : []"
-  - name: pods
+  - name: writableSpec
+    expression: "variables.hasTimedOut ? ['suspend', 'parallelism', 'activeDeadlineSeconds'] : variables.wasWaiting ? ['suspend'] : []"
+  - name: podMetadata
     expression: dyn(object.spec.template).?metadata.orValue({})
-  - name: oldPods
+  - name: oldPodMetadata
     expression: dyn(oldObject.spec.template).?metadata.orValue({})
   # Whether the only changes to the pod template are added labels, and added or changed annotations. Limited to waiting
   # Jobs, because the API server rejects such changes later.
-  - name: onlyMarksPods
+  - name: onlyAddsPodMetadata
     expression: >-
-      variables.waits && variables.spec.template.?spec == variables.oldSpec.template.?spec
-      && variables.pods.all(k, k in ['annotations', 'labels'] || k in variables.oldPods && variables.pods[k] == variables.oldPods[k])
-      && variables.oldPods.all(k, k in variables.pods)
-      && variables.pods.?labels.orValue({}).all(k, k in variables.oldPods.?labels.orValue({})
-           ? variables.pods.labels[k] == variables.oldPods.labels[k] : !k.startsWith('sluice.dev/'))
-      && variables.oldPods.?labels.orValue({}).all(k, k in variables.pods.?labels.orValue({}))
-      && variables.pods.?annotations.orValue({}).all(k, !k.startsWith('sluice.dev/')
-           || k in variables.oldPods.?annotations.orValue({})
-              && variables.pods.annotations[k] == variables.oldPods.annotations[k])
-      && variables.oldPods.?annotations.orValue({}).all(k, k in variables.pods.?annotations.orValue({}))
+      variables.wasWaiting && variables.spec.template.?spec == variables.oldSpec.template.?spec
+      && variables.podMetadata.all(k, k in ['annotations', 'labels']
+           || (k in variables.oldPodMetadata && variables.podMetadata[k] == variables.oldPodMetadata[k]))
+      && variables.oldPodMetadata.all(k, k in variables.podMetadata)
+      && variables.podMetadata.?labels.orValue({}).all(k, k in variables.oldPodMetadata.?labels.orValue({})
+           ? variables.podMetadata.labels[k] == variables.oldPodMetadata.labels[k] : !k.startsWith('sluice.dev/'))
+      && variables.oldPodMetadata.?labels.orValue({}).all(k, k in variables.podMetadata.?labels.orValue({}))
+      && variables.podMetadata.?annotations.orValue({}).all(k, !k.startsWith('sluice.dev/')
+           || (k in variables.oldPodMetadata.?annotations.orValue({})
+              && variables.podMetadata.annotations[k] == variables.oldPodMetadata.annotations[k]))
+      && variables.oldPodMetadata.?annotations.orValue({}).all(k, k in variables.podMetadata.?annotations.orValue({}))
   validations:
   - expression: request.?subResource.orValue('') == ''
     message: Sluice's service account may not write the status of a Job
     reason: Forbidden
   - expression: >-
-      variables.metadata.all(k, k in variables.openMetadata
+      variables.metadata.all(k, k in variables.writableMetadata
         || (k in variables.oldMetadata && variables.metadata[k] == variables.oldMetadata[k]))
-      && variables.oldMetadata.all(k, k in variables.openMetadata || k in variables.metadata)
+      && variables.oldMetadata.all(k, k in variables.writableMetadata || k in variables.metadata)
     message: Sluice's service account may not change this part of a Job's metadata
     reason: Forbidden
   - expression: >-
       variables.annotations.all(k, (k in variables.oldAnnotations && variables.annotations[k] == variables.oldAnnotations[k])
-        || (k.startsWith('sluice.dev/') ? variables.waits : variables.uses))
-      && variables.oldAnnotations.all(k, (variables.waits && k.startsWith('sluice.dev/')) || k in variables.annotations)
+        || (k.startsWith('sluice.dev/') ? variables.wasWaiting : variables.usesSluice))
+      && variables.oldAnnotations.all(k, (variables.wasWaiting && k.startsWith('sluice.dev/')) || k in variables.annotations)
     message: >-
       Sluice's service account may only change sluice.dev annotations, and only while the Job is waiting for slots.
       Other policies may add or change annotations in its requests, but not remove any
@@ -3769,7 +3771,7 @@ spec:
   - expression: >-
       variables.labels.all(k, k == 'sluice.dev/managed'
         || (k in variables.oldLabels ? variables.labels[k] == variables.oldLabels[k]
-            : variables.uses && !k.startsWith('sluice.dev/')
+            : (variables.usesSluice && !k.startsWith('sluice.dev/'))
               || object.spec.template.?metadata.?labels[?k].orValue('') == variables.labels[k]))
       && variables.oldLabels.all(k, k == 'sluice.dev/managed' || k in variables.labels)
     messageExpression: >-
@@ -3781,17 +3783,17 @@ spec:
     reason: Forbidden
   - expression: >-
       object.metadata.?finalizers.orValue([]).all(f, f in oldObject.metadata.?finalizers.orValue([])
-        || variables.uses && !f.startsWith('sluice.dev/'))
+        || (variables.usesSluice && !f.startsWith('sluice.dev/')))
       && oldObject.metadata.?finalizers.orValue([]).all(f, f in object.metadata.?finalizers.orValue([]))
     message: >-
       Sluice's service account may not change the finalizers of a Job. Other policies may add finalizers in its requests,
       but not remove any
     reason: Forbidden
   - expression: >-
-      variables.spec.all(k, k in variables.openSpec
+      variables.spec.all(k, k in variables.writableSpec
         || (k in variables.oldSpec && variables.spec[k] == variables.oldSpec[k])
-        || k == 'template' && variables.onlyMarksPods)
-      && variables.oldSpec.all(k, k in variables.openSpec || k in variables.spec)
+        || (k == 'template' && variables.onlyAddsPodMetadata))
+      && variables.oldSpec.all(k, k in variables.writableSpec || k in variables.spec)
     messageExpression: >-
       "Sluice's service account may only change suspend in a Job's spec, and only while the Job is waiting for slots, not "
       + (variables.spec.filter(k, !(k in variables.oldSpec) || variables.spec[k] != variables.oldSpec[k])
@@ -3799,8 +3801,9 @@ spec:
       + '. Another admission policy or webhook mutated this request; configure it to skip requests from ' + request.userInfo.username
     message: Sluice's service account may only change suspend in a Job's spec, and only while the Job is waiting for slots
     reason: Forbidden
+  # The uninstall hook starts every waiting Job.
   - expression: >-
-      !variables.gaveUp || object.spec.?suspend.orValue(false)
+      !variables.hasTimedOut || object.spec.?suspend.orValue(false)
       || (object.spec.?parallelism.orValue(1) == 0 && object.spec.?activeDeadlineSeconds.orValue(0) == 1)
       || request.userInfo.username == 'system:serviceaccount:sluice-system:sluice-cleanup'
     message: Sluice's service account may start a Job that has timed out only with parallelism 0 and activeDeadlineSeconds 1
@@ -3835,13 +3838,13 @@ spec:
   matchConditions:
   - name: served
     expression: "!(request.namespace in ['kube-system'])"
-  - name: was-ours
+  - name: was-managed
     expression: >-
       oldObject.metadata.?labels[?'sluice.dev/managed'].orValue('') == 'true'
       || 'sluice.dev/granted' in object.metadata.?annotations.orValue({})
   - name: not-the-controller
     expression: request.userInfo.username != 'system:serviceaccount:sluice-system:sluice'
-  - name: asked-as-a-whole
+  - name: requested-as-a-whole
     expression: >-
       (['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].exists(k, k in oldObject.metadata.?annotations.orValue({}))
         && !['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].exists(k, k in oldObject.spec.template.?metadata.?annotations.orValue({}))
@@ -3853,7 +3856,7 @@ spec:
     expression: object.metadata.?annotations.orValue({})
   - name: oldAnnotations
     expression: oldObject.metadata.?annotations.orValue({})
-  - name: waited
+  - name: wasWaiting
     expression: >-
       (oldObject.spec.?suspend.orValue(false)
         && oldObject.metadata.?labels[?'sluice.dev/managed'].orValue('') == 'true'
@@ -3898,12 +3901,12 @@ spec:
     expression: >-
       variables.canRaise && variables.annotations[?'sluice.dev/attempt'].orValue('0') == string(int(variables.oldAttempt) + 1)
   - name: raisedForEdit
-    expression: variables.waited && variables.edited && variables.raised && !variables.isStatus
+    expression: variables.wasWaiting && variables.edited && variables.raised && !variables.isStatus
   - name: setsGrant
     expression: "'sluice.dev/granted' in variables.annotations && !variables.keepsGrant"
   # An adopted Job has no grant record, so its annotations define what it holds.
   - name: wasAdopted
-    expression: "!variables.waited && !('sluice.dev/granted' in variables.oldAnnotations)"
+    expression: "!variables.wasWaiting && !('sluice.dev/granted' in variables.oldAnnotations)"
   # The controller resumes a timed-out or superseded Job with parallelism 0 and a deadline of one second, so that it fails
   # without creating a pod. Once it has finished, no edit can start it.
   - name: isBeingFailed
@@ -3942,13 +3945,13 @@ spec:
   - expression: "!variables.wasAdopted || variables.keepsRequest || variables.bypasses"
     message: the request of a Job cannot change while the Job is running; create a new Job
     reason: Forbidden
-  - expression: "!variables.waited || object.spec.?suspend.orValue(false) || variables.bypasses"
+  - expression: "!variables.wasWaiting || object.spec.?suspend.orValue(false) || variables.bypasses"
     message: >-
       this Job is waiting for slots, and the Sluice controller will start it once they are granted. Starting it without
       them requires the "bypass" verb on concurrencylimits.sluice.dev
     reason: Forbidden
   - expression: >-
-      !variables.waited || variables.bypasses
+      !variables.wasWaiting || variables.bypasses
       || (['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].exists(k, k in object.metadata.?annotations.orValue({}))
         && !['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].exists(k, k in object.spec.template.?metadata.?annotations.orValue({}))
         && !('kueue.x-k8s.io/queue-name' in object.metadata.?labels.orValue({}))
@@ -3960,7 +3963,7 @@ spec:
     reason: Forbidden
   # As in the "guard" policy, adding a label does not require raising the attempt.
   - expression: >-
-      !variables.waited || !variables.edited || variables.raised || !variables.canRaise || variables.onlyAddsLabels
+      !variables.wasWaiting || !variables.edited || variables.raised || !variables.canRaise || variables.onlyAddsLabels
       || variables.bypasses
     message: >-
       an edit to the request or labels of a waiting Job must raise its annotation sluice.dev/attempt by one. The
@@ -4019,12 +4022,12 @@ spec:
         && !object.metadata.?ownerReferences.orValue([]).exists(o, o.?controller.orValue(false)
           && !(o.kind == 'CronJob' && o.apiVersion.startsWith('batch/')))))
       || object.metadata.?annotations[?'sluice.dev/priority'] != oldObject.metadata.?annotations[?'sluice.dev/priority']
-      || 'sluice.dev/granted' in oldObject.metadata.?annotations.orValue({}) && (object.spec.?suspend.orValue(false) && !oldObject.spec.?suspend.orValue(false) || ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest'].exists(k, object.metadata.?annotations[?k].orValue('') != oldObject.metadata.?annotations[?k].orValue('')))
+      || ('sluice.dev/granted' in oldObject.metadata.?annotations.orValue({}) && ((object.spec.?suspend.orValue(false) && !oldObject.spec.?suspend.orValue(false)) || ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest'].exists(k, object.metadata.?annotations[?k].orValue('') != oldObject.metadata.?annotations[?k].orValue(''))))
   # If the pod template also has a request, that one applies, and the "hint" policy compares the two.
-  - name: asks-outside-its-template
+  - name: requests-outside-its-template
     expression: >-
-      ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].exists(k, k in object.metadata.?annotations.orValue({}))
-      && !['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].exists(k, k in object.spec.template.?metadata.?annotations.orValue({}))
+      (['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].exists(k, k in object.metadata.?annotations.orValue({}))
+        && !['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].exists(k, k in object.spec.template.?metadata.?annotations.orValue({})))
       || (request.operation == 'UPDATE' && (oldObject.spec.?suspend.orValue(false)
         && oldObject.metadata.?labels[?'sluice.dev/managed'].orValue('') == 'true'
         && !('sluice.dev/granted' in oldObject.metadata.?annotations.orValue({}))
@@ -4104,12 +4107,12 @@ spec:
       'annotation sluice.dev/priority is lowered to ' + string(variables.priorityMax)
       + ', unless the default PriorityClass is higher: remove it and use a PriorityClass, or ask a cluster administrator to raise the chart value controller.maxPriority'
   - expression: >-
-      !variables.isAnnotatedLate || (object.metadata.?labels[?'sluice.dev/managed'].orValue('') == 'true'
+      !variables.isAnnotatedLate || ((object.metadata.?labels[?'sluice.dev/managed'].orValue('') == 'true'
         && (['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].exists(k, k in object.metadata.?annotations.orValue({}))
         && !['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].exists(k, k in object.spec.template.?metadata.?annotations.orValue({}))
         && !('kueue.x-k8s.io/queue-name' in object.metadata.?labels.orValue({}))
         && !object.metadata.?ownerReferences.orValue([]).exists(o, o.?controller.orValue(false)
-          && !(o.kind == 'CronJob' && o.apiVersion.startsWith('batch/'))))) && object.spec.?suspend.orValue(false)
+          && !(o.kind == 'CronJob' && o.apiVersion.startsWith('batch/'))))) && object.spec.?suspend.orValue(false))
     message: >-
       sluice.dev annotations cannot make an existing Job wait; they apply only to a Job that is created with them
   - expression: >-
@@ -4172,8 +4175,8 @@ spec:
         && !object.metadata.?ownerReferences.orValue([]).exists(o, o.?controller.orValue(false)
           && !(o.kind == 'CronJob' && o.apiVersion.startsWith('batch/'))))
       || !dyn(object.spec).?scheduling.?schedulingPolicy.?gang.?minCount.hasValue()
-      || object.metadata.annotations[?'sluice.dev/on-timeout'].orValue('') != 'Fail'
-        && !('sluice.dev/only-latest' in object.metadata.annotations)
+      || (object.metadata.annotations[?'sluice.dev/on-timeout'].orValue('') != 'Fail'
+        && !('sluice.dev/only-latest' in object.metadata.annotations))
     message: >-
       Sluice cannot fail a Job whose gang has a minCount, so this Job stays suspended if it times out or is superseded:
       remove minCount, which defaults to the Job's parallelism
@@ -4185,9 +4188,9 @@ spec:
         && !('kueue.x-k8s.io/queue-name' in object.metadata.?labels.orValue({}))
         && !object.metadata.?ownerReferences.orValue([]).exists(o, o.?controller.orValue(false)
           && !(o.kind == 'CronJob' && o.apiVersion.startsWith('batch/'))))
-      || object.spec.?podReplacementPolicy.orValue('Failed') == 'Failed'
-      && !object.metadata.annotations[?'kubectl.kubernetes.io/last-applied-configuration'].orValue('')
-        .contains('"podReplacementPolicy":"TerminatingOrFailed"')
+      || (object.spec.?podReplacementPolicy.orValue('Failed') == 'Failed'
+        && !object.metadata.annotations[?'kubectl.kubernetes.io/last-applied-configuration'].orValue('')
+          .contains('"podReplacementPolicy":"TerminatingOrFailed"'))
     message: >-
       a Job that requests slots as a whole needs "podReplacementPolicy: Failed", or a terminating pod and its replacement would use
       the same slots. Sluice has set that value; add it to the manifest
@@ -4219,7 +4222,7 @@ spec:
   matchConditions:
   - name: served
     expression: "!(request.namespace in ['kube-system'])"
-  - name: asks-as-a-whole
+  - name: requests-as-a-whole
     expression: >-
       request.kind.kind == 'Job' ? (['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].exists(k, k in dyn(object).metadata.?annotations.orValue({}))
         && !['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].exists(k, k in dyn(object).spec.template.?metadata.?annotations.orValue({}))
@@ -4236,7 +4239,7 @@ spec:
   variables:
   - name: isJob
     expression: request.kind.kind == 'Job'
-  - name: creates
+  - name: createsJob
     expression: variables.isJob && request.operation == 'CREATE'
   - name: annotations
     expression: "(variables.isJob ? dyn(object) : dyn(object).spec.jobTemplate).metadata.?annotations.orValue({})"
@@ -4301,16 +4304,16 @@ spec:
         && e.substring(e.lastIndexOf('/') + 1).replace(':', '--').size()
            - (e.endsWith(':shared') ? 8 : e.endsWith(':exclusive') ? 11 : 0) <= 253))
   validations:
-  - expression: "!variables.creates || !dyn(object).spec.?manualSelector.orValue(false)"
+  - expression: "!variables.createsJob || !dyn(object).spec.?manualSelector.orValue(false)"
     message: >-
       a Job with spec.manualSelector cannot request slots as a whole, because its pods cannot be identified reliably:
       move the annotations to spec.template.metadata
   # Argo CD treats a Job with a Suspended condition as finished, regardless of the condition's status, and Kubernetes
   # keeps the condition when the Job is resumed. Argo CD also runs Helm hooks, which Helm itself waits for correctly.
   - expression: >-
-      !variables.creates || variables.annotations[?'argocd.argoproj.io/hook'].orValue('Skip') == 'Skip'
-      && !('helm.sh/hook' in variables.annotations && ('argocd.argoproj.io/tracking-id' in variables.annotations
-        || object.metadata.?managedFields.orValue([]).exists(m, m.?manager.orValue('').startsWith('argocd'))))
+      !variables.createsJob || (variables.annotations[?'argocd.argoproj.io/hook'].orValue('Skip') == 'Skip'
+        && !('helm.sh/hook' in variables.annotations
+          && ('argocd.argoproj.io/tracking-id' in variables.annotations || object.metadata.?managedFields.orValue([]).exists(m, m.?manager.orValue('').startsWith('argocd')))))
     message: >-
       Argo CD treats a Job that was suspended as finished: it would continue before this hook has run, and may delete it
       while it is running. Move the sluice.dev annotations to spec.template.metadata, so that the Job's pods wait for
@@ -4320,7 +4323,7 @@ spec:
     messageExpression: >-
       'annotation ' + variables.tooLong[0] + ': too long; at most 4096 bytes are allowed'
   - expression: >-
-      variables.slots.size() <= 64 && variables.locks.size() <= 64 && variables.rates.size() <= 64
+      (variables.slots.size() <= 64 && variables.locks.size() <= 64 && variables.rates.size() <= 64)
     messageExpression: >-
       'annotation sluice.dev/'
       + (variables.slots.size() > 64 ? 'slots' : variables.locks.size() > 64 ? 'locks' : 'rate-limits') + ': has '
@@ -4424,10 +4427,11 @@ spec:
       'annotation sluice.dev/priority: '
       + strings.quote(variables.annotations['sluice.dev/priority'].size() > 64 ? variables.annotations['sluice.dev/priority'].substring(0, 64) + '...' : variables.annotations['sluice.dev/priority']) + (variables.annotations['sluice.dev/priority'].find('[^ -~]') == '' ? '' : ' (contains an invisible or non-ASCII character)')
       + ' is not a whole number from -2147483648 to 2147483647'
+  # The "job-guard" policy validates updates of a Job.
   - expression: >-
-      variables.isJob && !variables.creates || !variables.fresh.exists(k, k in ['sluice.dev/attempt', 'sluice.dev/granted'])
-      || variables.isJob && (request.userInfo.username == 'system:serviceaccount:sluice-system:sluice-cleanup'
-        || authorizer.group('sluice.dev').resource('concurrencylimits').check('bypass').allowed())
+      (variables.isJob && !variables.createsJob) || !variables.fresh.exists(k, k in ['sluice.dev/attempt', 'sluice.dev/granted'])
+      || (variables.isJob && (request.userInfo.username == 'system:serviceaccount:sluice-system:sluice-cleanup'
+        || authorizer.group('sluice.dev').resource('concurrencylimits').check('bypass').allowed()))
     message: >-
       only the Sluice controller may write the annotations sluice.dev/granted and sluice.dev/attempt; remove them from
       the manifest
@@ -4442,7 +4446,7 @@ spec:
   # The mutating policy sets these fields. They are missing only if it is not installed, or if a later policy or webhook
   # added the annotation or changed them.
   - expression: >-
-      !variables.creates || (object.spec.?suspend.orValue(false)
+      !variables.createsJob || (object.spec.?suspend.orValue(false)
         && object.metadata.?labels[?'sluice.dev/managed'].orValue('') == 'true')
     message: >-
       a Job with the annotation sluice.dev/slots, sluice.dev/locks or sluice.dev/rate-limits must be created with
@@ -4481,15 +4485,16 @@ spec:
     expression: >-
       request.userInfo.username in ['system:serviceaccount:sluice-system:sluice', 'system:serviceaccount:sluice-system:sluice-cleanup']
   variables:
-  - name: isLost
+  - name: wasRestoredWithoutOwner
     expression: >-
       request.operation == 'UPDATE' && 'sluice.dev/parent-generation' in oldObject.metadata.?annotations.orValue({})
       && oldObject.metadata.?ownerReferences.orValue([]).size() == 0
   validations:
+  # A create has no oldObject, and a delete has no object.
   - expression: >-
-      (variables.isLost ? [object] : [object, oldObject]).all(it, it == null || it.metadata.?ownerReferences.orValue([]).exists(owner,
-        owner.?controller.orValue(false) && owner.kind == 'ConcurrencyLimit' && owner.apiVersion.startsWith('sluice.dev/')))
-      || request.operation == 'DELETE' && request.resource.resource == 'locks' && has(dyn(oldObject).spec.idleSeconds)
+      (variables.wasRestoredWithoutOwner ? [object] : [object, oldObject]).all(limit, limit == null
+        || limit.metadata.?ownerReferences.orValue([]).exists(owner, owner.?controller.orValue(false) && owner.kind == 'ConcurrencyLimit' && owner.apiVersion.startsWith('sluice.dev/')))
+      || (request.operation == 'DELETE' && request.resource.resource == 'locks' && has(dyn(oldObject).spec.idleSeconds))
     message: >-
       Sluice's service account may only create, change and delete the limits of a family's workers, and delete locks
       that have spec.idleSeconds
@@ -4564,7 +4569,7 @@ spec:
   - expression: >-
       object.spec.slots == variables.count
       || object.spec.?perWorker.?overrides.orValue({}).exists(worker, slots, slots == variables.count)
-      || variables.sameNames && variables.before.slots == object.spec.slots
+      || (variables.sameNames && variables.before.slots == object.spec.slots)
     messageExpression: >-
       string(variables.count) + (variables.count == 1 ? ' name' : ' names') + ' but ' + string(object.spec.slots)
       + (object.spec.slots == 1 ? ' slot' : ' slots') + ': set spec.slots: ' + string(variables.count)
@@ -4605,7 +4610,7 @@ spec:
       has(object.spec.idleSeconds) && !(dyn(request.options).?fieldManager.orValue('') in ['', 'sluice'])
       && !(request.namespace in ['kube-system'])
   variables:
-  - name: owners
+  - name: idleSecondsManagers
     expression: >-
       dyn(object.metadata).?managedFields.orValue([])
       .filter(it, 'f:idleSeconds' in it.?fieldsV1[?'f:spec'].orValue({})).map(it, it.manager)
@@ -4614,7 +4619,7 @@ spec:
     expression: >-
       object.metadata.?annotations[?'kubectl.kubernetes.io/last-applied-configuration'].orValue('').contains('"idleSeconds"')
   validations:
-  - expression: variables.owners != ['sluice'] || variables.isApplied
+  - expression: variables.idleSecondsManagers != ['sluice'] || variables.isApplied
     messageExpression: >-
       'lock ' + object.metadata.name + ' still has spec.idleSeconds from its creation, and is deleted after '
       + string(object.spec.idleSeconds) + ' idle seconds; to make it permanent, run: kubectl patch slock '
@@ -4712,9 +4717,9 @@ spec:
   # any user can set the mirror annotation.
   - name: concerns-sluice
     expression: >-
-      (has(object.metadata.annotations) && object.metadata.annotations.exists(k, k.startsWith('sluice.dev/'))
-        || has(object.metadata.finalizers) && object.metadata.finalizers.exists(k, k.startsWith('sluice.dev/'))
-        || has(object.spec.schedulingGates) && object.spec.schedulingGates.exists(g, g.name == 'sluice.dev/slots'))
+      ((has(object.metadata.annotations) && object.metadata.annotations.exists(k, k.startsWith('sluice.dev/')))
+        || (has(object.metadata.finalizers) && object.metadata.finalizers.exists(k, k.startsWith('sluice.dev/')))
+        || (has(object.spec.schedulingGates) && object.spec.schedulingGates.exists(g, g.name == 'sluice.dev/slots')))
       && !(request.namespace in ['kube-system'])
       && request.userInfo.username != 'system:serviceaccount:sluice-system:sluice'
       && !('kubernetes.io/config.mirror' in object.metadata.?annotations.orValue({})
@@ -4780,17 +4785,17 @@ spec:
         && !e.matches('(^|[/:])(shared|exclusive):(shared|exclusive)$')
         && e.substring(e.lastIndexOf('/') + 1).replace(':', '--').size()
            - (e.endsWith(':shared') ? 8 : e.endsWith(':exclusive') ? 11 : 0) <= 253))
-  - name: requests
+  - name: requestsSlots
     expression: >-
       ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].exists(k, k in variables.annotations)
   - name: gated
     expression: object.spec.?schedulingGates.orValue([]).exists(g, g.name == 'sluice.dev/slots')
-  - name: foreign
+  - name: nonRequestKeys
     expression: >-
       variables.fresh.filter(k, !(k in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest', 'sluice.dev/rules']))
   validations:
   - expression: >-
-      !variables.requests || object.spec.?nodeName.orValue('') == ''
+      !variables.requestsSlots || object.spec.?nodeName.orValue('') == ''
     messageExpression: >-
       'a pod with spec.nodeName set cannot wait for slots or locks, because it bypasses the scheduler: remove'
       + ' spec.nodeName (use a nodeSelector or node affinity to select the node), or '
@@ -4804,7 +4809,7 @@ spec:
     messageExpression: >-
       'annotation ' + variables.tooLong[0] + ': too long; at most 4096 bytes are allowed'
   - expression: >-
-      variables.slots.size() <= 64 && variables.locks.size() <= 64 && variables.rates.size() <= 64
+      (variables.slots.size() <= 64 && variables.locks.size() <= 64 && variables.rates.size() <= 64)
     messageExpression: >-
       'annotation sluice.dev/'
       + (variables.slots.size() > 64 ? 'slots' : variables.locks.size() > 64 ? 'locks' : 'rate-limits') + ': has '
@@ -4909,11 +4914,11 @@ spec:
       + strings.quote(variables.annotations['sluice.dev/priority'].size() > 64 ? variables.annotations['sluice.dev/priority'].substring(0, 64) + '...' : variables.annotations['sluice.dev/priority']) + (variables.annotations['sluice.dev/priority'].find('[^ -~]') == '' ? '' : ' (contains an invisible or non-ASCII character)')
       + ' is not a whole number from -2147483648 to 2147483647'
   - expression: >-
-      variables.foreign.size() == 0
+      variables.nonRequestKeys.size() == 0
       || (request.userInfo.username == 'system:serviceaccount:sluice-system:sluice-cleanup'
         || authorizer.group('sluice.dev').resource('concurrencylimits').check('bypass').allowed())
     messageExpression: >-
-      'annotation ' + variables.foreign[0] + ((variables.foreign[0] in ['sluice.dev/attempt', 'sluice.dev/granted', 'sluice.dev/tokens', 'sluice.dev/lock-tokens', 'sluice.dev/confirmed-by'] || variables.foreign[0].startsWith('sluice.dev/slot-names.'))
+      'annotation ' + variables.nonRequestKeys[0] + ((variables.nonRequestKeys[0] in ['sluice.dev/attempt', 'sluice.dev/granted', 'sluice.dev/tokens', 'sluice.dev/lock-tokens', 'sluice.dev/confirmed-by'] || variables.nonRequestKeys[0].startsWith('sluice.dev/slot-names.'))
       ? ': only the Sluice controller may write it; remove it from the manifest'
       : ' is unknown; supported annotations are sluice.dev/slots, locks, rate-limits, timeout, on-timeout, priority, if-missing and only-latest; set sluice.dev/worker as a label')
   - expression: >-
@@ -4934,7 +4939,7 @@ spec:
   # `sluice check` recognises this denial by the policy name and the word "schedulingGates", so use that word in no other
   # message here. Released versions match "This cluster does not add it" instead; keep that phrase verbatim.
   - expression: >-
-      !variables.requests || variables.gated || object.spec.?nodeName.orValue('') != ''
+      !variables.requestsSlots || variables.gated || object.spec.?nodeName.orValue('') != ''
     message: >-
       a pod with the annotation sluice.dev/slots, sluice.dev/locks or sluice.dev/rate-limits must be created with the scheduling gate
       sluice.dev/slots, or it would run without its slots. This cluster does not add it when another mutating webhook or policy adds the annotation: use
@@ -5084,7 +5089,7 @@ spec:
         && !e.matches('(^|[/:])(shared|exclusive):(shared|exclusive)$')
         && e.substring(e.lastIndexOf('/') + 1).replace(':', '--').size()
            - (e.endsWith(':shared') ? 8 : e.endsWith(':exclusive') ? 11 : 0) <= 253))
-  - name: foreign
+  - name: unsupportedKeys
     expression: >-
       variables.fresh.filter(k, !(k in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing']))
   validations:
@@ -5093,7 +5098,7 @@ spec:
     messageExpression: >-
       'annotation ' + variables.tooLong[0] + ': too long; at most 4096 bytes are allowed'
   - expression: >-
-      variables.slots.size() <= 64 && variables.locks.size() <= 64 && variables.rates.size() <= 64
+      (variables.slots.size() <= 64 && variables.locks.size() <= 64 && variables.rates.size() <= 64)
     messageExpression: >-
       'annotation sluice.dev/'
       + (variables.slots.size() > 64 ? 'slots' : variables.locks.size() > 64 ? 'locks' : 'rate-limits') + ': has '
@@ -5197,10 +5202,10 @@ spec:
       'annotation sluice.dev/priority: '
       + strings.quote(variables.annotations['sluice.dev/priority'].size() > 64 ? variables.annotations['sluice.dev/priority'].substring(0, 64) + '...' : variables.annotations['sluice.dev/priority']) + (variables.annotations['sluice.dev/priority'].find('[^ -~]') == '' ? '' : ' (contains an invisible or non-ASCII character)')
       + ' is not a whole number from -2147483648 to 2147483647'
-  - expression: variables.foreign.size() == 0
+  - expression: variables.unsupportedKeys.size() == 0
     messageExpression: >-
-      'annotation ' + variables.foreign[0] + ' of the pod template: '
-      + (variables.foreign[0] == 'sluice.dev/only-latest'
+      'annotation ' + variables.unsupportedKeys[0] + ' of the pod template: '
+      + (variables.unsupportedKeys[0] == 'sluice.dev/only-latest'
         ? 'a pod that replaces a failed one would count as newer and supersede the newest request; remove it'
         : 'not supported; supported annotations are'
           + ' sluice.dev/slots, locks, rate-limits, timeout, on-timeout, priority and if-missing')
@@ -5257,7 +5262,7 @@ spec:
       !object.metadata.?ownerReferences.orValue([]).exists(o, o.?controller.orValue(false))
       && !(request.namespace in ['kube-system'])
   variables:
-  - name: keys
+  - name: requestKeys
     expression: "['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits']"
   - name: isJobSet
     expression: request.kind.kind == 'JobSet'
@@ -5267,7 +5272,7 @@ spec:
   - name: podlessTypes
     expression: "['steps', 'dag', 'suspend', 'http', 'plugin']"
   # The annotations of each pod template in the object.
-  - name: pods
+  - name: podAnnotations
     expression: >-
       variables.isJobSet
       ? object.spec.?replicatedJobs.orValue([]).map(j, j.template.spec.template.?metadata.?annotations.orValue({}))
@@ -5275,28 +5280,28 @@ spec:
         + variables.workflow.?templates.orValue([]).filter(t, !variables.podlessTypes.exists(field, field in t))
           .map(t, t.?metadata.?annotations.orValue({}))
   # Tools often write the same annotations on an object and on its pods, which is harmless.
-  - name: own
+  - name: misplacedKeys
     expression: >-
-      variables.keys.filter(k, k in object.metadata.?annotations.orValue({}) && !variables.pods.exists(p, k in p))
-  - name: jobs
+      variables.requestKeys.filter(k, k in object.metadata.?annotations.orValue({}) && !variables.podAnnotations.exists(p, k in p))
+  - name: annotatedJobs
     expression: >-
       !variables.isJobSet ? []
-      : object.spec.?replicatedJobs.orValue([]).filter(j, variables.keys.exists(k,
+      : object.spec.?replicatedJobs.orValue([]).filter(j, variables.requestKeys.exists(k,
           k in j.template.?metadata.?annotations.orValue({}))
-        && !variables.keys.exists(k, k in j.template.spec.template.?metadata.?annotations.orValue({})))
+        && !variables.requestKeys.exists(k, k in j.template.spec.template.?metadata.?annotations.orValue({})))
   # The start of the warning for each template that has a request but no pod.
   - name: podlessRequests
     expression: >-
       variables.isJobSet ? []
       : variables.workflow.?templates.orValue([])
-        .filter(t, variables.keys.exists(k, k in t.?metadata.?annotations.orValue({}))
+        .filter(t, variables.requestKeys.exists(k, k in t.?metadata.?annotations.orValue({}))
           && variables.podlessTypes.exists(field, field in t))
-        .map(t, 'annotation ' + variables.keys.filter(k, k in t.metadata.annotations)[0] + ' has no effect on the '
+        .map(t, 'annotation ' + variables.requestKeys.filter(k, k in t.metadata.annotations)[0] + ' has no effect on the '
           + variables.podlessTypes.filter(field, field in t)[0] + ' template ' + strings.quote(t.?name.orValue('')))
   validations:
-  - expression: variables.own.size() == 0
+  - expression: variables.misplacedKeys.size() == 0
     messageExpression: >-
-      'annotation ' + variables.own[0] + ' has no effect on a ' + request.kind.kind + ': move it to '
+      'annotation ' + variables.misplacedKeys[0] + ' has no effect on a ' + request.kind.kind + ': move it to '
       + (variables.isJobSet ? 'spec.replicatedJobs[].template.spec.template.metadata.annotations'
         : (request.kind.kind == 'CronWorkflow' ? 'spec.workflowSpec.' : 'spec.')
           + 'templates[].metadata.annotations of a container or script template, so that each of its pods waits for its own slots')
@@ -5304,9 +5309,9 @@ spec:
     messageExpression: >-
       variables.podlessRequests[0] + ', which has no pod: move it to a container or script template, so that each of its'
       + ' pods waits for its own slots'
-  - expression: variables.jobs.size() == 0
+  - expression: variables.annotatedJobs.size() == 0
     messageExpression: >-
-      'the JobSet starts its Jobs itself, so the sluice.dev annotations on the Job ' + variables.jobs[0].name
+      'the JobSet starts its Jobs itself, so the sluice.dev annotations on the Job ' + variables.annotatedJobs[0].name
       + ' have no effect: move them to template.spec.template.metadata.annotations, so that each pod waits for its own slots'
 ---
 # Restricts the controller to changing the certificates in its webhook configuration, because a webhook can be pointed
@@ -5684,13 +5689,13 @@ webhooks:
     scope: '*'
   matchConditions:
   - expression: |-
-      (has(object.metadata.annotations) && object.metadata.annotations.exists(k, k.startsWith('sluice'))
-        || has(object.metadata.finalizers) && object.metadata.finalizers.exists(k, k.startsWith('sluice.dev/')))
+      (((has(object.metadata.annotations) && object.metadata.annotations.exists(k, k.startsWith('sluice')))
+        || (has(object.metadata.finalizers) && object.metadata.finalizers.exists(k, k.startsWith('sluice.dev/'))))
       && !(request.namespace in ['kube-system']) && (['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].exists(k, k in object.metadata.?annotations.orValue({}))
         || object.metadata.?annotations.orValue({}).exists(k, (k in ['sluice.dev/attempt', 'sluice.dev/granted', 'sluice.dev/tokens', 'sluice.dev/lock-tokens', 'sluice.dev/confirmed-by'] || k.startsWith('sluice.dev/slot-names.')))
         || 'sluice.dev/confirm-end' in object.metadata.?finalizers.orValue([]))
       && !('kubernetes.io/config.mirror' in object.metadata.?annotations.orValue({})) && (object.spec.?nodeName.orValue('') == '' || 'sluice.dev/granted' in object.metadata.?annotations.orValue({})
-          || object.metadata.?labels[?'sluice.dev/managed'].orValue('') == 'true')
+          || object.metadata.?labels[?'sluice.dev/managed'].orValue('') == 'true'))
     name: concerns-sluice
 - name: attempt.sluice.dev
   clientConfig:
@@ -5782,7 +5787,7 @@ webhooks:
   - expression: '!(request.namespace in [''kube-system''])'
     name: served
   - expression: object.spec.?user.orValue('') == ''
-    name: names-nobody
+    name: user-is-unset
 - name: job-gate.sluice.dev
   clientConfig:
     service: {name: sluice-webhook, namespace: sluice-system, path: /job-gate, port: 443}
@@ -5822,18 +5827,20 @@ webhooks:
       || ['sluice.dev/attempt', 'sluice.dev/granted'].exists(k, k in object.metadata.?annotations.orValue({}))
     name: concerns-sluice
   - expression: |-
-      request.operation == 'CREATE' || object.spec.?podReplacementPolicy.orValue('') != 'Failed' && request.userInfo.username != 'system:serviceaccount:sluice-system:sluice' && (object.metadata.?labels[?'sluice.dev/managed'].orValue('') == 'true'
+      request.operation == 'CREATE' || (object.spec.?podReplacementPolicy.orValue('') != 'Failed'
+        && request.userInfo.username != 'system:serviceaccount:sluice-system:sluice'
+        && (object.metadata.?labels[?'sluice.dev/managed'].orValue('') == 'true'
         && (['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].exists(k, k in object.metadata.?annotations.orValue({}))
         && !['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].exists(k, k in object.spec.template.?metadata.?annotations.orValue({}))
         && !('kueue.x-k8s.io/queue-name' in object.metadata.?labels.orValue({}))
         && !object.metadata.?ownerReferences.orValue([]).exists(o, o.?controller.orValue(false)
           && !(o.kind == 'CronJob' && o.apiVersion.startsWith('batch/')))))
-      && (oldObject.spec.?podReplacementPolicy.orValue('') == 'Failed' || !(oldObject.metadata.?labels[?'sluice.dev/managed'].orValue('') == 'true'
+        && (oldObject.spec.?podReplacementPolicy.orValue('') == 'Failed' || !(oldObject.metadata.?labels[?'sluice.dev/managed'].orValue('') == 'true'
         && (['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].exists(k, k in oldObject.metadata.?annotations.orValue({}))
         && !['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].exists(k, k in oldObject.spec.template.?metadata.?annotations.orValue({}))
         && !('kueue.x-k8s.io/queue-name' in oldObject.metadata.?labels.orValue({}))
         && !oldObject.metadata.?ownerReferences.orValue([]).exists(o, o.?controller.orValue(false)
-          && !(o.kind == 'CronJob' && o.apiVersion.startsWith('batch/'))))))
+          && !(o.kind == 'CronJob' && o.apiVersion.startsWith('batch/')))))))
     name: created-or-replaces-stopping-pods
 - name: job-attempt.sluice.dev
   clientConfig:
@@ -5880,8 +5887,9 @@ webhooks:
         && object.metadata.?annotations[?'kubectl.kubernetes.io/last-applied-configuration']
           == oldObject.metadata.?annotations[?'kubectl.kubernetes.io/last-applied-configuration']
         && request.?options.?fieldManager.orValue('').matches('^(kubectl-client-side-apply$|argocd)')))
-      || !('sluice.dev/granted' in object.metadata.?annotations.orValue({})) && !(object.metadata.?annotations[?'sluice.dev/attempt'].orValue('') == 'timed-out' && object.spec.?parallelism.orValue(1) == 0)
-    name: not-granted-now
+      || (!('sluice.dev/granted' in object.metadata.?annotations.orValue({}))
+        && !(object.metadata.?annotations[?'sluice.dev/attempt'].orValue('') == 'timed-out' && object.spec.?parallelism.orValue(1) == 0))
+    name: not-started-by-a-controller
   - expression: |-
       (oldObject.spec.?suspend.orValue(false)
         && oldObject.metadata.?labels[?'sluice.dev/managed'].orValue('') == 'true'
@@ -5897,7 +5905,7 @@ webhooks:
         && object.metadata.?annotations[?'kubectl.kubernetes.io/last-applied-configuration']
           == oldObject.metadata.?annotations[?'kubectl.kubernetes.io/last-applied-configuration']
         && request.?options.?fieldManager.orValue('').matches('^(kubectl-client-side-apply$|argocd)')))
-    name: waits-or-applied-again
+    name: waits-or-reapplies-suspend
   - expression: |-
       ('sluice.dev/granted' in oldObject.metadata.?annotations.orValue({})
         && !oldObject.spec.?suspend.orValue(false) && object.spec.?suspend.orValue(false)

@@ -9,6 +9,7 @@
 //! | [`notes`] | the commands in the notes run in bash, zsh and sh |
 //! | [`routes`] | every documented way to install enforces a limit |
 //! | [`served_namespaces`] | a listed namespace is deleted and recreated |
+//! | [`parentheses`] | no CEL expression mixes `&&` and `\|\|` without parentheses |
 //! | [`keys`] | the generated annotation key lists |
 //! | [`release`], [`uninstall`] | install, uninstall and reinstall, without a controller |
 //! | [`end_to_end`] | [`scenarios`], [`claims`], [`pod_clients`], [`third_party`], [`user_charts`] with the release's RBAC; upgrade, uninstall |
@@ -34,6 +35,7 @@ mod holds;
 mod install;
 mod keys;
 mod notes;
+mod parentheses;
 mod platforms;
 mod pod_clients;
 mod policy_page;

@@ -23,8 +23,8 @@ request.userInfo.username in [{{ include "sluice.controllerUser" . | squote }}, 
 added by future Kubernetes versions. The maps are not policy variables, because every variable adds overhead to every
 pod write. */}}
 {{- define "sluice.cage.changesOnly" -}}
-{{ .new }}.all(k, {{ .open }} || (k in {{ .old }} && {{ .new }}[k] == {{ .old }}[k]))
-      && {{ .old }}.all(k, {{ .open }} || k in {{ .new }})
+({{ .new }}.all(k, {{ .open }} || (k in {{ .old }} && {{ .new }}[k] == {{ .old }}[k]))
+      && {{ .old }}.all(k, {{ .open }} || k in {{ .new }}))
 {{- end -}}
 
 {{/* CEL: the pod uses Sluice. Sluice's service accounts cannot make this true for another pod: they can write
@@ -54,19 +54,19 @@ sluice.dev annotations only on gated pods, and can never add a gate. */}}
   reason: Forbidden
 - expression: >-
     !variables.caged
-    || variables.annotations.all(k, (k in variables.oldAnnotations && variables.annotations[k] == variables.oldAnnotations[k])
+    || (variables.annotations.all(k, (k in variables.oldAnnotations && variables.annotations[k] == variables.oldAnnotations[k])
          || ({{ $atGate }} ? variables.wasGated : {{ include "sluice.cage.uses" . }}))
-      && variables.oldAnnotations.all(k, k in variables.annotations || variables.wasGated && {{ $atGate }})
+      && variables.oldAnnotations.all(k, k in variables.annotations || (variables.wasGated && {{ $atGate }})))
   message: >-
     Sluice's service account may only change sluice.dev annotations, and only while the pod is waiting at the gate
     sluice.dev/slots. Other policies may add or change annotations in its requests, but not remove any
   reason: Forbidden
 - expression: >-
     !variables.caged || variables.labels == variables.oldLabels
-    || variables.labels.all(k, k == 'sluice.dev/managed'
+    || (variables.labels.all(k, k == 'sluice.dev/managed'
          || (k in variables.oldLabels ? variables.labels[k] == variables.oldLabels[k]
              : !k.startsWith('sluice.dev/') && {{ include "sluice.cage.uses" . }}))
-      && variables.oldLabels.all(k, k == 'sluice.dev/managed' || k in variables.labels)
+      && variables.oldLabels.all(k, k == 'sluice.dev/managed' || k in variables.labels))
   messageExpression: >-
     variables.labels == variables.oldLabels ? ''
     : "Sluice's service account may only change the label sluice.dev/managed. Other policies may add labels in its requests, but not change "
@@ -77,11 +77,11 @@ sluice.dev annotations only on gated pods, and can never add a gate. */}}
   reason: Forbidden
 - expression: >-
     !variables.caged
-    || object.metadata.?finalizers.orValue([]).all(f, f == 'sluice.dev/confirm-end'
+    || (object.metadata.?finalizers.orValue([]).all(f, f == 'sluice.dev/confirm-end'
          || f in oldObject.metadata.?finalizers.orValue([])
-         || !f.startsWith('sluice.dev/') && {{ include "sluice.cage.uses" . }})
+         || (!f.startsWith('sluice.dev/') && {{ include "sluice.cage.uses" . }}))
       && oldObject.metadata.?finalizers.orValue([]).all(f, f == 'sluice.dev/confirm-end'
-           || f in object.metadata.?finalizers.orValue([]))
+           || f in object.metadata.?finalizers.orValue([])))
   message: >-
     Sluice's service account may only change the finalizer sluice.dev/confirm-end. Other policies may add finalizers in its
     requests, but not remove any
@@ -93,9 +93,9 @@ sluice.dev annotations only on gated pods, and can never add a gate. */}}
   message: Sluice's service account may add the finalizer sluice.dev/confirm-end only when it removes the gate sluice.dev/slots
   reason: Forbidden
 - expression: >-
-    !variables.caged || {{ include "sluice.cage.changesOnly" $spec }}
+    !variables.caged || ({{ include "sluice.cage.changesOnly" $spec }}
       && object.spec.?schedulingGates.orValue([]).filter(g, g.name != 'sluice.dev/slots')
-         == oldObject.spec.?schedulingGates.orValue([]).filter(g, g.name != 'sluice.dev/slots')
+         == oldObject.spec.?schedulingGates.orValue([]).filter(g, g.name != 'sluice.dev/slots'))
   messageExpression: >-
     "Sluice's service account may only change the scheduling gate sluice.dev/slots in a pod's spec, not "
     + (dyn(object.spec).filter(k, !(k in dyn(oldObject.spec)) || dyn(object.spec)[k] != dyn(oldObject.spec)[k])
@@ -108,8 +108,8 @@ sluice.dev annotations only on gated pods, and can never add a gate. */}}
   message: Sluice's service account may change only phase, reason, message and conditions of a pod's status
   reason: Forbidden
 - expression: >-
-    !variables.caged || !variables.isStatus || variables.wasGated && object.status.?phase.orValue('') == 'Failed'
-      && variables.oldAnnotations[?'sluice.dev/attempt'].orValue('') == 'timed-out'
+    !variables.caged || !variables.isStatus || (variables.wasGated && object.status.?phase.orValue('') == 'Failed'
+      && variables.oldAnnotations[?'sluice.dev/attempt'].orValue('') == 'timed-out')
   message: Sluice's service account may write the status only of a pod that has timed out at the gate sluice.dev/slots
   reason: Forbidden
 {{- end -}}

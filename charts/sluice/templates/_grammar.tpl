@@ -167,7 +167,7 @@ the pod's spec. Only a pod has the value of its PriorityClass. */}}
 
 {{/* CEL: like sluice.hasOurs and at the same cost, but also true for a misspelt prefix such as sluice.io. */}}
 {{- define "sluice.hasSimilar" -}}
-has({{ . }}) && {{ . }}.exists(k, k.startsWith('sluice'))
+(has({{ . }}) && {{ . }}.exists(k, k.startsWith('sluice')))
 {{- end -}}
 
 {{/* CEL: a pod's annotation key resembles one of Sluice's, but has no effect. It must match
@@ -186,7 +186,7 @@ which the API server evaluates even for a valid request. */}}
   messageExpression: >-
     {{ $orNoMessage }}'annotation ' + variables.tooLong[0] + ': too long; at most 4096 bytes are allowed'
 - expression: >-
-    {{ $orPass }}variables.slots.size() <= 64 && variables.locks.size() <= 64 && variables.rates.size() <= 64
+    {{ $orPass }}(variables.slots.size() <= 64 && variables.locks.size() <= 64 && variables.rates.size() <= 64)
   messageExpression: >-
     {{ $orNoMessage }}'annotation sluice.dev/'
     + (variables.slots.size() > 64 ? 'slots' : variables.locks.size() > 64 ? 'locks' : 'rate-limits') + ': has '

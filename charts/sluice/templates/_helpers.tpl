@@ -236,7 +236,7 @@ objectSelector:
 {{/* CEL: a map has a sluice.dev key, or a list has a sluice.dev entry. This form is the fastest to evaluate, which
 matters because most objects have none. */}}
 {{- define "sluice.hasOurs" -}}
-has({{ . }}) && {{ . }}.exists(k, k.startsWith('sluice.dev/'))
+(has({{ . }}) && {{ . }}.exists(k, k.startsWith('sluice.dev/')))
 {{- end -}}
 
 {{/* CEL: only the controller writes the pod annotation whose key is the given expression. */}}

@@ -114,8 +114,8 @@ variables:
   expression: >-
     [{{ include "sluice.keys.resources" . }}].exists(k, k in variables.podAnnotations)
     && (dyn(variables.podTemplate).spec.?schedulingGroup.hasValue()
-      || {{ include "sluice.hint.hasJobSpec" . }} && dyn({{ include "sluice.hint.jobSpec" . }}).?scheduling.hasValue()
-        && (variables.parallelPods > 1 || dyn({{ include "sluice.hint.jobSpec" . }}).scheduling.?schedulingPolicy.?gang.hasValue()))
+      || ({{ include "sluice.hint.hasJobSpec" . }} && dyn({{ include "sluice.hint.jobSpec" . }}).?scheduling.hasValue()
+        && (variables.parallelPods > 1 || dyn({{ include "sluice.hint.jobSpec" . }}).scheduling.?schedulingPolicy.?gang.hasValue())))
 validations:
 - expression: "!variables.requestsSlotsInGroup"
   message: >-

@@ -5,7 +5,7 @@ must match src/controller/translate/job.rs; tests/data/cases/jobs.yaml is run ag
 
 {{/* The Job requests slots as a whole. False if its pod template also has a request, if Kueue manages it, or if it has
 a controller other than a CronJob. */}}
-{{- define "sluice.job.asks" -}}
+{{- define "sluice.job.requestsSlots" -}}
 ([{{ include "sluice.keys.resources" . }}].exists(k, k in {{ . }}.metadata.?annotations.orValue({}))
         && ![{{ include "sluice.keys.resources" . }}].exists(k, k in {{ . }}.spec.template.?metadata.?annotations.orValue({}))
         && !('kueue.x-k8s.io/queue-name' in {{ . }}.metadata.?labels.orValue({}))
@@ -16,12 +16,12 @@ a controller other than a CronJob. */}}
 {{/* The Job requests slots as a whole, and has the label by which the controller watches it. */}}
 {{- define "sluice.job.managed" -}}
 ({{ . }}.metadata.?labels[?'sluice.dev/managed'].orValue('') == 'true'
-        && {{ include "sluice.job.asks" . }})
+        && {{ include "sluice.job.requestsSlots" . }})
 {{- end -}}
 
 {{/* CEL: an unchanged manifest with `suspend: true` is being reapplied to a Job that has its slots. An edit, a patch or a
 changed manifest still suspends the Job. */}}
-{{- define "sluice.job.again" -}}
+{{- define "sluice.job.reappliesSuspend" -}}
 ('sluice.dev/granted' in oldObject.metadata.?annotations.orValue({})
         && !oldObject.spec.?suspend.orValue(false) && object.spec.?suspend.orValue(false)
         && {{ include "sluice.reapplies" `"suspend":true` }})
@@ -32,5 +32,5 @@ changed manifest still suspends the Job. */}}
 ({{ . }}.spec.?suspend.orValue(false)
         && {{ . }}.metadata.?labels[?'sluice.dev/managed'].orValue('') == 'true'
         && !('sluice.dev/granted' in {{ . }}.metadata.?annotations.orValue({}))
-        && {{ include "sluice.job.asks" . }})
+        && {{ include "sluice.job.requestsSlots" . }})
 {{- end -}}

@@ -26,11 +26,15 @@ spec:
   - expression: request.operation == 'DELETE'
     message: Sluice's service account may only change the status of a claim
     reason: Forbidden
+  {{- $phase := "oldObject.?status.?phase.orValue('Pending')" }}
+  {{- $isGrantedRate := printf "%s == 'Granted' && oldObject.spec.?kind.orValue('') == 'RateLimit'" $phase }}
+  {{- $isNotAnAllotment := "(!oldObject.spec.?reusable.orValue(false) || size(oldObject.spec.?slots.orValue([])) != 1)" }}
+  # A take from a rate limit has consumed its slots once it is granted. An allotment is held until its release.
   - expression: >-
       request.operation != 'DELETE' || oldObject.spec.?release.orValue(false)
-      || oldObject.?status.?phase.orValue('Pending') in ['Denied', 'TimedOut', 'Revoked', 'Released']
-      || oldObject.?status.?phase.orValue('Pending') == 'Granted' && oldObject.spec.?kind.orValue('') == 'RateLimit'
-      && (!oldObject.spec.?reusable.orValue(false) || size(oldObject.spec.?slots.orValue([])) != 1)
+      || {{ $phase }} in ['Denied', 'TimedOut', 'Revoked', 'Released']
+      || ({{ $isGrantedRate }}
+        && {{ $isNotAnAllotment }})
     message: Sluice's service account may delete only claims that were released, are in a final phase, or have consumed their slots
     reason: Forbidden
 ---

@@ -25,7 +25,7 @@ spec:
       scope: "*"
   matchConditions:
   {{- include "sluice.served" . | nindent 2 }}
-  - name: not-its-user
+  - name: not-the-owner
     expression: request.userInfo.username != oldObject.spec.?user.orValue('')
   - name: not-the-controller
     expression: request.userInfo.username != {{ include "sluice.controllerUser" . | squote }}
@@ -38,17 +38,17 @@ spec:
     expression: "request.operation == 'DELETE' ? dyn({}) : dyn(object.metadata)"
   - name: oldMetadata
     expression: dyn(oldObject.metadata)
-  - name: kept
+  - name: serverManagedFields
     expression: "['managedFields', 'resourceVersion', 'generation']"
-  - name: changes
+  - name: changesClaim
     expression: >-
       request.operation == 'DELETE' || object.spec != oldObject.spec
-      || variables.metadata.exists(k, !(k in variables.kept)
+      || variables.metadata.exists(k, !(k in variables.serverManagedFields)
         && !(k in variables.oldMetadata && variables.metadata[k] == variables.oldMetadata[k]))
-      || variables.oldMetadata.exists(k, !(k in variables.kept) && !(k in variables.metadata))
+      || variables.oldMetadata.exists(k, !(k in variables.serverManagedFields) && !(k in variables.metadata))
   validations:
   - expression: >-
-      !variables.changes || {{ include "sluice.bypasses" . }}
+      !variables.changesClaim || {{ include "sluice.bypasses" . }}
     messageExpression: >-
       'this claim belongs to ' + strings.quote(oldObject.spec.?user.orValue(''))
       + ', and no other user may change or delete it. If its holder is gone, see "Release a dead holder" in the runbook.'

@@ -19,7 +19,7 @@ spec:
       scope: "*"
   matchConditions:
   {{- include "sluice.served" . | nindent 2 }}
-  - name: names-nobody
+  - name: user-is-unset
     expression: object.spec.?user.orValue('') == ''
   mutations:
   # A JSON patch does not need the CRD's schema, which the API server loads some time after the CRD is installed.

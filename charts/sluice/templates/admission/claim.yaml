@@ -23,7 +23,7 @@ spec:
     expression: request.operation == 'CREATE'
   - name: user
     expression: object.spec.?user.orValue('')
-  - name: label
+  - name: sessionLabel
     expression: object.metadata.?labels[?'sluice.dev/session']
   - name: slots
     expression: "variables.creates ? object.spec.?slots.orValue([]) : []"
@@ -89,10 +89,10 @@ spec:
     reason: Forbidden
   # A holder selects its claims by this label.
   - expression: >-
-      variables.label == optional.none() || variables.label.value() == object.spec.?session.orValue('')
-      || (!variables.creates && variables.label == oldObject.metadata.?labels[?'sluice.dev/session'])
+      variables.sessionLabel == optional.none() || variables.sessionLabel.value() == object.spec.?session.orValue('')
+      || (!variables.creates && variables.sessionLabel == oldObject.metadata.?labels[?'sluice.dev/session'])
     messageExpression: >-
-      'label sluice.dev/session: ' + {{ include "sluice.grammar.quoted" "variables.label.value()" }}
+      'label sluice.dev/session: ' + {{ include "sluice.grammar.quoted" "variables.sessionLabel.value()" }}
       + ' does not match spec.session ' + strings.quote(object.spec.?session.orValue('')) + '; set both to the same value'
 ---
 {{ include "sluice.binding" (list . "claim" "Deny") }}

@@ -35,11 +35,11 @@ spec:
         && !(k in variables.before && variables.before[k] == object.metadata.annotations[k]))
   - name: wasGated
     expression: oldObject.spec.?schedulingGates.orValue([]).exists(g, g.name == 'sluice.dev/slots')
-  - name: late
+  - name: lateRequestKeys
     expression: >-
       variables.wasGated ? []
       : variables.changed.filter(k, k in [{{ include "sluice.keys.request" . }}])
-  - name: unknown
+  - name: unknownKeys
     expression: >-
       variables.changed.filter(k, {{ include "sluice.isUnknownKey" "k" }})
   - name: slotNames
@@ -75,9 +75,9 @@ spec:
       + ' limit; to remove only your own gate, delete it by name: kubectl patch pod ' + request.name + ' -n ' + request.namespace
       + ' -p \'{"spec":{"schedulingGates":[{"name":"' + variables.removedGates.filter(name, name != 'sluice.dev/slots')[0]
       + '","$patch":"delete"}]}}\''
-  - expression: variables.late.size() == 0 || variables.isDenied
+  - expression: variables.lateRequestKeys.size() == 0 || variables.isDenied
     messageExpression: >-
-      'annotation ' + variables.late[0] + ('sluice.dev/granted' in variables.before
+      'annotation ' + variables.lateRequestKeys[0] + ('sluice.dev/granted' in variables.before
       ? ' has no effect, because the pod already has its slots; create a new pod'
       : ' cannot make an existing pod wait: {{ include "sluice.grammar.setAtCreation" . }}' + variables.labelAdvice)
   - expression: "!variables.isPriorityLowered"
@@ -88,9 +88,9 @@ spec:
     messageExpression: >-
       'annotation ' + variables.slotNames[0] + ' now differs from the names that Sluice granted, so two pods may use the'
       + ' same name: remove it from the manifest, and create a new pod'
-  - expression: variables.unknown.size() == 0 || variables.isDenied
+  - expression: variables.unknownKeys.size() == 0 || variables.isDenied
     messageExpression: >-
-      'annotation ' + variables.unknown[0] + ' is unknown and has no effect; {{ include "sluice.grammar.supported" . }}'
+      'annotation ' + variables.unknownKeys[0] + ' is unknown and has no effect; {{ include "sluice.grammar.supported" . }}'
 ---
 {{ include "sluice.binding" (list . "edit-hint" "Warn") }}
 {{- end }}

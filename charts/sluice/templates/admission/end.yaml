@@ -26,7 +26,7 @@ spec:
       scope: "*"
   matchConditions:
   {{- include "sluice.served" . | nindent 2 }}
-  - name: needs-proof
+  - name: needs-confirmation
     expression: >-
       'sluice.dev/confirm-end' in object.metadata.?finalizers.orValue([])
       && object.metadata.?annotations[?'sluice.dev/confirmed-by'].orValue('') == 'kubelet'
@@ -35,7 +35,7 @@ spec:
   - name: not-deleted-by-force
     expression: >-
       object.metadata.?deletionGracePeriodSeconds.orValue(1) != 0 || object.spec.?nodeName.orValue('') == ''
-  - name: has-ended
+  - name: has-terminated
     expression: >-
       {{ include "sluice.podHasEnded" . }}
   mutations:

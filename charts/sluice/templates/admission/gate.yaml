@@ -35,11 +35,11 @@ spec:
       scope: "*"
   matchConditions:
   # A single condition with the cheap checks first: the API server evaluates every condition, but short-circuits within
-  # each. The last clause detects copies: only Sluice sets the label, so a new pod with both the label and a node name
-  # is a copy.
+  # each. It matches a pod with Sluice's annotations or finalizer, or one that a pod rule may select. "canWait" accepts
+  # copies: only Sluice sets the label, so a new pod with both the label and a node name is a copy.
   - name: concerns-sluice
     expression: >-
-      ({{ include "sluice.hasSimilar" "object.metadata.annotations" }}
+      (({{ include "sluice.hasSimilar" "object.metadata.annotations" }}
         || {{ include "sluice.hasOurs" "object.metadata.finalizers" }})
       && {{ include "sluice.serves" . }}
       && ([{{ include "sluice.keys.resources" . }}].exists(k, k in object.metadata.?annotations.orValue({}))
@@ -49,19 +49,19 @@ spec:
         {{- end }}
         || 'sluice.dev/confirm-end' in object.metadata.?finalizers.orValue([]))
       && !('kubernetes.io/config.mirror' in object.metadata.?annotations.orValue({}))
-      && {{ include "sluice.canWait" . }}
+      && {{ include "sluice.canWait" . }})
       {{- with $rules }}
-      || (false {{- range . }} || {{ include "sluice.rules.mayMatch" . }}{{ end }})
+      || ((false {{- range . }} || {{ include "sluice.rules.mayMatch" . }}{{ end }})
       && {{ include "sluice.serves" $ }}
-      && {{ include "sluice.rules.notExempt" $ }}
+      && {{ include "sluice.rules.notExempt" $ }})
       {{- end }}
   variables:
   - name: annotations
     expression: object.metadata.?annotations.orValue({})
-  - name: requests
+  - name: requestsSlots
     expression: >-
       [{{ include "sluice.keys.resources" . }}].exists(k, k in variables.annotations)
-  - name: record
+  - name: copiedGrantKeys
     expression: >-
       variables.annotations.filter(k, {{ include "sluice.isControllerKey" "k" }})
   - name: finalizers
@@ -78,33 +78,36 @@ spec:
   # duplicate list keys.
   mutations:
   {{- if $rules }}
+  # Appends the entries of the pod rules.
   {{- include "sluice.rules.mutation" . | nindent 2 }}
   {{- end }}
+  # Removes the grant record, finalizer and node name of a copy, and the implicit scheduling group.
   - patchType: JSONPatch
     jsonPatch:
       expression: >-
-        variables.record.map(k, JSONPatch{op: 'remove', path: '/metadata/annotations/' + jsonpatch.escapeKey(k)})
+        variables.copiedGrantKeys.map(k, JSONPatch{op: 'remove', path: '/metadata/annotations/' + jsonpatch.escapeKey(k)})
         + ('sluice.dev/confirm-end' in variables.finalizers
            ? [JSONPatch{op: 'replace', path: '/metadata/finalizers',
                 value: variables.finalizers.filter(f, f != 'sluice.dev/confirm-end')}]
            : [])
-        + (variables.requests && object.spec.?nodeName.orValue('') != ''{{ if $rules }} && variables.canWait{{ end }}
+        + (variables.requestsSlots && object.spec.?nodeName.orValue('') != ''{{ if $rules }} && variables.canWait{{ end }}
            ? [JSONPatch{op: 'remove', path: '/spec/nodeName'}]
            : [])
-        + (variables.requests && {{ include "sluice.pod.hasImplicitGroup" . }}
+        + (variables.requestsSlots && {{ include "sluice.pod.hasImplicitGroup" . }}
            ? [JSONPatch{op: 'remove', path: '/spec/schedulingGroup'}]
            : [])
+  # Adds the label, and the gate if the pod has a request.
   - patchType: JSONPatch
     jsonPatch:
       expression: >-
         {{- if $rules }}
         !variables.canWait ? [] :
         {{- end }}
-        (!variables.requests && !variables.annotations.exists(k, {{ include "sluice.isUnknownKey" "k" }}) ? []
+        (!variables.requestsSlots && !variables.annotations.exists(k, {{ include "sluice.isUnknownKey" "k" }}) ? []
          : has(object.metadata.labels)
          ? [JSONPatch{op: 'add', path: '/metadata/labels/' + jsonpatch.escapeKey('sluice.dev/managed'), value: 'true'}]
          : [JSONPatch{op: 'add', path: '/metadata/labels', value: {'sluice.dev/managed': 'true'}}])
-        + (!variables.requests ? []
+        + (!variables.requestsSlots ? []
            : !has(object.spec.schedulingGates)
            ? [JSONPatch{op: 'add', path: '/spec/schedulingGates', value: [{'name': 'sluice.dev/slots'}]}]
            : object.spec.schedulingGates.exists(g, g.name == 'sluice.dev/slots') ? []

@@ -41,18 +41,18 @@ spec:
   - name: concerns-sluice
     expression: >-
       {{ include "sluice.ourAccounts" . }}
-      || {{ include "sluice.serves" . }} && (
+      || ({{ include "sluice.serves" . }} && (
         {{ include "sluice.hasOurs" "object.metadata.annotations" }}
         || {{ include "sluice.hasOurs" "oldObject.metadata.annotations" }}
         || {{ include "sluice.hasOurs" "object.metadata.labels" }}
         || {{ include "sluice.hasOurs" "oldObject.metadata.labels" }}
         || {{ include "sluice.hasOurs" "object.metadata.finalizers" }}
         || {{ include "sluice.hasOurs" "oldObject.metadata.finalizers" }}
-        || has(oldObject.spec.schedulingGates) && oldObject.spec.schedulingGates.exists(g, g.name == 'sluice.dev/slots'))
+        || (has(oldObject.spec.schedulingGates) && oldObject.spec.schedulingGates.exists(g, g.name == 'sluice.dev/slots')))
       && (object.metadata.?annotations != oldObject.metadata.?annotations
         || object.metadata.?labels != oldObject.metadata.?labels
         || object.metadata.?finalizers != oldObject.metadata.?finalizers
-        || object.spec.?schedulingGates != oldObject.spec.?schedulingGates)
+        || object.spec.?schedulingGates != oldObject.spec.?schedulingGates))
   # The API server sets up every variable for every pod, even if it is unused, so keep their number small.
   variables:
   # Read by the validations of _cage.tpl.

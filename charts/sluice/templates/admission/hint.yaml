@@ -74,7 +74,7 @@ spec:
     expression: "variables.kind == 'CronJob' ? object.spec.jobTemplate : object"
   - name: isWholeJob
     expression: >-
-      {{ include "sluice.hint.hasJobSpec" . }} && has(variables.job.metadata) && {{ include "sluice.job.asks" "variables.job" }}
+      {{ include "sluice.hint.hasJobSpec" . }} && has(variables.job.metadata) && {{ include "sluice.job.requestsSlots" "variables.job" }}
   - name: jobMetadataPath
     expression: "(variables.kind == 'CronJob' ? 'spec.jobTemplate.' : '') + 'metadata.'"
   # The only annotations that the controller reads.

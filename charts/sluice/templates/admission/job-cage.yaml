@@ -32,11 +32,11 @@ spec:
     expression: >-
       request.userInfo.username in [{{ include "sluice.controllerUser" . | squote }}, {{ include "sluice.cleanupUser" . | squote }}]
   variables:
-  - name: waits
+  - name: wasWaiting
     expression: >-
       {{ include "sluice.job.waits" "oldObject" }}
-  - name: gaveUp
-    expression: variables.waits && oldObject.metadata.?annotations[?'sluice.dev/attempt'].orValue('') == 'timed-out'
+  - name: hasTimedOut
+    expression: variables.wasWaiting && oldObject.metadata.?annotations[?'sluice.dev/attempt'].orValue('') == 'timed-out'
   - name: annotations
     expression: object.metadata.?annotations.orValue({})
   - name: oldAnnotations
@@ -47,7 +47,7 @@ spec:
     expression: oldObject.metadata.?labels.orValue({})
   # Sluice's accounts cannot make this true for another Job: they can write sluice.dev annotations only while a Job is
   # waiting.
-  - name: uses
+  - name: usesSluice
     expression: variables.oldAnnotations.exists(k, k.startsWith('sluice.dev/'))
   # dyn allows comparing key by key, which also covers fields added by future Kubernetes versions.
   - name: metadata
@@ -59,42 +59,43 @@ spec:
   - name: oldSpec
     expression: dyn(oldObject.spec)
   # The API server maintains the last three.
-  - name: openMetadata
+  - name: writableMetadata
     expression: "['annotations', 'labels', 'finalizers', 'managedFields', 'resourceVersion', 'generation']"
-  - name: openSpec
-    expression: "variables.gaveUp ? ['suspend', 'parallelism', 'activeDeadlineSeconds'] : variables.waits ? ['suspend'] : []"
-  - name: pods
+  - name: writableSpec
+    expression: "variables.hasTimedOut ? ['suspend', 'parallelism', 'activeDeadlineSeconds'] : variables.wasWaiting ? ['suspend'] : []"
+  - name: podMetadata
     expression: dyn(object.spec.template).?metadata.orValue({})
-  - name: oldPods
+  - name: oldPodMetadata
     expression: dyn(oldObject.spec.template).?metadata.orValue({})
   # Whether the only changes to the pod template are added labels, and added or changed annotations. Limited to waiting
   # Jobs, because the API server rejects such changes later.
-  - name: onlyMarksPods
+  - name: onlyAddsPodMetadata
     expression: >-
-      variables.waits && variables.spec.template.?spec == variables.oldSpec.template.?spec
-      && variables.pods.all(k, k in ['annotations', 'labels'] || k in variables.oldPods && variables.pods[k] == variables.oldPods[k])
-      && variables.oldPods.all(k, k in variables.pods)
-      && variables.pods.?labels.orValue({}).all(k, k in variables.oldPods.?labels.orValue({})
-           ? variables.pods.labels[k] == variables.oldPods.labels[k] : !k.startsWith('sluice.dev/'))
-      && variables.oldPods.?labels.orValue({}).all(k, k in variables.pods.?labels.orValue({}))
-      && variables.pods.?annotations.orValue({}).all(k, !k.startsWith('sluice.dev/')
-           || k in variables.oldPods.?annotations.orValue({})
-              && variables.pods.annotations[k] == variables.oldPods.annotations[k])
-      && variables.oldPods.?annotations.orValue({}).all(k, k in variables.pods.?annotations.orValue({}))
+      variables.wasWaiting && variables.spec.template.?spec == variables.oldSpec.template.?spec
+      && variables.podMetadata.all(k, k in ['annotations', 'labels']
+           || (k in variables.oldPodMetadata && variables.podMetadata[k] == variables.oldPodMetadata[k]))
+      && variables.oldPodMetadata.all(k, k in variables.podMetadata)
+      && variables.podMetadata.?labels.orValue({}).all(k, k in variables.oldPodMetadata.?labels.orValue({})
+           ? variables.podMetadata.labels[k] == variables.oldPodMetadata.labels[k] : !k.startsWith('sluice.dev/'))
+      && variables.oldPodMetadata.?labels.orValue({}).all(k, k in variables.podMetadata.?labels.orValue({}))
+      && variables.podMetadata.?annotations.orValue({}).all(k, !k.startsWith('sluice.dev/')
+           || (k in variables.oldPodMetadata.?annotations.orValue({})
+              && variables.podMetadata.annotations[k] == variables.oldPodMetadata.annotations[k]))
+      && variables.oldPodMetadata.?annotations.orValue({}).all(k, k in variables.podMetadata.?annotations.orValue({}))
   validations:
   - expression: request.?subResource.orValue('') == ''
     message: Sluice's service account may not write the status of a Job
     reason: Forbidden
   - expression: >-
-      variables.metadata.all(k, k in variables.openMetadata
+      variables.metadata.all(k, k in variables.writableMetadata
         || (k in variables.oldMetadata && variables.metadata[k] == variables.oldMetadata[k]))
-      && variables.oldMetadata.all(k, k in variables.openMetadata || k in variables.metadata)
+      && variables.oldMetadata.all(k, k in variables.writableMetadata || k in variables.metadata)
     message: Sluice's service account may not change this part of a Job's metadata
     reason: Forbidden
   - expression: >-
       variables.annotations.all(k, (k in variables.oldAnnotations && variables.annotations[k] == variables.oldAnnotations[k])
-        || (k.startsWith('sluice.dev/') ? variables.waits : variables.uses))
-      && variables.oldAnnotations.all(k, (variables.waits && k.startsWith('sluice.dev/')) || k in variables.annotations)
+        || (k.startsWith('sluice.dev/') ? variables.wasWaiting : variables.usesSluice))
+      && variables.oldAnnotations.all(k, (variables.wasWaiting && k.startsWith('sluice.dev/')) || k in variables.annotations)
     message: >-
       Sluice's service account may only change sluice.dev annotations, and only while the Job is waiting for slots.
       Other policies may add or change annotations in its requests, but not remove any
@@ -104,7 +105,7 @@ spec:
   - expression: >-
       variables.labels.all(k, k == 'sluice.dev/managed'
         || (k in variables.oldLabels ? variables.labels[k] == variables.oldLabels[k]
-            : variables.uses && !k.startsWith('sluice.dev/')
+            : (variables.usesSluice && !k.startsWith('sluice.dev/'))
               || object.spec.template.?metadata.?labels[?k].orValue('') == variables.labels[k]))
       && variables.oldLabels.all(k, k == 'sluice.dev/managed' || k in variables.labels)
     messageExpression: >-
@@ -116,17 +117,17 @@ spec:
     reason: Forbidden
   - expression: >-
       object.metadata.?finalizers.orValue([]).all(f, f in oldObject.metadata.?finalizers.orValue([])
-        || variables.uses && !f.startsWith('sluice.dev/'))
+        || (variables.usesSluice && !f.startsWith('sluice.dev/')))
       && oldObject.metadata.?finalizers.orValue([]).all(f, f in object.metadata.?finalizers.orValue([]))
     message: >-
       Sluice's service account may not change the finalizers of a Job. Other policies may add finalizers in its requests,
       but not remove any
     reason: Forbidden
   - expression: >-
-      variables.spec.all(k, k in variables.openSpec
+      variables.spec.all(k, k in variables.writableSpec
         || (k in variables.oldSpec && variables.spec[k] == variables.oldSpec[k])
-        || k == 'template' && variables.onlyMarksPods)
-      && variables.oldSpec.all(k, k in variables.openSpec || k in variables.spec)
+        || (k == 'template' && variables.onlyAddsPodMetadata))
+      && variables.oldSpec.all(k, k in variables.writableSpec || k in variables.spec)
     messageExpression: >-
       "Sluice's service account may only change suspend in a Job's spec, and only while the Job is waiting for slots, not "
       + (variables.spec.filter(k, !(k in variables.oldSpec) || variables.spec[k] != variables.oldSpec[k])
@@ -134,8 +135,9 @@ spec:
       + {{ include "sluice.cage.others" . }}
     message: Sluice's service account may only change suspend in a Job's spec, and only while the Job is waiting for slots
     reason: Forbidden
+  # The uninstall hook starts every waiting Job.
   - expression: >-
-      !variables.gaveUp || object.spec.?suspend.orValue(false)
+      !variables.hasTimedOut || object.spec.?suspend.orValue(false)
       || (object.spec.?parallelism.orValue(1) == 0 && object.spec.?activeDeadlineSeconds.orValue(0) == 1)
       || request.userInfo.username == {{ include "sluice.cleanupUser" . | squote }}
     message: Sluice's service account may start a Job that has timed out only with parallelism 0 and activeDeadlineSeconds 1

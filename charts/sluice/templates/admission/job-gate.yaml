@@ -29,41 +29,44 @@ spec:
   # Skips Jobs whose request Sluice ignores, such as Kueue's, which the webhook would deny while no controller is running.
   - name: concerns-sluice
     expression: >-
-      {{ include "sluice.job.asks" "object" }}
+      {{ include "sluice.job.requestsSlots" "object" }}
       || [{{ include "sluice.keys.jobController" . }}].exists(k, k in object.metadata.?annotations.orValue({}))
   - name: created-or-replaces-stopping-pods
     expression: >-
       request.operation == 'CREATE'
-      || object.spec.?podReplacementPolicy.orValue('') != 'Failed'
-      && request.userInfo.username != {{ include "sluice.controllerUser" . | squote }}
-      && {{ include "sluice.job.managed" "object" }}
-      && (oldObject.spec.?podReplacementPolicy.orValue('') == 'Failed' || !{{ include "sluice.job.managed" "oldObject" }})
+      || (object.spec.?podReplacementPolicy.orValue('') != 'Failed'
+        && request.userInfo.username != {{ include "sluice.controllerUser" . | squote }}
+        && {{ include "sluice.job.managed" "object" }}
+        && (oldObject.spec.?podReplacementPolicy.orValue('') == 'Failed' || !{{ include "sluice.job.managed" "oldObject" }}))
   variables:
   - name: creates
     expression: request.operation == 'CREATE'
   - name: annotations
     expression: object.metadata.?annotations.orValue({})
-  - name: asks
+  - name: requestsSlots
     expression: >-
-      {{ include "sluice.job.asks" "object" }}
+      {{ include "sluice.job.requestsSlots" "object" }}
   mutations:
+  # Removes the grant record from a copy.
   - patchType: JSONPatch
     jsonPatch:
       expression: >-
         [{{ include "sluice.keys.jobController" . }}].filter(k, variables.creates && k in variables.annotations)
           .map(k, JSONPatch{op: 'remove', path: '/metadata/annotations/' + jsonpatch.escapeKey(k)})
+  # Labels and suspends a new Job.
   - patchType: JSONPatch
     jsonPatch:
       expression: >-
-        !variables.creates || !variables.asks ? [] :
+        !variables.creates || !variables.requestsSlots ? [] :
         [has(object.metadata.labels)
          ? JSONPatch{op: 'add', path: '/metadata/labels/' + jsonpatch.escapeKey('sluice.dev/managed'), value: 'true'}
          : JSONPatch{op: 'add', path: '/metadata/labels', value: {'sluice.dev/managed': 'true'}},
          JSONPatch{op: 'add', path: '/spec/suspend', value: true}]
+  # Sets podReplacementPolicy.
   - patchType: JSONPatch
     jsonPatch:
       expression: >-
-        !variables.asks ? [] : [JSONPatch{op: 'add', path: '/spec/podReplacementPolicy', value: 'Failed'}]
+        !variables.requestsSlots ? [] : [JSONPatch{op: 'add', path: '/spec/podReplacementPolicy', value: 'Failed'}]
 ---
 {{ include "sluice.binding" (list . "job-gate" "Mutate") }}
 {{- end }}

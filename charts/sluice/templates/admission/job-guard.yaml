@@ -21,21 +21,21 @@ spec:
       scope: "*"
   matchConditions:
   {{- include "sluice.served" . | nindent 2 }}
-  - name: was-ours
+  - name: was-managed
     expression: >-
       oldObject.metadata.?labels[?'sluice.dev/managed'].orValue('') == 'true'
       || 'sluice.dev/granted' in object.metadata.?annotations.orValue({})
   - name: not-the-controller
     expression: request.userInfo.username != {{ include "sluice.controllerUser" . | squote }}
-  - name: asked-as-a-whole
+  - name: requested-as-a-whole
     expression: >-
-      {{ include "sluice.job.asks" "oldObject" }}
+      {{ include "sluice.job.requestsSlots" "oldObject" }}
   variables:
   - name: annotations
     expression: object.metadata.?annotations.orValue({})
   - name: oldAnnotations
     expression: oldObject.metadata.?annotations.orValue({})
-  - name: waited
+  - name: wasWaiting
     expression: >-
       {{ include "sluice.job.waits" "oldObject" }}
   - name: isStatus
@@ -73,12 +73,12 @@ spec:
     expression: >-
       variables.canRaise && variables.annotations[?'sluice.dev/attempt'].orValue('0') == string(int(variables.oldAttempt) + 1)
   - name: raisedForEdit
-    expression: variables.waited && variables.edited && variables.raised && !variables.isStatus
+    expression: variables.wasWaiting && variables.edited && variables.raised && !variables.isStatus
   - name: setsGrant
     expression: "'sluice.dev/granted' in variables.annotations && !variables.keepsGrant"
   # An adopted Job has no grant record, so its annotations define what it holds.
   - name: wasAdopted
-    expression: "!variables.waited && !('sluice.dev/granted' in variables.oldAnnotations)"
+    expression: "!variables.wasWaiting && !('sluice.dev/granted' in variables.oldAnnotations)"
   # The controller resumes a timed-out or superseded Job with parallelism 0 and a deadline of one second, so that it fails
   # without creating a pod. Once it has finished, no edit can start it.
   - name: isBeingFailed
@@ -116,14 +116,14 @@ spec:
   - expression: "!variables.wasAdopted || variables.keepsRequest || variables.bypasses"
     message: the request of a Job cannot change while the Job is running; create a new Job
     reason: Forbidden
-  - expression: "!variables.waited || object.spec.?suspend.orValue(false) || variables.bypasses"
+  - expression: "!variables.wasWaiting || object.spec.?suspend.orValue(false) || variables.bypasses"
     message: >-
       this Job is waiting for slots, and the Sluice controller will start it once they are granted. Starting it without
       them requires the "bypass" verb on concurrencylimits.sluice.dev
     reason: Forbidden
   - expression: >-
-      !variables.waited || variables.bypasses
-      || {{ include "sluice.job.asks" "object" }}
+      !variables.wasWaiting || variables.bypasses
+      || {{ include "sluice.job.requestsSlots" "object" }}
     message: >-
       this Job is waiting for slots as a whole, and after this edit nothing would start it: the edit removes its
       request, adds a request to its pod template, or hands it to another controller. Delete the Job and create it again
@@ -131,7 +131,7 @@ spec:
   {{- if include "sluice.mutates" . }}
   # As in the "guard" policy, adding a label does not require raising the attempt.
   - expression: >-
-      !variables.waited || !variables.edited || variables.raised || !variables.canRaise || variables.onlyAddsLabels
+      !variables.wasWaiting || !variables.edited || variables.raised || !variables.canRaise || variables.onlyAddsLabels
       || variables.bypasses
     message: >-
       an edit to the request or labels of a waiting Job must raise its annotation sluice.dev/attempt by one. The

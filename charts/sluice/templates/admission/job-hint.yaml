@@ -1,8 +1,8 @@
-{{- $isSuspended := "object.spec.?suspend.orValue(false) && !oldObject.spec.?suspend.orValue(false)" }}
+{{- $isSuspended := "(object.spec.?suspend.orValue(false) && !oldObject.spec.?suspend.orValue(false))" }}
 {{- $isEdited := printf "[%s].exists(k, object.metadata.?annotations[?k].orValue('') != oldObject.metadata.?annotations[?k].orValue(''))" (include "sluice.keys.request" .) }}
 {{- $isMoved := "object.spec.template.?metadata.?labels[?'sluice.dev/worker'] != oldObject.spec.template.?metadata.?labels[?'sluice.dev/worker']" }}
 {{- $isRelabelled := "object.spec.template.?metadata.?labels.orValue({}) != oldObject.spec.template.?metadata.?labels.orValue({})" }}
-{{- $dropsRequest := printf "(request.operation == 'UPDATE' && %s && !%s)" (include "sluice.job.waits" "oldObject") (include "sluice.job.asks" "object") }}
+{{- $dropsRequest := printf "(request.operation == 'UPDATE' && %s && !%s)" (include "sluice.job.waits" "oldObject") (include "sluice.job.requestsSlots" "object") }}
 {{- $priority := "object.metadata.?annotations[?'sluice.dev/priority']" }}
 {{- $isReprioritised := printf "%s != oldObject.metadata.?annotations[?'sluice.dev/priority']" $priority }}
 {{- $isGranted := "'sluice.dev/granted' in oldObject.metadata.?annotations.orValue({})" }}
@@ -36,12 +36,12 @@ spec:
       || {{ $isRelabelled }}
       || {{ $dropsRequest }}
       || {{ $isReprioritised }}
-      || {{ $isGranted }} && ({{ $isSuspended }} || {{ $isEdited }})
+      || ({{ $isGranted }} && ({{ $isSuspended }} || {{ $isEdited }}))
   # If the pod template also has a request, that one applies, and the "hint" policy compares the two.
-  - name: asks-outside-its-template
+  - name: requests-outside-its-template
     expression: >-
-      [{{ include "sluice.keys.resources" . }}].exists(k, k in object.metadata.?annotations.orValue({}))
-      && ![{{ include "sluice.keys.resources" . }}].exists(k, k in object.spec.template.?metadata.?annotations.orValue({}))
+      ([{{ include "sluice.keys.resources" . }}].exists(k, k in object.metadata.?annotations.orValue({}))
+        && ![{{ include "sluice.keys.resources" . }}].exists(k, k in object.spec.template.?metadata.?annotations.orValue({})))
       || {{ $dropsRequest }}
   variables:
   - name: dropsRequest
@@ -85,7 +85,7 @@ spec:
       'annotation sluice.dev/priority is lowered to ' + string(variables.priorityMax)
       + ', unless the default PriorityClass is higher: {{ include "sluice.grammar.raisePriority" . }}'
   - expression: >-
-      !variables.isAnnotatedLate || {{ include "sluice.job.managed" "object" }} && object.spec.?suspend.orValue(false)
+      !variables.isAnnotatedLate || ({{ include "sluice.job.managed" "object" }} && object.spec.?suspend.orValue(false))
     message: >-
       sluice.dev annotations cannot make an existing Job wait; they apply only to a Job that is created with them
   - expression: >-
@@ -115,7 +115,7 @@ spec:
       this Job no longer requests slots as a whole, so Sluice does not start it, and it stays suspended; set spec.suspend to false, or
       delete the Job and create it again
   - expression: >-
-      !variables.hasSlots || !({{ $isSuspended }})
+      !variables.hasSlots || !{{ $isSuspended }}
     message: >-
       this suspends a Job that has its slots: Kubernetes deletes its pods, but the Job keeps the slots until it
       finishes. If the manifest contains "suspend: true", remove that line; Sluice suspends and resumes the Job
@@ -131,27 +131,27 @@ spec:
       another controller starts this Job, so its sluice.dev annotations have no effect: move them to
       spec.template.metadata.annotations, so that each pod waits for its own slots
   - expression: >-
-      request.operation != 'CREATE' || !{{ include "sluice.job.asks" "object" }}
+      request.operation != 'CREATE' || !{{ include "sluice.job.requestsSlots" "object" }}
       || object.spec.?managedBy.orValue('kubernetes.io/job-controller') == 'kubernetes.io/job-controller'
     message: >-
       another controller runs this Job (spec.managedBy). If its pods run in another cluster, deleting the Job releases
       its slots before they have stopped: let the Job finish, or set settleSeconds of the limit to the time that they need to stop
   # The controller fails a Job by setting its parallelism to 0, which must not be below minCount.
   - expression: >-
-      request.operation != 'CREATE' || !{{ include "sluice.job.asks" "object" }}
+      request.operation != 'CREATE' || !{{ include "sluice.job.requestsSlots" "object" }}
       || !dyn(object.spec).?scheduling.?schedulingPolicy.?gang.?minCount.hasValue()
-      || object.metadata.annotations[?'sluice.dev/on-timeout'].orValue('') != 'Fail'
-        && !('sluice.dev/only-latest' in object.metadata.annotations)
+      || (object.metadata.annotations[?'sluice.dev/on-timeout'].orValue('') != 'Fail'
+        && !('sluice.dev/only-latest' in object.metadata.annotations))
     message: >-
       Sluice cannot fail a Job whose gang has a minCount, so this Job stays suspended if it times out or is superseded:
       remove minCount, which defaults to the Job's parallelism
   # The "job-gate" policy has already overridden the field, but kubectl's annotation still contains the original
   # manifest.
   - expression: >-
-      request.operation != 'CREATE' || !{{ include "sluice.job.asks" "object" }}
-      || object.spec.?podReplacementPolicy.orValue('Failed') == 'Failed'
-      && !object.metadata.annotations[?'kubectl.kubernetes.io/last-applied-configuration'].orValue('')
-        .contains('"podReplacementPolicy":"TerminatingOrFailed"')
+      request.operation != 'CREATE' || !{{ include "sluice.job.requestsSlots" "object" }}
+      || (object.spec.?podReplacementPolicy.orValue('Failed') == 'Failed'
+        && !object.metadata.annotations[?'kubectl.kubernetes.io/last-applied-configuration'].orValue('')
+          .contains('"podReplacementPolicy":"TerminatingOrFailed"'))
     message: >-
       a Job that requests slots as a whole needs "podReplacementPolicy: Failed", or a terminating pod and its replacement would use
       the same slots. {{ if include "sluice.mutates" . }}Sluice has set that value{{ else }}This cluster does not set it{{ end }}; add it to the manifest

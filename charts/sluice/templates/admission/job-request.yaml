@@ -19,16 +19,16 @@ spec:
       scope: "*"
   matchConditions:
   {{- include "sluice.served" . | nindent 2 }}
-  - name: asks-as-a-whole
+  - name: requests-as-a-whole
     expression: >-
-      request.kind.kind == 'Job' ? {{ include "sluice.job.asks" "dyn(object)" }}
-      : has(dyn(object).spec.jobTemplate.metadata) && {{ include "sluice.job.asks" "dyn(object).spec.jobTemplate" }}
+      request.kind.kind == 'Job' ? {{ include "sluice.job.requestsSlots" "dyn(object)" }}
+      : has(dyn(object).spec.jobTemplate.metadata) && {{ include "sluice.job.requestsSlots" "dyn(object).spec.jobTemplate" }}
   - name: not-the-controller
     expression: request.userInfo.username != {{ include "sluice.controllerUser" . | squote }}
   variables:
   - name: isJob
     expression: request.kind.kind == 'Job'
-  - name: creates
+  - name: createsJob
     expression: variables.isJob && request.operation == 'CREATE'
   - name: annotations
     expression: "(variables.isJob ? dyn(object) : dyn(object).spec.jobTemplate).metadata.?annotations.orValue({})"
@@ -38,24 +38,28 @@ spec:
       : (variables.isJob ? dyn(oldObject) : dyn(oldObject).spec.jobTemplate).?metadata.?annotations.orValue({})
   {{- include "sluice.grammar.variables" . | nindent 2 }}
   validations:
-  - expression: "!variables.creates || !dyn(object).spec.?manualSelector.orValue(false)"
+  - expression: "!variables.createsJob || !dyn(object).spec.?manualSelector.orValue(false)"
     message: >-
       a Job with spec.manualSelector cannot request slots as a whole, because its pods cannot be identified reliably:
       move the annotations to spec.template.metadata
   # Argo CD treats a Job with a Suspended condition as finished, regardless of the condition's status, and Kubernetes
   # keeps the condition when the Job is resumed. Argo CD also runs Helm hooks, which Helm itself waits for correctly.
+  {{- $isNoArgoHook := "variables.annotations[?'argocd.argoproj.io/hook'].orValue('Skip') == 'Skip'" }}
+  {{- $isHelmHook := "'helm.sh/hook' in variables.annotations" }}
+  {{- $isFromArgo := "('argocd.argoproj.io/tracking-id' in variables.annotations || object.metadata.?managedFields.orValue([]).exists(m, m.?manager.orValue('').startsWith('argocd')))" }}
   - expression: >-
-      !variables.creates || variables.annotations[?'argocd.argoproj.io/hook'].orValue('Skip') == 'Skip'
-      && !('helm.sh/hook' in variables.annotations && ('argocd.argoproj.io/tracking-id' in variables.annotations
-        || object.metadata.?managedFields.orValue([]).exists(m, m.?manager.orValue('').startsWith('argocd'))))
+      !variables.createsJob || ({{ $isNoArgoHook }}
+        && !({{ $isHelmHook }}
+          && {{ $isFromArgo }}))
     message: >-
       Argo CD treats a Job that was suspended as finished: it would continue before this hook has run, and may delete it
       while it is running. Move the sluice.dev annotations to spec.template.metadata, so that the Job's pods wait for
       their slots
   {{- include "sluice.grammar.validations" . | nindent 2 }}
+  # The "job-guard" policy validates updates of a Job.
   - expression: >-
-      variables.isJob && !variables.creates || !variables.fresh.exists(k, k in [{{ include "sluice.keys.jobController" . }}])
-      || variables.isJob && {{ include "sluice.bypasses" . }}
+      (variables.isJob && !variables.createsJob) || !variables.fresh.exists(k, k in [{{ include "sluice.keys.jobController" . }}])
+      || (variables.isJob && {{ include "sluice.bypasses" . }})
     message: >-
       only the Sluice controller may write the annotations sluice.dev/granted and sluice.dev/attempt; remove them from
       the manifest
@@ -70,7 +74,7 @@ spec:
   # The mutating policy sets these fields. They are missing only if it is not installed, or if a later policy or webhook
   # added the annotation or changed them.
   - expression: >-
-      !variables.creates || (object.spec.?suspend.orValue(false)
+      !variables.createsJob || (object.spec.?suspend.orValue(false)
         && object.metadata.?labels[?'sluice.dev/managed'].orValue('') == 'true')
     message: >-
       a Job with the annotation sluice.dev/slots, sluice.dev/locks or sluice.dev/rate-limits must be created with

@@ -24,15 +24,18 @@ spec:
     expression: >-
       request.userInfo.username in [{{ include "sluice.controllerUser" . | squote }}, {{ include "sluice.cleanupUser" . | squote }}]
   variables:
-  - name: isLost
+  - name: wasRestoredWithoutOwner
     expression: >-
       request.operation == 'UPDATE' && 'sluice.dev/parent-generation' in oldObject.metadata.?annotations.orValue({})
       && oldObject.metadata.?ownerReferences.orValue([]).size() == 0
   validations:
+  {{- $isOwnedByFamily := "limit.metadata.?ownerReferences.orValue([]).exists(owner, owner.?controller.orValue(false) && owner.kind == 'ConcurrencyLimit' && owner.apiVersion.startsWith('sluice.dev/'))" }}
+  {{- $deletesIdleLock := "(request.operation == 'DELETE' && request.resource.resource == 'locks' && has(dyn(oldObject).spec.idleSeconds))" }}
+  # A create has no oldObject, and a delete has no object.
   - expression: >-
-      (variables.isLost ? [object] : [object, oldObject]).all(it, it == null || it.metadata.?ownerReferences.orValue([]).exists(owner,
-        owner.?controller.orValue(false) && owner.kind == 'ConcurrencyLimit' && owner.apiVersion.startsWith('sluice.dev/')))
-      || request.operation == 'DELETE' && request.resource.resource == 'locks' && has(dyn(oldObject).spec.idleSeconds)
+      (variables.wasRestoredWithoutOwner ? [object] : [object, oldObject]).all(limit, limit == null
+        || {{ $isOwnedByFamily }})
+      || {{ $deletesIdleLock }}
     message: >-
       Sluice's service account may only create, change and delete the limits of a family's workers, and delete locks
       that have spec.idleSeconds

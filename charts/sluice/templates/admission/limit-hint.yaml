@@ -62,7 +62,7 @@ spec:
   - expression: >-
       object.spec.slots == variables.count
       || object.spec.?perWorker.?overrides.orValue({}).exists(worker, slots, slots == variables.count)
-      || variables.sameNames && variables.before.slots == object.spec.slots
+      || (variables.sameNames && variables.before.slots == object.spec.slots)
     messageExpression: >-
       string(variables.count) + (variables.count == 1 ? ' name' : ' names') + ' but ' + string(object.spec.slots)
       + (object.spec.slots == 1 ? ' slot' : ' slots') + ': set spec.slots: ' + string(variables.count)

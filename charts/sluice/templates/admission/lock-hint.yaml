@@ -24,7 +24,7 @@ spec:
       has(object.spec.idleSeconds) && !(dyn(request.options).?fieldManager.orValue('') in ['', 'sluice'])
       && {{ include "sluice.serves" . }}
   variables:
-  - name: owners
+  - name: idleSecondsManagers
     expression: >-
       dyn(object.metadata).?managedFields.orValue([])
       .filter(it, 'f:idleSeconds' in it.?fieldsV1[?'f:spec'].orValue({})).map(it, it.manager)
@@ -33,7 +33,7 @@ spec:
     expression: >-
       object.metadata.?annotations[?'kubectl.kubernetes.io/last-applied-configuration'].orValue('').contains('"idleSeconds"')
   validations:
-  - expression: variables.owners != ['sluice'] || variables.isApplied
+  - expression: variables.idleSecondsManagers != ['sluice'] || variables.isApplied
     messageExpression: >-
       'lock ' + object.metadata.name + ' still has spec.idleSeconds from its creation, and is deleted after '
       + string(object.spec.idleSeconds) + ' idle seconds; to make it permanent, run: kubectl patch slock '

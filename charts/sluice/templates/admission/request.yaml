@@ -27,7 +27,7 @@ spec:
     expression: >-
       ({{ include "sluice.hasOurs" "object.metadata.annotations" }}
         || {{ include "sluice.hasOurs" "object.metadata.finalizers" }}
-        || has(object.spec.schedulingGates) && object.spec.schedulingGates.exists(g, g.name == 'sluice.dev/slots'))
+        || (has(object.spec.schedulingGates) && object.spec.schedulingGates.exists(g, g.name == 'sluice.dev/slots')))
       && {{ include "sluice.serves" . }}
       && request.userInfo.username != {{ include "sluice.controllerUser" . | squote }}
       && !('kubernetes.io/config.mirror' in object.metadata.?annotations.orValue({})
@@ -38,17 +38,17 @@ spec:
   - name: before
     expression: "{}"
   {{- include "sluice.grammar.variables" . | nindent 2 }}
-  - name: requests
+  - name: requestsSlots
     expression: >-
       [{{ include "sluice.keys.resources" . }}].exists(k, k in variables.annotations)
   - name: gated
     expression: object.spec.?schedulingGates.orValue([]).exists(g, g.name == 'sluice.dev/slots')
-  - name: foreign
+  - name: nonRequestKeys
     expression: >-
       variables.fresh.filter(k, !(k in [{{ include "sluice.keys.request" . }}, 'sluice.dev/rules']))
   validations:
   - expression: >-
-      !variables.requests || object.spec.?nodeName.orValue('') == ''
+      !variables.requestsSlots || object.spec.?nodeName.orValue('') == ''
     messageExpression: >-
       'a pod with spec.nodeName set cannot wait for slots or locks, because it bypasses the scheduler: remove'
       + ' spec.nodeName (use a nodeSelector or node affinity to select the node), or '
@@ -59,10 +59,10 @@ spec:
         : 'remove the annotations sluice.dev/slots, sluice.dev/locks and sluice.dev/rate-limits')
   {{- include "sluice.grammar.validations" . | nindent 2 }}
   - expression: >-
-      variables.foreign.size() == 0
+      variables.nonRequestKeys.size() == 0
       || {{ include "sluice.bypasses" . }}
     messageExpression: >-
-      'annotation ' + variables.foreign[0] + ({{ include "sluice.isControllerKey" "variables.foreign[0]" }}
+      'annotation ' + variables.nonRequestKeys[0] + ({{ include "sluice.isControllerKey" "variables.nonRequestKeys[0]" }}
       ? ': only the Sluice controller may write it; remove it from the manifest'
       : ' is unknown; {{ include "sluice.grammar.supported" . }}')
   - expression: >-
@@ -81,7 +81,7 @@ spec:
   # `sluice check` recognises this denial by the policy name and the word "schedulingGates", so use that word in no other
   # message here. Released versions match "This cluster does not add it" instead; keep that phrase verbatim.
   - expression: >-
-      !variables.requests || variables.gated || object.spec.?nodeName.orValue('') != ''
+      !variables.requestsSlots || variables.gated || object.spec.?nodeName.orValue('') != ''
     message: >-
       a pod with the annotation sluice.dev/slots, sluice.dev/locks or sluice.dev/rate-limits must be created with the scheduling gate
       sluice.dev/slots, or it would run without its slots. This cluster does not add it

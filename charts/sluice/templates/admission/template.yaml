@@ -39,15 +39,15 @@ spec:
     expression: >-
       request.operation == 'CREATE' ? {} : variables.oldTemplate.?metadata.?annotations.orValue({})
   {{- include "sluice.grammar.variables" . | nindent 2 }}
-  - name: foreign
+  - name: unsupportedKeys
     expression: >-
       variables.fresh.filter(k, !(k in [{{ include "sluice.keys.template" . }}]))
   validations:
   {{- include "sluice.grammar.validations" . | nindent 2 }}
-  - expression: variables.foreign.size() == 0
+  - expression: variables.unsupportedKeys.size() == 0
     messageExpression: >-
-      'annotation ' + variables.foreign[0] + ' of the pod template: '
-      + (variables.foreign[0] == 'sluice.dev/only-latest'
+      'annotation ' + variables.unsupportedKeys[0] + ' of the pod template: '
+      + (variables.unsupportedKeys[0] == 'sluice.dev/only-latest'
         ? 'a pod that replaces a failed one would count as newer and supersede the newest request; remove it'
         : 'not supported; supported annotations are'
           + ' sluice.dev/slots, locks, rate-limits, timeout, on-timeout, priority and if-missing')

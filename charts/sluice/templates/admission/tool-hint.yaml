@@ -38,7 +38,7 @@ spec:
       !object.metadata.?ownerReferences.orValue([]).exists(o, o.?controller.orValue(false))
       && {{ include "sluice.serves" . }}
   variables:
-  - name: keys
+  - name: requestKeys
     expression: "[{{ include "sluice.keys.resources" . }}]"
   - name: isJobSet
     expression: request.kind.kind == 'JobSet'
@@ -48,7 +48,7 @@ spec:
   - name: podlessTypes
     expression: "['steps', 'dag', 'suspend', 'http', 'plugin']"
   # The annotations of each pod template in the object.
-  - name: pods
+  - name: podAnnotations
     expression: >-
       variables.isJobSet
       ? object.spec.?replicatedJobs.orValue([]).map(j, j.template.spec.template.?metadata.?annotations.orValue({}))
@@ -56,28 +56,28 @@ spec:
         + variables.workflow.?templates.orValue([]).filter(t, !variables.podlessTypes.exists(field, field in t))
           .map(t, t.?metadata.?annotations.orValue({}))
   # Tools often write the same annotations on an object and on its pods, which is harmless.
-  - name: own
+  - name: misplacedKeys
     expression: >-
-      variables.keys.filter(k, k in object.metadata.?annotations.orValue({}) && !variables.pods.exists(p, k in p))
-  - name: jobs
+      variables.requestKeys.filter(k, k in object.metadata.?annotations.orValue({}) && !variables.podAnnotations.exists(p, k in p))
+  - name: annotatedJobs
     expression: >-
       !variables.isJobSet ? []
-      : object.spec.?replicatedJobs.orValue([]).filter(j, variables.keys.exists(k,
+      : object.spec.?replicatedJobs.orValue([]).filter(j, variables.requestKeys.exists(k,
           k in j.template.?metadata.?annotations.orValue({}))
-        && !variables.keys.exists(k, k in j.template.spec.template.?metadata.?annotations.orValue({})))
+        && !variables.requestKeys.exists(k, k in j.template.spec.template.?metadata.?annotations.orValue({})))
   # The start of the warning for each template that has a request but no pod.
   - name: podlessRequests
     expression: >-
       variables.isJobSet ? []
       : variables.workflow.?templates.orValue([])
-        .filter(t, variables.keys.exists(k, k in t.?metadata.?annotations.orValue({}))
+        .filter(t, variables.requestKeys.exists(k, k in t.?metadata.?annotations.orValue({}))
           && variables.podlessTypes.exists(field, field in t))
-        .map(t, 'annotation ' + variables.keys.filter(k, k in t.metadata.annotations)[0] + ' has no effect on the '
+        .map(t, 'annotation ' + variables.requestKeys.filter(k, k in t.metadata.annotations)[0] + ' has no effect on the '
           + variables.podlessTypes.filter(field, field in t)[0] + ' template ' + strings.quote(t.?name.orValue('')))
   validations:
-  - expression: variables.own.size() == 0
+  - expression: variables.misplacedKeys.size() == 0
     messageExpression: >-
-      'annotation ' + variables.own[0] + ' has no effect on a ' + request.kind.kind + ': move it to '
+      'annotation ' + variables.misplacedKeys[0] + ' has no effect on a ' + request.kind.kind + ': move it to '
       + (variables.isJobSet ? 'spec.replicatedJobs[].template.spec.template.metadata.annotations'
         : (request.kind.kind == 'CronWorkflow' ? 'spec.workflowSpec.' : 'spec.')
           + 'templates[].metadata.annotations of a container or script template, so that each of its pods waits for its own slots')
@@ -85,9 +85,9 @@ spec:
     messageExpression: >-
       variables.podlessRequests[0] + ', which has no pod: move it to a container or script template, so that each of its'
       + ' pods waits for its own slots'
-  - expression: variables.jobs.size() == 0
+  - expression: variables.annotatedJobs.size() == 0
     messageExpression: >-
-      'the JobSet starts its Jobs itself, so the sluice.dev annotations on the Job ' + variables.jobs[0].name
+      'the JobSet starts its Jobs itself, so the sluice.dev annotations on the Job ' + variables.annotatedJobs[0].name
       + ' have no effect: move them to template.spec.template.metadata.annotations, so that each pod waits for its own slots'
 ---
 {{ include "sluice.binding" (list . "tool-hint" "Warn") }}
