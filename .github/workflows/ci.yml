@@ -13,6 +13,10 @@ concurrency:
 env: {CARGO_INCREMENTAL: "0"}
 jobs:
   test:
+    # Each job repeats the optimised build, so this shortens the wait but saves no processor time.
+    strategy:
+      fail-fast: false
+      matrix: {part: [it, rest]}
     runs-on: ubuntu-24.04
     timeout-minutes: 150
     steps:
@@ -33,7 +37,7 @@ jobs:
     # Some tests run a command as process 1 of a PID namespace, which AppArmor denies to unprivileged users.
     - run: sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
     - run: rustup toolchain install
-    - run: .ci/run
+    - run: .ci/run ${{ matrix.part }}
   # What the job above has no time for: 1,000 seeds, two minutes of chaos, a minute without the API server, the integration tests that take
   # long, the large models, and the oldest supported Kubernetes. `.ci/long` lists them.
   long:
