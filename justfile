@@ -22,7 +22,7 @@ test-full *args:
 lint:
     .ci/lint
 
-# Run what every change must pass: lint, test, demo, and test-full with 200 seeds
+# Run what every change must pass: lint, test, demo, and test-full
 ci:
     .ci/run
 
