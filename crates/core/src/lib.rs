@@ -135,7 +135,7 @@ pub use messages::{
     RequestStatus, ahead_in, is_met_by_controllers, is_missing, lacks_room, unread,
 };
 #[doc(hidden)]
-pub use messages::{CONDITION_REASONS, CONDITION_TYPES, fragments};
+pub use messages::{CONDITION_REASONS, CONDITION_TYPES, fragments, manual};
 pub use request::Uncounted;
 
 /// The ledger's size limits, timeouts and intervals.

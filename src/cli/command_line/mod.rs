@@ -175,11 +175,6 @@ fn quote(word: &str) -> Cow<'_, str> {
     format!("'{}'", word.replace('\'', r"'\''")).into()
 }
 
-/// Returns the address of a section of the manual, such as `runbook.md#a-lock-is-stuck`.
-pub(in crate::cli) fn manual(section: &'static str) -> String {
-    format!("{}/blob/main/docs/{section}", env!("CARGO_PKG_REPOSITORY"))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -6,9 +6,9 @@
 use std::path::Path;
 
 use crate::cli::args::{kind, target};
-use crate::cli::command_line::{ClusterFlags, CommandLine, changes, manual};
+use crate::cli::command_line::{ClusterFlags, CommandLine, changes};
 use crate::cli::error::CliError;
-use crate::ledger::LimitKey;
+use crate::ledger::{LimitKey, manual};
 
 /// Arguments of an unsupported subcommand.
 #[derive(Debug, clap::Args)]

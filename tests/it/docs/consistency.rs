@@ -374,18 +374,70 @@ fn every_link_resolves() {
     assert!(broken.is_empty(), "{broken:#?}");
 }
 
-/// The event of a rollout links to the section for its kind of workload.
-#[test]
-fn sections_that_events_link_to_exist() {
-    let anchors = read_page("docs/workloads.md").anchors();
-    let source = read_repository_file("crates/core/src/messages/long_running.rs");
-    let field_and_section = regex::Regex::new(r#"\("spec\.\w+", "([^"]+)"\)"#).unwrap();
-    let links: Vec<_> = field_and_section.captures_iter(&source).collect();
+/// The pages and sections that released binaries, alerts and package metadata link to. GitHub cannot
+/// redirect them, so never remove an entry.
+const RELEASED_LINKS: &[&str] = &[
+    "README.md",
+    "python.md",
+    "queueing.md#long-running-workloads",
+    "runbook.md#a-lock-is-stuck",
+    "runbook.md#release-a-dead-holder",
+    "runbook.md#sluicedisabledforaday",
+    "runbook.md#sluiceholderstuck",
+    "runbook.md#sluicenoleader",
+    "runbook.md#sluicepausedforaday",
+    "runbook.md#sluicepodscannotstart",
+    "runbook.md#sluicepresumedreleases",
+    "runbook.md#sluicequarantined",
+    "runbook.md#sluicerefusedbypolicy",
+    "runbook.md#sluicereportold",
+    "runbook.md#sluicerequestsbeyondbound",
+    "runbook.md#sluicestartuptimeouts",
+    "runbook.md#sluiceunguarded",
+    "runbook.md#sluicewaitsforaday",
+    "runbook.md#sluicewritesrefused",
+    "workloads.md#daemonsets",
+    "workloads.md#deleting-waiting-pods",
+    "workloads.md#deployments-rolling-updates-can-deadlock",
+    "workloads.md#jobs",
+    "workloads.md#more-replicas-than-slots",
+    "workloads.md#statefulsets",
+];
 
-    assert!(links.len() >= 3, "{links:?}");
-    for link in links {
-        assert!(anchors.contains(&link[1]), "{link:?}");
+#[test]
+fn released_links_resolve() {
+    let outside_the_manual = repository().join("README.md");
+    for link in RELEASED_LINKS {
+        assert!(
+            link_resolves(&format!("docs/{link}"), &outside_the_manual),
+            "installed versions link to docs/{link}; restore that page and heading"
+        );
     }
+}
+
+#[test]
+fn every_link_of_the_product_is_listed_as_released() {
+    let mut sources = vec![repository().join("charts/sluice/files/alerts.yaml")];
+    for folder in ["src", "crates", "python/src"] {
+        files(&repository().join(folder), "rs", &mut sources);
+    }
+    files(&repository().join("python/sluice"), "py", &mut sources);
+    let section = regex::Regex::new(r#"(?:"|/blob/main/docs/)([a-z-]+\.md#[a-z-]+)"#).unwrap();
+
+    let mut found = 0;
+    for source in sources {
+        let text = std::fs::read_to_string(&source).unwrap();
+        for link in section.captures_iter(&text) {
+            assert!(
+                RELEASED_LINKS.contains(&&link[1]),
+                "{} links to {}; add it to RELEASED_LINKS",
+                source.display(),
+                &link[1]
+            );
+            found += 1;
+        }
+    }
+    assert!(found > 20, "only {found} links");
 }
 
 #[test]

@@ -2,11 +2,9 @@
 
 use std::fmt;
 
+use super::manual;
 use crate::data::bounds::HOLDERS_LISTED_MAX;
 use crate::data::{LimitKey, LimitKind, Name};
-
-/// The address of the manual's page about workloads.
-const WORKLOADS_PAGE: &str = concat!(env!("CARGO_PKG_REPOSITORY"), "/blob/main/docs/workloads.md");
 
 /// The Deployments, StatefulSets and DaemonSets whose pods leave too little of a limit or lock for
 /// a request. Displays as `limit ns/db is held by Deployment ns/web, whose pods do not finish`.
@@ -119,9 +117,12 @@ impl OldPods {
     /// Returns `None` if the workload's kind has no known update strategy.
     pub(crate) fn new(workload: LongRunningWorkload, limit: LimitKey) -> Option<Self> {
         let (strategy, section) = match workload.kind.as_str() {
-            "Deployment" => ("spec.strategy", "deployments-rolling-updates-can-deadlock"),
-            "StatefulSet" => ("spec.updateStrategy", "statefulsets"),
-            "DaemonSet" => ("spec.updateStrategy", "daemonsets"),
+            "Deployment" => (
+                "spec.strategy",
+                "workloads.md#deployments-rolling-updates-can-deadlock",
+            ),
+            "StatefulSet" => ("spec.updateStrategy", "workloads.md#statefulsets"),
+            "DaemonSet" => ("spec.updateStrategy", "workloads.md#daemonsets"),
             _ => return None,
         };
         Some(Self {
@@ -151,7 +152,7 @@ impl OldPods {
 
     /// Returns the address of the manual's section about this kind of rollout.
     pub fn link(&self) -> String {
-        format!("{WORKLOADS_PAGE}#{}", self.section)
+        manual(self.section)
     }
 
     /// Returns the sentences for the waiting pod's event.

@@ -15,14 +15,14 @@ use super::finding::{join_truncated, read_failure};
 use super::{CheckContext, Finding};
 use crate::api::names;
 use crate::api::request::{self, Amount, Mention, MentionKind};
-use crate::cli::command_line::{CommandLine, manual};
+use crate::cli::command_line::CommandLine;
 use crate::cli::error::CliError;
 use crate::cli::objects::list_matching;
 use crate::cli::output::format;
 use crate::cli::query::read::snapshot::Snapshot;
 use crate::cli::query::read::{objects, pods, requests};
 use crate::controller::translate::MetaWire;
-use crate::ledger::{HolderKind, LimitKey, LimitKind, LimitObject, Micros, RequestView};
+use crate::ledger::{HolderKind, LimitKey, LimitKind, LimitObject, Micros, RequestView, manual};
 use crate::webhook::PodRules;
 use crate::webhook::pod_rules::recorded;
 

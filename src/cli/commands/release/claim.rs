@@ -7,7 +7,7 @@ use serde_json::json;
 
 use crate::apiserver;
 use crate::cli::args::{ObjectName, Server};
-use crate::cli::command_line::{CommandLine, changes, manual};
+use crate::cli::command_line::{CommandLine, changes};
 use crate::cli::commands::acquire::release_notice;
 use crate::cli::error::{CliError, failed};
 use crate::cli::objects::patch_json;
@@ -17,7 +17,7 @@ use crate::cli::query::model::leases;
 use crate::cli::query::model::request::{self, RequestInfo};
 use crate::cli::query::read::{claims, limits, requests};
 use crate::client::store::Retryable as _;
-use crate::ledger::{ClaimView, HolderKind};
+use crate::ledger::{ClaimView, HolderKind, manual};
 
 /// Releases the named claim and waits for the controller to free its slots.
 pub(super) async fn release(

@@ -10,7 +10,7 @@ use serde_json::Value;
 
 use crate::apiserver;
 use crate::cli::args::{Server, target};
-use crate::cli::command_line::{CommandLine, changes, manual};
+use crate::cli::command_line::{CommandLine, changes};
 use crate::cli::error::{CliError, failed};
 use crate::cli::objects::{list_as, list_matching};
 use crate::cli::output::format;
@@ -20,7 +20,7 @@ use crate::cli::query::model::workload::{CRON_JOB, PIPELINE_RUN, SCALED_JOB, Wor
 use crate::cli::query::read::{claims, family, jobs, limits, pods, requests};
 use crate::cli::query::report::explain::holders;
 use crate::controller::translate::{ExternalController, LeftAlone, MetaOnly, MetaWire};
-use crate::ledger::{HolderKind, LimitKey, Micros, Version};
+use crate::ledger::{HolderKind, LimitKey, Micros, Version, manual};
 
 /// The object to explain.
 pub(super) enum WhyTarget<'a> {

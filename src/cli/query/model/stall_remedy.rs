@@ -7,8 +7,8 @@
 
 use super::diagnosis::Diagnosis;
 use super::health::Problem;
-use crate::cli::command_line::{CommandLine, changes, manual};
-use crate::ledger::{HolderKind, Lease, LimitKey, Stall};
+use crate::cli::command_line::{CommandLine, changes};
+use crate::ledger::{HolderKind, Lease, LimitKey, Stall, manual};
 
 /// The advice for a stuck holder.
 pub(in crate::cli) struct Remedy {

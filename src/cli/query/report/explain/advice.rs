@@ -3,13 +3,12 @@
 use super::rollout::OwnWait;
 use super::{Explanation, holders, template};
 use crate::cli::args::Server;
-use crate::cli::command_line::manual;
 use crate::cli::query::model::diagnosis::Diagnosis;
 use crate::cli::query::model::health::Severity;
 use crate::cli::query::model::request::RequestInfo;
 use crate::cli::query::read::snapshot::Snapshot;
 use crate::cli::query::read::unhealthy::{self, Unhealthy};
-use crate::ledger::Reason;
+use crate::ledger::{Reason, manual};
 
 /// Additions to an [`Explanation`].
 #[derive(Clone, PartialEq, Eq, Debug, Default)]

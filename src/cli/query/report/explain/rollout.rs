@@ -9,13 +9,12 @@ use kube::Client;
 use super::occupancy;
 use super::progress::{Progress, WorkloadState};
 use super::template::read_workload;
-use crate::cli::command_line::manual;
 use crate::cli::output::format;
 use crate::cli::query::model::diagnosis::Diagnosis;
 use crate::cli::query::model::request::RequestInfo;
 use crate::cli::query::model::workload::{DEPLOYMENT, STATEFUL_SET, Workload};
 use crate::cli::query::read::snapshot::Snapshot;
-use crate::ledger::{Amount, Cause, LimitKey, LimitSpec, RequestState, WorkloadCapacity};
+use crate::ledger::{Amount, Cause, LimitKey, LimitSpec, RequestState, WorkloadCapacity, manual};
 
 /// An update or a scale-down that is waiting for its own pod.
 #[derive(Clone, PartialEq, Eq, Debug)]
