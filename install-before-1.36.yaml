@@ -310,10 +310,12 @@ spec:
                 type: object
               releasePolicy:
                 default: Presumed
-                description: Policy for a pod whose termination cannot be confirmed
-                  because it was force-deleted or its node is lost. `Presumed` (default)
+                description: Policy for a pod that is gone, although its termination
+                  is unconfirmed, as after a force deletion. `Presumed` (default)
                   releases its slots after `settleSeconds`. `Confirmed` retains them
                   until termination is confirmed or an administrator releases them.
+                  A pod on a lost node is not gone yet, and retains its slots; see
+                  `terminatingTimeoutSeconds`.
                 enum:
                 - Presumed
                 - Confirmed
@@ -329,8 +331,8 @@ spec:
               settleSeconds:
                 default: 10
                 description: 'Seconds to wait before releasing the slots of a pod
-                  whose termination is unconfirmed. Applies only to `releasePolicy:
-                  Presumed`.'
+                  that is gone, if its termination is unconfirmed. Applies only to
+                  `releasePolicy: Presumed`.'
                 format: int32
                 maximum: 86400
                 minimum: 0
@@ -1123,18 +1125,21 @@ spec:
                 type: string
               releasePolicy:
                 default: Presumed
-                description: Policy for a pod whose termination cannot be confirmed
-                  because it was force-deleted or its node is lost. `Presumed` (default)
+                description: Policy for a pod that is gone, although its termination
+                  is unconfirmed, as after a force deletion. `Presumed` (default)
                   releases the lock after `settleSeconds`. `Confirmed` retains it
                   until termination is confirmed or an administrator releases it.
+                  A pod on a lost node is not gone yet, and retains the lock; see
+                  `terminatingTimeoutSeconds`.
                 enum:
                 - Presumed
                 - Confirmed
                 type: string
               settleSeconds:
                 default: 10
-                description: 'Seconds to wait before releasing the lock of a pod whose
-                  termination is unconfirmed. Applies only to `releasePolicy: Presumed`.'
+                description: 'Seconds to wait before releasing the lock of a pod that
+                  is gone, if its termination is unconfirmed. Applies only to `releasePolicy:
+                  Presumed`.'
                 format: int32
                 maximum: 86400
                 minimum: 0

@@ -143,13 +143,14 @@ pub struct ConcurrencyLimitSpec {
     /// Namespaces whose pods can use this limit. Defaults to the limit's namespace only.
     #[serde(default)]
     pub allowed_namespaces: AllowedNamespaces,
-    /// Policy for a pod whose termination cannot be confirmed because it was force-deleted or its
-    /// node is lost. `Presumed` (default) releases its slots after `settleSeconds`. `Confirmed`
-    /// retains them until termination is confirmed or an administrator releases them.
+    /// Policy for a pod that is gone, although its termination is unconfirmed, as after a force
+    /// deletion. `Presumed` (default) releases its slots after `settleSeconds`. `Confirmed` retains
+    /// them until termination is confirmed or an administrator releases them. A pod on a lost node
+    /// is not gone yet, and retains its slots; see `terminatingTimeoutSeconds`.
     #[serde(default)]
     pub release_policy: ReleasePolicy,
-    /// Seconds to wait before releasing the slots of a pod whose termination is unconfirmed.
-    /// Applies only to `releasePolicy: Presumed`.
+    /// Seconds to wait before releasing the slots of a pod that is gone, if its termination is
+    /// unconfirmed. Applies only to `releasePolicy: Presumed`.
     #[serde(default = "default_settle_seconds")]
     #[schemars(range(min = 0, max = MAX_SECONDS))]
     pub settle_seconds: i32,

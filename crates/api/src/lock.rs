@@ -55,12 +55,13 @@ pub struct LockSpec {
     pub order: Order,
     /// Namespaces whose pods can use this lock. Defaults to the lock's namespace only.
     pub allowed_namespaces: AllowedNamespaces,
-    /// Policy for a pod whose termination cannot be confirmed because it was force-deleted or its
-    /// node is lost. `Presumed` (default) releases the lock after `settleSeconds`. `Confirmed`
-    /// retains it until termination is confirmed or an administrator releases it.
+    /// Policy for a pod that is gone, although its termination is unconfirmed, as after a force
+    /// deletion. `Presumed` (default) releases the lock after `settleSeconds`. `Confirmed` retains
+    /// it until termination is confirmed or an administrator releases it. A pod on a lost node is
+    /// not gone yet, and retains the lock; see `terminatingTimeoutSeconds`.
     pub release_policy: ReleasePolicy,
-    /// Seconds to wait before releasing the lock of a pod whose termination is unconfirmed. Applies
-    /// only to `releasePolicy: Presumed`.
+    /// Seconds to wait before releasing the lock of a pod that is gone, if its termination is
+    /// unconfirmed. Applies only to `releasePolicy: Presumed`.
     #[schemars(range(min = 0, max = MAX_SECONDS))]
     pub settle_seconds: i32,
     /// Maximum number of seconds that a claim's grant lasts without a renewal. A claim can request

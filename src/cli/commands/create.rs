@@ -92,11 +92,11 @@ pub(in crate::cli) struct Arguments {
     /// team=a,tier=gold.
     #[arg(long, value_name = "WHICH")]
     allow_namespaces: Option<String>,
-    /// Policy for pods whose termination cannot be confirmed: Presumed releases the slots after a
-    /// delay, Confirmed waits for confirmation.
+    /// Policy for a force-deleted pod: Presumed releases its slots after a delay, Confirmed waits for
+    /// confirmation. For a lost node, see --terminating-timeout.
     #[arg(long, value_parser = ["Presumed", "Confirmed"])]
     release_policy: Option<String>,
-    /// Seconds before slots are released if a pod's termination cannot be confirmed.
+    /// Delay before releasing the slots of a pod that is gone without confirming its termination.
     #[arg(long, value_name = "TIME", value_parser = seconds::parse::<i32>)]
     settle_seconds: Option<i32>,
     /// Time after its grace period at which a pod that is still terminating, as on a lost node, is

@@ -212,7 +212,7 @@ spec:
                 type: object
               releasePolicy:
                 default: Presumed
-                description: Policy for a pod whose termination cannot be confirmed because it was force-deleted or its node is lost. `Presumed` (default) releases its slots after `settleSeconds`. `Confirmed` retains them until termination is confirmed or an administrator releases them.
+                description: Policy for a pod that is gone, although its termination is unconfirmed, as after a force deletion. `Presumed` (default) releases its slots after `settleSeconds`. `Confirmed` retains them until termination is confirmed or an administrator releases them. A pod on a lost node is not gone yet, and retains its slots; see `terminatingTimeoutSeconds`.
                 enum:
                 - Presumed
                 - Confirmed
@@ -226,7 +226,7 @@ spec:
                 type: integer
               settleSeconds:
                 default: 10
-                description: 'Seconds to wait before releasing the slots of a pod whose termination is unconfirmed. Applies only to `releasePolicy: Presumed`.'
+                description: 'Seconds to wait before releasing the slots of a pod that is gone, if its termination is unconfirmed. Applies only to `releasePolicy: Presumed`.'
                 format: int32
                 maximum: 86400.0
                 minimum: 0.0

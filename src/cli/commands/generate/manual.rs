@@ -158,16 +158,23 @@ pub(in crate::cli) fn render(mut command: Command) -> Result<String, serde_json:
     Ok(out)
 }
 
-/// Maps each option of several commands to whether most commands have it.
+/// Maps each option of several commands to whether most commands have it. Omits a name with several
+/// meanings, because a command's section lists shared options only by name.
 fn shared_options(sections: &[Section]) -> BTreeMap<&(String, String), bool> {
     let mut counts: BTreeMap<&(String, String), usize> = BTreeMap::new();
     for option in sections.iter().flat_map(|section| &section.options) {
         *counts.entry(option).or_default() += 1;
     }
+    counts.retain(|_, commands| *commands > 1);
+
+    let mut meanings: BTreeMap<&str, usize> = BTreeMap::new();
+    for (syntax, _) in counts.keys() {
+        *meanings.entry(long_name(syntax)).or_default() += 1;
+    }
 
     counts
         .into_iter()
-        .filter(|(_, commands)| *commands > 1)
+        .filter(|((syntax, _), _)| meanings[long_name(syntax)] == 1)
         .map(|(option, commands)| (option, commands * 2 > sections.len()))
         .collect()
 }
@@ -251,8 +258,11 @@ fn render_section(
     shared: &BTreeMap<&(String, String), bool>,
     seen: &mut BTreeMap<String, String>,
 ) -> Result<String, serde_json::Error> {
-    // The command's summary is already in the overview table.
-    let mut out = format!("\n## {}\n\n`{}`\n", section.path, section.usage);
+    let summary = cell(&section.about);
+    let mut out = format!(
+        "\n## {}\n\n{summary}.\n\n`{}`\n",
+        section.path, section.usage
+    );
 
     let (others, own): (Vec<_>, Vec<_>) = section
         .options
@@ -306,15 +316,26 @@ fn render_section(
     Ok(out)
 }
 
-/// Returns the long names of `options`, separated by commas.
+/// Returns an option's long name, or the whole syntax of a positional argument.
+fn long_name(syntax: &str) -> &str {
+    syntax
+        .split(' ')
+        .rfind(|word| word.starts_with('-'))
+        .unwrap_or(syntax)
+}
+
+/// Returns the long names of `options`, separated by commas. Omits positional arguments.
 fn names<'a>(options: impl Iterator<Item = &'a (String, String)>) -> String {
-    let names = options.filter_map(|(name, _)| name.split(' ').rfind(|word| word.starts_with('-')));
-    let names: Vec<String> = names.map(|name| format!("`{name}`")).collect();
+    let names: Vec<String> = options
+        .map(|(syntax, _)| long_name(syntax))
+        .filter(|name| name.starts_with('-'))
+        .map(|name| format!("`{name}`"))
+        .collect();
     names.join(", ")
 }
 
-/// Renders the table of a command's JSON output fields. Fields that were described earlier are only
-/// listed by name.
+/// Renders the table of a command's JSON output fields. A field that an earlier command describes
+/// identically is only listed by name, with a link to that command.
 fn table(fields: &[Field], path: &str, seen: &mut BTreeMap<String, String>) -> String {
     if fields.is_empty() {
         return String::new();
@@ -323,7 +344,7 @@ fn table(fields: &[Field], path: &str, seen: &mut BTreeMap<String, String>) -> S
     let is_list = fields.iter().all(|field| field.path.starts_with(ITEM));
     let of = if is_list { "each item" } else { "`-o json`" };
     let mut out = format!("\n| field of {of} | meaning |\n|---|---|\n");
-    let mut repeated = Vec::new();
+    let mut repeated: BTreeMap<String, Vec<String>> = BTreeMap::new();
     for Field {
         path: field,
         kind,
@@ -331,22 +352,20 @@ fn table(fields: &[Field], path: &str, seen: &mut BTreeMap<String, String>) -> S
     } in fields
     {
         let field = field.trim_start_matches(ITEM);
-        let name = field.rsplit('.').next().unwrap_or_default();
-        let key = format!("{name} {kind} {description}");
-        if let Entry::Vacant(entry) = seen.entry(key) {
-            entry.insert(link(path));
-            let _ = writeln!(out, "| `{field}`{kind} | {description} |");
-        } else {
-            repeated.push(format!("`{field}`"));
+        match seen.entry(format!("{field} {kind} {description}")) {
+            Entry::Vacant(entry) => {
+                entry.insert(link(path));
+                let _ = writeln!(out, "| `{field}`{kind} | {description} |");
+            }
+            Entry::Occupied(earlier) => repeated
+                .entry(earlier.get().clone())
+                .or_default()
+                .push(format!("`{field}`")),
         }
     }
 
-    if !repeated.is_empty() {
-        let _ = writeln!(
-            out,
-            "\nOther fields, as described above: {}.",
-            repeated.join(", ")
-        );
+    for (command, fields) in repeated {
+        let _ = writeln!(out, "\nAs for {command}: {}.", fields.join(", "));
     }
     out
 }
@@ -440,6 +459,20 @@ mod tests {
 
     use super::*;
     use crate::cli::Cli;
+
+    #[test]
+    fn each_common_option_has_one_meaning() {
+        let page = render(Cli::command()).unwrap();
+        let (_, table) = page.split_once("## Common options").unwrap();
+        let (table, _) = table.split_once("\n## ").unwrap();
+
+        let mut names = BTreeSet::new();
+        for row in table.lines().filter_map(|line| line.strip_prefix("| `")) {
+            let (syntax, _) = row.split_once('`').unwrap();
+            assert!(names.insert(long_name(syntax)), "{syntax} is ambiguous");
+        }
+        assert!(names.contains("--timeout"), "{names:?}");
+    }
 
     #[test]
     fn checked_in_manual_is_up_to_date() {
