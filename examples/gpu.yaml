@@ -1,4 +1,5 @@
-# Three pods on a worker with two GPUs. train and render start, and evaluate waits for a GPU and for the lock until you delete train.
+# Three pods share the two slots of one worker. train and render start, and evaluate waits for a slot and for the lock until you
+# delete train. The worker's label selects a limit, not a node.
 #
 #   kubectl apply -f examples/gpu.yaml
 #   sluice why evaluate

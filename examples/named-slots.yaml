@@ -4,7 +4,7 @@
 #
 #   kubectl apply -f examples/named-slots.yaml
 #   sluice holders staging
-#   kubectl logs -l job-name=e2e --prefix
+#   kubectl logs -l job-name=e2e --prefix --tail=-1
 apiVersion: sluice.dev/v1alpha1
 kind: ConcurrencyLimit
 metadata:
