@@ -212,7 +212,7 @@ async fn pods(
         let namespace = pod.metadata.namespace.clone();
         if controllers.health_of(&namespace) == ControllerHealth::Unserved {
             // Ungated pods in an unserved namespace start immediately and are not counted, as
-            // documented in install.md.
+            // documented in platforms.md.
             if pod.gate_index().is_some() {
                 unserved.insert(namespace);
             }
