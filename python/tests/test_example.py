@@ -62,8 +62,7 @@ def test_recipe_for_skipping_a_run(backend: Backend, client: sluice.Client, caps
 def test_guide_prints_what_its_comments_state(
     backend: Backend, client: sluice.Client, capsys: pytest.CaptureFixture[str], guide: str
 ) -> None:
-    # The sections from there on have excerpts from applications.
-    page = (Path(__file__).parents[2] / f"docs/{guide}.md").read_text().split("\n## Task queues")[0]
+    page = (Path(__file__).parents[2] / f"docs/{guide}.md").read_text()
     limits = {key: int(slots) for key, slots in re.findall(r"^sluice create (\w+) --slots (\d+)", page, re.M)}
     backend.create(limits, tuple(re.findall(r"(?:sluice create lock/|kind: Lock\nmetadata: {name: )(\w+)", page)))
     program = "\n".join(re.findall(r"```python\n(.*?)```", page, re.S))

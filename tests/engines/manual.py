@@ -4,7 +4,8 @@ import re
 from pathlib import Path
 
 REPOSITORY = Path(__file__).resolve().parents[2]
-PAGES = "".join((REPOSITORY / f"docs/{page}.md").read_text() for page in ("integrations", "install", "python", "locks"))
+NAMES = ("integrations", "install", "python-frameworks", "locks")
+PAGES = "".join((REPOSITORY / f"docs/{page}.md").read_text() for page in NAMES)
 
 
 def section(heading: str) -> str:
