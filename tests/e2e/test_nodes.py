@@ -144,7 +144,7 @@ def test_a_deployment_recovers_from_a_lost_node_only_with_a_timeout(cluster, ins
 
     with cluster.partitioned(node):
         wait_for("the replacement to start", lambda: len(namespace.intervals("timeout-")) == 2, 180)
-        # The timeout accepts this overlap, as docs/workloads.md says.
+        # The timeout accepts this overlap, as docs/failures.md says.
         namespace.wait_for_work(old["timeout"]["metadata"]["name"], 1)
         released = wait_for("the warning", lambda: namespace.events("PresumedRelease"))
         assert [it["involvedObject"]["name"] for it in released] == ["timeout"]

@@ -93,6 +93,7 @@ async fn compare_diagnoses(team: &TestNamespace) {
 #[tokio::test]
 async fn guides_work_when_pasted() {
     let pages = [
+        "pods",
         "locks",
         "claims",
         "jobs",
