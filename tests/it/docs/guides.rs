@@ -1,6 +1,7 @@
 //! Pastes guides into a shell from top to bottom, and compares each result with the page.
 //! `python/tests/test_example.py` runs their Python blocks.
 
+use super::recipes::NEED_JOBS;
 use crate::chart::running_release::RunningRelease;
 use crate::support::transcript::{documented_output, has_shape, steps};
 use crate::support::{Fixture, Markdown, Shell, TestNamespace, read_page};
@@ -107,6 +108,7 @@ async fn guides_work_when_pasted() {
     let sections = recipes
         .headings()
         .skip(1)
+        .filter(|heading| !NEED_JOBS.contains(heading))
         .map(|heading| recipes.section(heading));
     guides.extend(sections.filter(|recipe| !steps(recipe).is_empty()));
     assert!(guides.len() > 20, "only {} guides", guides.len());

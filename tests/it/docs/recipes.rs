@@ -2,6 +2,7 @@
 //! documented. `python/tests/test_example.py` runs the page's Python blocks.
 
 mod deployments;
+mod jobs;
 mod locks;
 mod pods;
 mod reader;
@@ -9,17 +10,19 @@ mod schedules;
 
 use sluice::api::names;
 
+pub(super) use self::jobs::NEED_JOBS;
 use self::reader::{PAGE, Reader, Recipe};
 use crate::support::{Fixture, read_repository_file};
 
 /// The headings of the recipes that have a dedicated test.
-const DEDICATED: [&str; 10] = [
+const DEDICATED: [&str; 11] = [
     deployments::FREEZE,
     schedules::MAXIMUM,
     schedules::NIGHT,
     schedules::NOTIFY,
     schedules::ONE_WAITING,
-    pods::TENANTS,
+    jobs::URGENT,
+    jobs::CANCEL,
     locks::MIGRATE,
     locks::SKIP,
     pods::PACE,
@@ -30,6 +33,7 @@ const ON_REAL_NODES: [&str; 2] = [
     "Protect a database from a mass restart",
     "Limit an operator's backup Jobs",
 ];
+const PER_CUSTOMER: &str = "Limit each customer, branch or tag separately";
 /// The pod of the CronJob, as the page names it.
 const REPORT: &str = "shop-report-x7k2p";
 /// Command prefixes and their expected output. The mock programs print their fencing tokens.
@@ -63,6 +67,7 @@ async fn remaining_recipes_work_as_documented() {
     let mut lines: Vec<String> = remaining.flat_map(|it| Recipe::named(it).lines()).collect();
     // The last recipe removes the default kubeconfig.
     let last = lines.pop().unwrap();
+    lines.extend(Recipe::on_page("docs/workers.md", PER_CUSTOMER).lines());
     lines.extend(Recipe::on_page("docs/runbook.md", "A lock is stuck").lines());
     for line in lines.into_iter().chain([last]) {
         if line.starts_with("sluice holders") || line.starts_with("sluice release") {

@@ -19,9 +19,23 @@ fn code<const N: usize>(page: &str, language: &str, separator: &str) -> [String;
 
 #[tokio::test]
 async fn page_behaves_as_documented() {
-    let [gpu, render, exports, process, preview, extended, step] = code(GUIDE, "yaml", "\n---\n");
+    // `recipes` tests the parts that this test ignores.
+    let [
+        gpu,
+        render,
+        exports,
+        _tenants,
+        process,
+        preview,
+        extended,
+        step,
+    ] = code(GUIDE, "yaml", "\n---\n");
     let [
         resize,
+        _create_exports,
+        _export,
+        _create_total,
+        _create_tenants,
         drain,
         applied,
         ready,

@@ -7,7 +7,7 @@ use crate::support::{Fixture, PodFacts as _};
 
 pub(super) const PRIORITY: &str = "Run a nightly load ahead of a backfill";
 pub(super) const PACE: &str = "Pace a mass start of pods";
-pub(super) const TENANTS: &str = "Cap each tenant under a global limit";
+const TENANTS: &str = "Cap each tenant under a global limit";
 
 /// Creates a gated pod with the annotations of the recipe's only manifest.
 async fn create_pod(fixture: &Fixture, recipe: &Recipe, name: &str) {
@@ -88,7 +88,7 @@ async fn pods_start_no_faster_than_burst_and_refill_allow() {
 async fn tenant_gets_its_cap_and_all_share_the_global_limit() {
     let fixture = Fixture::new("cli-recipe-tenants").await;
     let reader = Reader::open(&fixture).await;
-    let recipe = Recipe::named(TENANTS);
+    let recipe = Recipe::on_page("docs/workers.md", TENANTS);
     for line in recipe.commands::<2>() {
         reader.run(&line).await;
     }
