@@ -338,6 +338,25 @@ fn images_of_examples_have_a_version() {
     assert!(checked > 10, "only {checked} images");
 }
 
+/// The tests run the files, so the first pages must display the same objects.
+#[test]
+fn first_pages_display_the_example_files() {
+    let objects = |text: &str| -> Vec<serde_json::Value> {
+        text.split("\n---\n")
+            .map(|object| serde_yaml::from_str(object).unwrap())
+            .collect()
+    };
+    let displayed = |page: &str| -> Vec<serde_json::Value> {
+        read_page(page).blocks("yaml").flat_map(objects).collect()
+    };
+    let limit = objects(&read_repository_file("examples/limits.yaml")).remove(0);
+    let job = objects(&read_repository_file("examples/job.yaml")).remove(0);
+    let annotation = job["spec"]["template"]["metadata"].clone();
+
+    assert_eq!(displayed("README.md")[..2], [limit.clone(), annotation]);
+    assert_eq!(displayed("docs/quick-start.md"), [limit, job]);
+}
+
 fn parse(document: &Path) -> Markdown {
     Markdown::parse(&std::fs::read_to_string(document).unwrap())
 }

@@ -152,7 +152,7 @@ fn cells_without_ages(table: &str) -> Vec<&str> {
 #[tokio::test]
 async fn readme_manifests_produce_its_lease() {
     let example = read_repository_file("examples/gpu.yaml");
-    let [excerpt] = code("README.md", "yaml", "\n\n");
+    let [_plain_limit, _annotation, excerpt] = code("README.md", "yaml", "\n\n");
     assert!(example.contains(&excerpt), "{excerpt}");
     let [pods, status] = code("README.md", "text", "\n\n");
     let [limits] = code(GUIDE, "text", "\n\n");
