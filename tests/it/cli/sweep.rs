@@ -387,12 +387,6 @@ mod timed {
     use crate::support::machine;
 
     #[tokio::test]
-    async fn commands_survive_one_failure_of_each_request() {
-        let _machine = machine::reserve().await;
-        fail_each_request("cli-sample", &FAULTS, Coverage::OneFault).await;
-    }
-
-    #[tokio::test]
     async fn create_delivered_after_exit_expires() {
         let _machine = machine::share().await;
         let fixture = Fixture::new("cli-late").await;
@@ -461,6 +455,12 @@ mod long {
     mod timed {
         use super::*;
         use crate::support::machine;
+
+        #[tokio::test]
+        async fn commands_survive_one_failure_of_each_request() {
+            let _machine = machine::reserve().await;
+            fail_each_request("cli-sample", &FAULTS, Coverage::OneFault).await;
+        }
 
         #[tokio::test]
         async fn commands_survive_any_one_failed_request() {

@@ -60,49 +60,54 @@ async fn clock_skew_does_not_time_out_pods() {
     fixture.finish().await;
 }
 
-mod timed {
+mod long {
     use super::*;
-    use crate::support::machine;
 
-    #[tokio::test]
-    async fn unpatchable_pods_block_no_limit() {
-        let _machine = machine::reserve().await;
-        let fixture = Fixture::builder("unpatchable").namespaces(2).start().await;
-        let (tenant, other) = (fixture.nth_namespace(0), fixture.nth_namespace(1));
-        let names: Vec<String> = (0..FULL_PODS)
-            .map(|number| format!("full{number}"))
-            .collect();
-        for name in &names {
-            full_pod(tenant, name).await;
+    mod timed {
+        use super::*;
+        use crate::support::machine;
+
+        #[tokio::test]
+        async fn unpatchable_pods_block_no_limit() {
+            let _machine = machine::reserve().await;
+            let fixture = Fixture::builder("unpatchable").namespaces(2).start().await;
+            let (tenant, other) = (fixture.nth_namespace(0), fixture.nth_namespace(1));
+            let names: Vec<String> = (0..FULL_PODS)
+                .map(|number| format!("full{number}"))
+                .collect();
+            for name in &names {
+                full_pod(tenant, name).await;
+            }
+            tenant.pod("ordinary").slots("own").create().await;
+            other.pod("a").slots("gpu").create().await;
+            // A recount raises only the attempts of pods that predate its list, which may be the leader's first.
+            fixture.restart_controller().await;
+            tenant.create_limit("own", json!({"slots": 1})).await;
+            tenant
+                .wait_for_limit("own", "being fenced", |it| it.status()["batch"].is_string())
+                .await;
+            other.create_limit("gpu", json!({"slots": 1})).await;
+            let is_granted = async |namespace: &TestNamespace, name: &str| {
+                !namespace.get_pod(name).await.is_gated()
+            };
+            other
+                .wait_at_most(
+                    Duration::from_secs(5),
+                    "a grant in the other namespace",
+                    async || is_granted(other, "a").await,
+                )
+                .await;
+            tenant
+                .wait_at_most(
+                    Duration::from_secs(15),
+                    "a grant despite unpatchable pods",
+                    async || is_granted(tenant, "ordinary").await,
+                )
+                .await;
+            for name in &names {
+                tenant.delete_pod(name).await;
+            }
+            fixture.finish().await;
         }
-        tenant.pod("ordinary").slots("own").create().await;
-        other.pod("a").slots("gpu").create().await;
-        // A recount raises only the attempts of pods that predate its list, which may be the leader's first.
-        fixture.restart_controller().await;
-        tenant.create_limit("own", json!({"slots": 1})).await;
-        tenant
-            .wait_for_limit("own", "being fenced", |it| it.status()["batch"].is_string())
-            .await;
-        other.create_limit("gpu", json!({"slots": 1})).await;
-        let is_granted =
-            async |namespace: &TestNamespace, name: &str| !namespace.get_pod(name).await.is_gated();
-        other
-            .wait_at_most(
-                Duration::from_secs(5),
-                "a grant in the other namespace",
-                async || is_granted(other, "a").await,
-            )
-            .await;
-        tenant
-            .wait_at_most(
-                Duration::from_secs(15),
-                "a grant despite unpatchable pods",
-                async || is_granted(tenant, "ordinary").await,
-            )
-            .await;
-        for name in &names {
-            tenant.delete_pod(name).await;
-        }
-        fixture.finish().await;
     }
 }

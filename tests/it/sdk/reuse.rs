@@ -103,35 +103,6 @@ mod timed {
     use crate::support::machine;
 
     #[tokio::test(flavor = "multi_thread")]
-    async fn pooled_claim_serves_consecutive_acquisitions() {
-        let _machine = machine::reserve().await;
-        let fixture = Fixture::with_limit("reuse-cycles", "api", 2).await;
-        let client = client(&fixture).await;
-        let mut tokens = BTreeSet::new();
-        let mut names = BTreeSet::new();
-        for _ in 0..200 {
-            let slots = client.concurrency("api").acquire().await.unwrap();
-            let token = slots.token("api").unwrap();
-            assert!(tokens.last().is_none_or(|last| *last < token));
-            tokens.insert(token);
-            names.insert(slots.claim().unwrap());
-            slots.release().await.unwrap();
-        }
-        assert!(names.len() <= 3, "{names:?}");
-        let pooled = fixture.list_claims().await;
-        assert!(pooled.iter().any(|claim| claim.spec.reusable), "{pooled:?}");
-        // Another client gets pooled idle slots, even with a single attempt.
-        let there = self::client(&fixture).await;
-        let both = there.concurrency("api").occupy(2).try_acquire().await;
-        both.unwrap().release().await.unwrap();
-        wait_for_empty(&fixture, "api").await;
-        let own = client.concurrency("api").own_claim();
-        let first = own.clone().acquire().await.unwrap().claim();
-        assert_ne!(own.acquire().await.unwrap().claim(), first);
-        finish_empty(fixture, "api").await;
-    }
-
-    #[tokio::test(flavor = "multi_thread")]
     async fn tasks_share_a_claim_and_release_surplus_copies() {
         let _machine = machine::share().await;
         let fixture = Fixture::with_limit("reuse-copies", "api", 40).await;
@@ -215,6 +186,35 @@ mod long {
     mod timed {
         use super::*;
         use crate::support::machine;
+
+        #[tokio::test(flavor = "multi_thread")]
+        async fn pooled_claim_serves_consecutive_acquisitions() {
+            let _machine = machine::reserve().await;
+            let fixture = Fixture::with_limit("reuse-cycles", "api", 2).await;
+            let client = client(&fixture).await;
+            let mut tokens = BTreeSet::new();
+            let mut names = BTreeSet::new();
+            for _ in 0..200 {
+                let slots = client.concurrency("api").acquire().await.unwrap();
+                let token = slots.token("api").unwrap();
+                assert!(tokens.last().is_none_or(|last| *last < token));
+                tokens.insert(token);
+                names.insert(slots.claim().unwrap());
+                slots.release().await.unwrap();
+            }
+            assert!(names.len() <= 3, "{names:?}");
+            let pooled = fixture.list_claims().await;
+            assert!(pooled.iter().any(|claim| claim.spec.reusable), "{pooled:?}");
+            // Another client gets pooled idle slots, even with a single attempt.
+            let there = self::client(&fixture).await;
+            let both = there.concurrency("api").occupy(2).try_acquire().await;
+            both.unwrap().release().await.unwrap();
+            wait_for_empty(&fixture, "api").await;
+            let own = client.concurrency("api").own_claim();
+            let first = own.clone().acquire().await.unwrap().claim();
+            assert_ne!(own.acquire().await.unwrap().claim(), first);
+            finish_empty(fixture, "api").await;
+        }
 
         #[tokio::test(flavor = "multi_thread")]
         async fn busy_client_does_not_starve_a_pod() {

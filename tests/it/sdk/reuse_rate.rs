@@ -62,50 +62,45 @@ async fn finish(fixture: Fixture, clients: Vec<Client>) {
     finish_empty(fixture, "api").await;
 }
 
-mod timed {
-    use super::*;
-    use crate::support::machine;
-
-    #[tokio::test(flavor = "multi_thread")]
-    async fn allotments_yield_to_pods_and_follow_rate_changes() {
-        let _machine = machine::reserve().await;
-        let fixture = fixture("rate-pod").await;
-        let client = client(&fixture).await;
-        let consumers = consumers(&client, 8);
-        consumers.wait_for_progress(&fixture, 200).await;
-        let started = Instant::now();
-        let pod = fixture.pod("one").annotation(names::RATE_LIMITS, "api=3");
-        pod.create().await;
-        fixture.wait_for_granted("one").await;
-        assert!(started.elapsed().as_secs() < 5, "{:?}", started.elapsed());
-        let slower = json!({"decay": {"slots": 20, "perSeconds": 1}});
-        fixture.edit_limit("api", slower).await;
-        let all_updated = async || {
-            let leases = fixture.get_limit("api").await.status()["leases"].clone();
-            let is_updated =
-                |lease: &serde_json::Value| lease["comesBack"]["slots"].as_u64() < Some(20);
-            leases
-                .as_array()
-                .is_none_or(|leases| leases.iter().all(is_updated))
-        };
-        fixture
-            .wait_for("all allotments to follow the new rate", all_updated)
-            .await;
-        let (before, started) = (consumers.count(), Instant::now());
-        consumers.wait_for_progress(&fixture, 60).await;
-        let allowed = f64::from(RATE) + 20.0 * started.elapsed().as_secs_f64();
-        assert!((consumers.count() - before) as f64 <= allowed);
-        consumers.stop().await;
-        finish(fixture, vec![client]).await;
-    }
-}
-
 mod long {
     use super::*;
 
     mod timed {
         use super::*;
         use crate::support::machine;
+
+        #[tokio::test(flavor = "multi_thread")]
+        async fn allotments_yield_to_pods_and_follow_rate_changes() {
+            let _machine = machine::reserve().await;
+            let fixture = fixture("rate-pod").await;
+            let client = client(&fixture).await;
+            let consumers = consumers(&client, 8);
+            consumers.wait_for_progress(&fixture, 200).await;
+            let started = Instant::now();
+            let pod = fixture.pod("one").annotation(names::RATE_LIMITS, "api=3");
+            pod.create().await;
+            fixture.wait_for_granted("one").await;
+            assert!(started.elapsed().as_secs() < 5, "{:?}", started.elapsed());
+            let slower = json!({"decay": {"slots": 20, "perSeconds": 1}});
+            fixture.edit_limit("api", slower).await;
+            let all_updated = async || {
+                let leases = fixture.get_limit("api").await.status()["leases"].clone();
+                let is_updated =
+                    |lease: &serde_json::Value| lease["comesBack"]["slots"].as_u64() < Some(20);
+                leases
+                    .as_array()
+                    .is_none_or(|leases| leases.iter().all(is_updated))
+            };
+            fixture
+                .wait_for("all allotments to follow the new rate", all_updated)
+                .await;
+            let (before, started) = (consumers.count(), Instant::now());
+            consumers.wait_for_progress(&fixture, 60).await;
+            let allowed = f64::from(RATE) + 20.0 * started.elapsed().as_secs_f64();
+            assert!((consumers.count() - before) as f64 <= allowed);
+            consumers.stop().await;
+            finish(fixture, vec![client]).await;
+        }
 
         #[tokio::test(flavor = "multi_thread")]
         async fn two_rates_in_one_call_use_allotments() {
