@@ -52,6 +52,7 @@ generate:
     cp crds/*.yaml charts/sluice/files/crds/
     cargo run --bin sluice -- api-reference
     cargo run --bin sluice -- cli-reference
+    release/values-page
     SLUICE_BLESS=1 tests/run --test it chart::keys
     SLUICE_BLESS=1 tests/run --test it -- chart::install chart::policy_page
     SLUICE_BLESS=1 cargo test --lib testing::scenario
