@@ -1,33 +1,44 @@
 //! Best-effort delivery of Kubernetes events.
 //!
 //! Events use a dedicated queue so that they never delay a grant. When the queue is full, new
-//! events are dropped and counted. An event that gets no response is retried a few times.
+//! events are dropped and counted. An event that gets no response is retried a few times,
+//! with the same name and time.
+
+use std::sync::{Arc, Mutex, PoisonError};
 
 use tokio::sync::mpsc::{Receiver, Sender, channel};
 use tracing::debug;
 
 use super::config::{EVENT_ATTEMPTS, EVENT_RETRY_DELAY, EVENTS_MAX};
+use super::event_time::{EventTime, RecentTimes};
 use super::kube_transport::SharedTransport;
 use super::metrics::Metrics;
-use super::transport::{Failure, NewEvent, Regarding};
-use crate::ledger::{About, Event};
+use super::transport::{Failure, NewEvent, Regarding, Transport};
+use crate::ledger::{About, Epoch, Event, Ledger, Micros};
 
 /// The sending half of the event queue.
 #[derive(Clone)]
 pub(super) struct EventSender {
-    pending: Sender<NewEvent>,
+    pending: Sender<(NewEvent, EventTime)>,
+    times: Arc<Mutex<RecentTimes>>,
     metrics: Metrics,
 }
 
 /// Creates the event queue. Pass the receiver to [`send`].
-pub(super) fn queue(metrics: Metrics) -> (EventSender, Receiver<NewEvent>) {
+pub(super) fn queue(metrics: Metrics) -> (EventSender, Receiver<(NewEvent, EventTime)>) {
     let (pending, receiver) = channel(EVENTS_MAX);
-    (EventSender { pending, metrics }, receiver)
+    let sender = EventSender {
+        pending,
+        times: Arc::default(),
+        metrics,
+    };
+    (sender, receiver)
 }
 
 impl EventSender {
-    /// Enqueues an event from the ledger, or drops it if the queue is full.
-    pub(super) fn enqueue(&self, event: &Event) {
+    /// Enqueues an event that `ledger` has just emitted, or drops it if the queue is full.
+    pub(super) fn enqueue(&self, event: &Event, ledger: &Ledger) {
+        let occurred = ledger.event_time(event);
         let (namespace, regarding) = match &event.about {
             About::Request {
                 kind,
@@ -51,7 +62,7 @@ impl EventSender {
             reason: event.reason,
             note: event.note.clone(),
         };
-        self.enqueue_new(event);
+        self.enqueue_new(event, occurred, ledger.epoch().unwrap_or_default());
     }
 
     /// Returns whether any event is queued behind the one in flight.
@@ -60,8 +71,13 @@ impl EventSender {
     }
 
     /// Enqueues an event, or drops it if the queue is full.
-    pub(super) fn enqueue_new(&self, event: NewEvent) {
-        if self.pending.try_send(event).is_err() {
+    pub(super) fn enqueue_new(&self, event: NewEvent, occurred: Micros, term: Epoch) {
+        let time = self
+            .times
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .allocate(occurred, term);
+        if self.pending.try_send((event, time)).is_err() {
             self.metrics.record_dropped_event();
         }
     }
@@ -70,21 +86,84 @@ impl EventSender {
 /// Sends queued events one at a time until the queue is closed.
 pub(super) async fn send(
     transport: SharedTransport,
-    mut pending: Receiver<NewEvent>,
+    mut pending: Receiver<(NewEvent, EventTime)>,
     metrics: Metrics,
 ) {
-    while let Some(event) = pending.recv().await {
-        let mut result = transport.create_event(&event).await;
-        for _ in 1..EVENT_ATTEMPTS {
-            if !matches!(result, Err(Failure::Unknown(_) | Failure::Busy(_))) {
-                break;
-            }
-            tokio::time::sleep(EVENT_RETRY_DELAY).await;
-            result = transport.create_event(&event).await;
-        }
+    while let Some((event, time)) = pending.recv().await {
+        let result = create(&*transport, &event, time).await;
         metrics.record_write("event", &result);
         if let Err(failure) = result {
             debug!(reason = event.reason, %failure, "failed to create event");
         }
+    }
+}
+
+/// Creates an event, with retries.
+async fn create(
+    transport: &dyn Transport,
+    event: &NewEvent,
+    time: EventTime,
+) -> Result<(), Failure> {
+    let mut result = transport.create_event_at(event, time).await;
+    for _ in 1..EVENT_ATTEMPTS {
+        if !matches!(result, Err(Failure::Unknown(_) | Failure::Busy(_))) {
+            break;
+        }
+        tokio::time::sleep(EVENT_RETRY_DELAY).await;
+        result = transport.create_event_at(event, time).await;
+    }
+
+    match result {
+        // The name is unique, so an attempt whose response was lost has created the event.
+        Err(Failure::Conflict(_)) => Ok(()),
+        result => result,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::mpsc;
+
+    use http::{Request, Response};
+    use kube::client::Body;
+    use serde_json::{Value, json};
+
+    use super::*;
+    use crate::controller::KubeTransport;
+    use crate::ledger::HolderKind;
+
+    #[tokio::test(start_paused = true)]
+    async fn retry_has_the_same_name_and_time_and_a_conflict_is_success() {
+        let (sent, received) = mpsc::channel();
+        let mut responses = [(504, "Timeout"), (409, "AlreadyExists")].into_iter();
+        let server = tower::service_fn(move |request: Request<Body>| {
+            let sent = sent.clone();
+            let (code, reason) = responses.next().unwrap();
+            async move {
+                let body = request.into_body().collect_bytes().await.unwrap();
+                sent.send(serde_json::from_slice::<Value>(&body).unwrap())
+                    .unwrap();
+                let status = json!({"kind": "Status", "code": code, "reason": reason});
+                Response::builder()
+                    .status(code)
+                    .body(Body::from(status.to_string().into_bytes()))
+            }
+        });
+        let client = kube::Client::new(server, "default");
+        let transport = KubeTransport::new(client, Default::default(), None);
+        let event = NewEvent {
+            namespace: "team".into(),
+            regarding: Regarding::Request(HolderKind::Pod, "web".into(), "uid".into()),
+            warning: false,
+            reason: "WaitingForSlots",
+            note: "limit team/db is full".to_owned(),
+        };
+
+        let time = EventTime::new(Micros(1_800_000_000_000_000));
+        assert!(create(&transport, &event, time).await.is_ok());
+        let attempts: Vec<Value> = received.try_iter().collect();
+        assert_eq!(attempts.len(), 2);
+        assert_eq!(attempts[0], attempts[1]);
+        assert_eq!(attempts[0]["eventTime"], "2027-01-15T08:00:00.000000Z");
     }
 }

@@ -82,7 +82,7 @@ impl Executor {
         while self.tasks.try_join_next().is_some() {}
         let permit = match &effect {
             Effect::Event(event) => {
-                self.runner.events.enqueue(event);
+                self.runner.events.enqueue(event, ledger);
                 return;
             }
             Effect::Patch(patch) => self.patches.in_namespace(&patch.namespace),

@@ -21,7 +21,7 @@ use crate::election::{
     Candidate, Heartbeat, LeaseFailure, LeaseNews, LeaseObject, LeaseStore, Loss, MandateSeen,
     Record, run_election,
 };
-use crate::ledger::{Epoch, Name};
+use crate::ledger::{Epoch, Micros, Name};
 
 /// A [`LeaseStore`] backed by the transport.
 struct TransportLeaseStore {
@@ -157,13 +157,14 @@ pub(super) async fn announce(
             continue;
         };
         let uid = lease.rest.pointer("/metadata/uid").and_then(Value::as_str);
-        events.enqueue_new(NewEvent {
+        let event = NewEvent {
             namespace: at.namespace.clone().unwrap_or_else(|| "".into()),
             regarding: Regarding::Lease(at.name.clone(), uid.unwrap_or_default().into()),
             warning: false,
             reason,
             note: format!("controller {process} {verb} in term {epoch}"),
-        });
+        };
+        events.enqueue_new(event, Micros(transport.server_micros()), Epoch(epoch));
     }
 }
 

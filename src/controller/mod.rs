@@ -15,6 +15,7 @@
 
 mod checks;
 mod config;
+mod event_time;
 mod events;
 mod execute;
 mod history;

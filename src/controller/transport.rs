@@ -15,6 +15,7 @@ use futures::{StreamExt as _, TryStreamExt as _};
 use serde_json::Value;
 
 use super::config::POLICY_CHECK_INTERVAL;
+pub use super::event_time::EventTime;
 use crate::election::{LeaseNews, LeaseObject, Record};
 use crate::ledger::{
     ChildWrite, ClaimDeletion, HolderKind, LimitKey, LimitKind, LimitObject, Micros, Name,
@@ -346,8 +347,14 @@ pub trait Transport: Send + Sync + 'static {
     /// Deletes a claim if it is still at the given version.
     async fn delete_claim(&self, deletion: &ClaimDeletion) -> Result<(), Failure>;
 
-    /// Creates an event.
+    /// Creates an event that occurs now.
     async fn create_event(&self, event: &NewEvent) -> Result<(), Failure>;
+
+    /// Creates an event that occurred at `time`. Repeating the call creates no second event, and fails
+    /// with [`Failure::Conflict`]. The default is for servers that do not store events.
+    async fn create_event_at(&self, event: &NewEvent, _time: EventTime) -> Result<(), Failure> {
+        self.create_event(event).await
+    }
 
     /// Returns one page of metadata for the pods without the managed label, and the continue token.
     /// Adds the size of the response to `bytes`.

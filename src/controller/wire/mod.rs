@@ -14,42 +14,28 @@ use serde_json::{Value, json};
 
 use crate::api::names;
 use crate::apiserver::{Outcome, outcome, retry_after};
-use crate::client::random;
 use crate::controller::translate;
-use crate::controller::transport::{Address, Failure, Kind, NewEvent, Object, Regarding, Watched};
+use crate::controller::transport::{
+    Address, EventTime, Failure, Kind, NewEvent, Object, Regarding, Watched,
+};
 use crate::election::{self, LeaseNews, LeaseObject};
 use crate::ledger::LimitKind;
 
-/// Maximum length of an object name, in bytes.
-const NAME_BYTES_MAX: usize = 253;
-/// Length of an event name's suffix: a dot and 16 hex digits.
-const EVENT_SUFFIX_BYTES: usize = 17;
-
-/// Generates a unique event name from an object's name, truncating it to fit the API's limit.
-fn event_name(object: &str) -> String {
-    let cut = object.get(..NAME_BYTES_MAX.saturating_sub(EVENT_SUFFIX_BYTES));
-    // The character before the dot must be alphanumeric.
-    let cut = cut.unwrap_or(object).trim_end_matches(['-', '.']);
-    format!("{cut}.{:016x}", random::bits() >> 64)
-}
-
-pub(in crate::controller) fn event_manifest(event: &NewEvent, micros: u64) -> Value {
+pub(in crate::controller) fn event_manifest(event: &NewEvent, time: EventTime) -> Value {
     let (kind, name, uid) = match &event.regarding {
         Regarding::Request(kind, name, uid) => (Kind::from(*kind), name, uid),
         Regarding::Limit(key, uid) => (Kind::from(key.kind), &key.name, uid),
         Regarding::Lease(name, uid) => (Kind::Lease, name, uid),
     };
     let of = resource(kind);
-    let time = k8s_openapi::jiff::Timestamp::from_microsecond(i64::try_from(micros).unwrap_or(0))
-        .unwrap_or(k8s_openapi::jiff::Timestamp::UNIX_EPOCH);
     json!({
         "apiVersion": "events.k8s.io/v1",
         "kind": "Event",
         "metadata": {
-            "name": event_name(name.as_str()),
+            "name": time.name(name.as_str()),
             "namespace": event.namespace.as_str(),
         },
-        "eventTime": format!("{time:.6}"),
+        "eventTime": time.timestamp(),
         "reportingController": names::REPORTER,
         "reportingInstance": "sluice",
         "action": if event.warning { "Warn" } else { "Inform" },
@@ -304,24 +290,6 @@ pub(in crate::controller) fn identified(object: Object) -> Result<Object, Failur
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn event_names_are_valid_for_any_object_name() {
-        let long = |length: usize| "a".repeat(length);
-        for (object, retained) in [
-            ("pod".to_owned(), 3),
-            (long(236), 236),
-            (long(253), 236),
-            (format!("{}.-{}", long(234), long(17)), 234),
-        ] {
-            let name = event_name(&object);
-            assert_eq!(name.len(), retained + EVENT_SUFFIX_BYTES, "{name}");
-            assert!(
-                name.starts_with(&format!("{}.", &object[..retained])),
-                "{name}"
-            );
-        }
-    }
 
     #[test]
     fn out_of_service_taint_is_ignored_on_a_ready_node() {

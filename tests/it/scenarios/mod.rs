@@ -13,6 +13,7 @@ mod claims_targets;
 mod claims_timestamps;
 mod claims_until;
 mod denied;
+mod event_order;
 mod families;
 mod family_limits;
 mod fault_isolation;

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use super::Ledger;
 use super::timers::Timer;
 use crate::data::bounds::{EVENT_SUMMARY_EVERY, EVENTS_BURST, EVENTS_PER_SECOND};
-use crate::data::{About, Effect, Event, LimitKey, Tick, Uid};
+use crate::data::{About, Effect, Event, LimitKey, Micros, Tick, Uid};
 use crate::limit::Limit;
 use crate::messages::EventMessage;
 use crate::request::LatestEvent;
@@ -58,6 +58,21 @@ impl TokenBucket {
 }
 
 impl Ledger {
+    /// Returns when an event that this ledger has just emitted occurred, on the server's clock.
+    ///
+    /// A grant is reported after its gate has opened, when the scheduler may already have reported on
+    /// the pod. It occurred before that patch was sent, and so is listed before the scheduler's event.
+    pub fn event_time(&self, event: &Event) -> Micros {
+        let granted_at = match &event.about {
+            About::Request { uid, .. } if event.reason == EventMessage::GRANTED_REASON => self
+                .requests
+                .get(uid)
+                .and_then(|request| request.granted_at()),
+            About::Request { .. } | About::Limit { .. } => None,
+        };
+        granted_at.unwrap_or(self.context.now.server)
+    }
+
     /// Returns whether an event can be emitted without using the last `reserved` tokens.
     pub(super) fn has_spare_event_token(&self, reserved: u64) -> bool {
         let bucket = &self.event_recorder.bucket;

@@ -61,6 +61,9 @@ pub(crate) enum EventMessage {
 }
 
 impl EventMessage {
+    /// The reason of [`Self::Granted`].
+    pub(crate) const GRANTED_REASON: &str = "SlotsGranted";
+
     /// Returns whether the event's type is `Warning`.
     pub(crate) const fn is_warning(&self) -> bool {
         self.kind().1
@@ -77,7 +80,7 @@ impl EventMessage {
             Self::Waiting(cause, _) => (cause.reason(), cause.needs_attention()),
             Self::GaveUp(cause, _) => (cause.reason(), true),
             Self::ManyWaiting(..) => ("ManyWaiting", false),
-            Self::Granted(..) => ("SlotsGranted", false),
+            Self::Granted(..) => (Self::GRANTED_REASON, false),
             Self::TimedOut(_) => ("SlotTimeout", true),
             Self::AbortRefused(_) => ("AbortRefused", true),
             Self::EditedTooLate => ("RequestSettled", true),

@@ -233,6 +233,7 @@ impl Request {
             && let Phase::Acquiring(plan) = std::mem::replace(&mut self.phase, Phase::Waiting)
         {
             self.phase = Phase::OpeningGate(plan, PatchRetry::new(now));
+            self.wait_report.granted_at = Some(context.now.server);
         }
         let Phase::OpeningGate(_, retry) = &mut self.phase else {
             return;

@@ -8,7 +8,7 @@ use super::Request;
 use crate::data::bounds::{
     EVENT_CHANGED_RENEWAL_AGE, EVENT_RENEWAL_CHECK_EVERY, HOLDER_EVENT_BACKOFF_MAX, RECHECK_EVERY,
 };
-use crate::data::{Span, Tick};
+use crate::data::{Micros, Span, Tick};
 use crate::messages::{EventMessage, HolderNotice};
 
 /// In-memory state for the events of a waiting request.
@@ -28,6 +28,8 @@ pub(super) struct WaitReport {
     pub(super) timeout_cause: Option<String>,
     /// Whether an event has reported that the request fails.
     pub(super) failure_reported: bool,
+    /// When the latest grant first sent the patch that opens the gate, on the server's clock.
+    pub(super) granted_at: Option<Micros>,
 }
 
 /// The hash of a message. Thousands of requests may be waiting, so the message is not stored.
@@ -110,6 +112,11 @@ impl Request {
     /// Returns `true` if an event has reported that the request fails.
     pub(crate) fn is_reported_failing(&self) -> bool {
         self.wait_report.failure_reported
+    }
+
+    /// Returns the time of the event that reports the request's grant.
+    pub(crate) fn granted_at(&self) -> Option<Micros> {
+        self.wait_report.granted_at
     }
 
     pub(crate) fn latest_event(&self) -> Option<&LatestEvent> {

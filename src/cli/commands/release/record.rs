@@ -11,8 +11,7 @@ use crate::apiserver;
 use crate::cli::args::Server;
 use crate::cli::args::kind;
 use crate::cli::error::{CliError, failed, render_error};
-use crate::cli::output::format;
-use crate::client::random;
+use crate::controller::transport::EventTime;
 use crate::ledger::{LimitKey, Micros};
 
 /// The `reportingController` of events created by this command.
@@ -36,8 +35,11 @@ pub(super) async fn record(
     let event = event(target, object, &note, now);
     let event: Event = serde_json::from_value(event).map_err(render_error)?;
     let api: Api<Event> = Api::namespaced(server.client.clone(), target.namespace.as_str());
-    let Err(error) = api.create(&PostParams::default(), &event).await else {
-        return Ok(());
+    let error = match api.create(&PostParams::default(), &event).await {
+        Ok(_) => return Ok(()),
+        // The name is unique, so a copy of this request has created the event.
+        Err(kube::Error::Api(status)) if status.is_already_exists() => return Ok(()),
+        Err(error) => error,
     };
 
     let source = apiserver::verify(&server.client, api.resource_url(), error).await;
@@ -60,17 +62,17 @@ async fn user(server: &Server) -> String {
 }
 
 fn event(target: &LimitKey, object: &DynamicObject, note: &str, now: Micros) -> Value {
-    let time = format::timestamp(now);
+    let time = EventTime::new(now);
     let name = target.name.as_str();
     let namespace = target.namespace.as_str();
     json!({
         "apiVersion": "events.k8s.io/v1",
         "kind": "Event",
         "metadata": {
-            "name": format!("{name}.{:016x}", random::bits() >> 64),
+            "name": time.name(name),
             "namespace": namespace,
         },
-        "eventTime": format!("{time:.6}"),
+        "eventTime": time.timestamp(),
         "reportingController": REPORTER,
         "reportingInstance": "sluice",
         "action": "Release",
