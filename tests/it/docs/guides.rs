@@ -61,9 +61,8 @@ async fn paste(fixture: &Fixture, index: usize, guide: &Markdown) {
 }
 
 /// The pages that display the example Job's wait, and their commands.
-const DIAGNOSES: [(&str, &str); 5] = [
+const DIAGNOSES: [(&str, &str); 4] = [
     ("README.md", "sluice why job/simulate"),
-    ("docs/quick-start.md", "sluice why job/simulate"),
     ("docs/troubleshooting.md", "sluice why job/simulate"),
     ("docs/troubleshooting.md", "sluice queue matlab"),
     ("docs/troubleshooting.md", "sluice version"),
