@@ -1,7 +1,9 @@
 //! Repeats the latest event of a waiting pod or Job with current figures, because the API server
 //! deletes an event after an hour.
 //!
-//! The CLI takes a request's reason from its latest event, so a renewal retains that event's subject.
+//! An event is renewed after 10 minutes if its text has changed, and otherwise after 30. From 35 it is
+//! overdue, and at 60 it is deleted. A timeout is never renewed, but its cause is.
+//!
 //! Renewals have a separate rate limit, and stop while other events need the capacity. Tested in
 //! `tests/event_renewal.rs`.
 
@@ -10,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::Ledger;
 use super::event_recorder::RESERVED_FROM_UPDATES;
 use super::timers::Timer;
-use super::wait_events::{WaitEvent, is_same_wait, with_notice};
+use super::wait_events::{WaitEvent, is_same_wait};
 use crate::data::bounds::{
     EVENT_CHANGED_RENEWAL_AGE, EVENT_OVERDUE_AGE, EVENT_RENEWAL_AGE, EVENT_RENEWAL_INTERVAL,
 };
@@ -63,14 +65,15 @@ impl RenewalQueue {
 /// The current version of a request's latest event.
 enum Renewal {
     Wait(WaitEvent),
-    Warning(EventMessage),
+    /// The API server's message, which remains the latest event until the grant is cancelled.
+    RejectedAbort(String),
 }
 
 impl Renewal {
     fn event_message(&self) -> EventMessage {
         match self {
             Self::Wait(event) => event.event_message(),
-            Self::Warning(message) => message.clone(),
+            Self::RejectedAbort(rejection) => EventMessage::AbortRefused(rejection.clone()),
         }
     }
 }
@@ -137,19 +140,12 @@ impl Ledger {
         let subject = request.latest_event()?.subject();
         if subject == EventSubject::RejectedAbort {
             let rejection = request.abort_rejection()?.to_owned();
-            return Some(Renewal::Warning(EventMessage::AbortRefused(rejection)));
+            return Some(Renewal::RejectedAbort(rejection));
         }
 
         let cause = self.reportable_cause(request)?;
         if !is_same_wait(request.reported_cause()?, &cause) {
             return None;
-        }
-        if subject == EventSubject::Timeout
-            && let Some(message) = request.elapsed_timeout_message(&self.context)
-        {
-            let notice = self.workload_notice(&request.view().uid);
-            let text = with_notice(&message, notice.as_deref());
-            return Some(Renewal::Warning(EventMessage::TimedOut(text)));
         }
         Some(Renewal::Wait(self.wait_event(request, cause)))
     }

@@ -11,7 +11,7 @@
 
 use super::Ledger;
 use crate::data::bounds::EPOCH_AHEAD_MAX;
-use crate::data::{Ask, Epoch, LimitKey, LimitState, Name, Now, Uid};
+use crate::data::{Ask, Epoch, LimitKey, LimitState, Name, Now, Tick, Uid};
 
 /// This process's leadership term, and the terms observed from other leaders.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -20,6 +20,8 @@ pub(super) struct Leadership {
     epoch: Option<Epoch>,
     /// The lowest epoch that may overwrite every status observed so far.
     needed: Epoch,
+    /// When this process became the leader.
+    since: Tick,
 }
 
 impl Default for Leadership {
@@ -27,11 +29,17 @@ impl Default for Leadership {
         Self {
             epoch: None,
             needed: Epoch(1),
+            since: Tick(0),
         }
     }
 }
 
 impl Leadership {
+    /// Returns when this process became the leader.
+    pub(super) fn since(&self) -> Tick {
+        self.since
+    }
+
     /// Returns the lowest epoch that no leader can have reached.
     pub(super) fn horizon(&self) -> Epoch {
         let known = self.needed.max(self.epoch.unwrap_or_default());
@@ -87,6 +95,7 @@ impl Ledger {
             return;
         }
 
+        self.leadership.since = self.context.now.tick;
         self.context
             .replacement_credits
             .on_term_start(self.context.now);

@@ -1,14 +1,16 @@
 //! Reports why a request is waiting, in an event and in a claim's status.
 //!
-//! A request gets an event after two seconds, and another whenever the cause changes. If the cause
-//! remains but the event has become wrong, an update follows with a backoff. Figures that have only
-//! changed are left to `event_renewal.rs`. Tested in `tests/wait_events.rs`.
+//! A request gets an event after two seconds, and another whenever the cause changes. If it is still
+//! waiting for capacity but the event has become wrong, an update follows with a backoff. Figures that
+//! have only changed are left to `event_renewal.rs`. A timeout is reported once. Tested in
+//! `tests/wait_events.rs`, `tests/event_volume.rs` and `tests/timeout_events.rs`.
 
 use super::Ledger;
 use super::event_recorder::{RESERVED_FROM_UPDATES, RESERVED_FROM_WAITS};
 use super::timers::Timer;
 use crate::data::bounds::{
-    EVENTS_PER_SECOND, RECHECK_EVERY, WAIT_CHECKS_PER_SECOND, WAIT_EVENT_DELAY,
+    EVENTS_BURST, EVENTS_PER_SECOND, RECHECK_EVERY, TIMEOUT_EVENT_AGE_MAX, WAIT_CHECKS_PER_SECOND,
+    WAIT_EVENT_DELAY,
 };
 use crate::data::{Span, Uid};
 use crate::messages::{Cause, EventMessage, WaitMessage};
@@ -54,7 +56,10 @@ impl Ledger {
             .iter()
             .filter(|(_, request)| !request.view().is_gate_open());
         for (index, (uid, _)) in (0_u64..).zip(waiting) {
-            let beyond_burst = index.saturating_sub(RESERVED_FROM_UPDATES);
+            // The first burst is what an update could use, so the bucket retains its reserve for
+            // requests that arrive meanwhile.
+            let beyond_burst =
+                index.saturating_sub(EVENTS_BURST.saturating_sub(RESERVED_FROM_UPDATES));
             let delay = Span(beyond_burst.saturating_mul(1_000) / EVENTS_PER_SECOND);
             self.work_queue
                 .set_timer(first_at.after(delay), Timer::WaitEvent(uid.clone()));
@@ -75,7 +80,31 @@ impl Ledger {
         self.work_queue.set_timer(at, Timer::WaitEvent(uid.clone()));
 
         self.report_changed_wait(uid);
+        self.report_timeout(uid);
         self.queue_renewal_if_due(uid);
+    }
+
+    /// Reports the expired timeout of a request that keeps waiting. Without a spare token, the next
+    /// check of the request retries.
+    pub(super) fn report_timeout(&mut self, uid: &Uid) {
+        let now = self.context.now;
+        let Some(request) = self.reportable_request(uid) else {
+            return;
+        };
+        let Some(age) = request.unreported_timeout_age(now) else {
+            return;
+        };
+
+        let age_at_term_start = age.minus(now.tick.since(self.leadership.since()));
+        if age_at_term_start <= TIMEOUT_EVENT_AGE_MAX {
+            let has_cause = self.reportable_cause(request).is_some();
+            if !has_cause || !self.has_spare_event_token(RESERVED_FROM_UPDATES) {
+                return;
+            }
+            let message = request.explain_timeout(&self.context).text;
+            self.emit_for_request(uid, EventMessage::TimedOut(message));
+        }
+        self.with_request(uid, |request, _, _| request.mark_timeout_reported());
     }
 
     /// Returns a request if it is waiting. A failing request has an event that reports why, which
@@ -99,7 +128,6 @@ impl Ledger {
 
     /// Emits an event if the request has none for its cause, or if its event has become wrong.
     fn report_changed_wait(&mut self, uid: &Uid) {
-        let now = self.context.now.tick;
         let Some(request) = self.requests.get(uid) else {
             return;
         };
@@ -114,13 +142,7 @@ impl Ledger {
         }
 
         if is_reported {
-            if request.is_update_allowed(now)
-                && self.has_spare_event_token(RESERVED_FROM_UPDATES)
-                && self.is_event_outdated(request, &cause)
-            {
-                self.report_wait(uid, cause);
-                self.with_request(uid, |request, _, _| request.back_off_updates(now));
-            }
+            self.update_wait_event(uid, cause);
         } else if self.has_spare_event_token(RESERVED_FROM_WAITS) {
             self.report_wait(uid, cause);
         } else {
@@ -128,6 +150,33 @@ impl Ledger {
             // the limit it names.
             let limit = request.queue_state().shape().and(cause.limit()).cloned();
             self.record_suppressed(limit);
+        }
+    }
+
+    /// Replaces the event about an unchanged wait, if that event has become wrong.
+    ///
+    /// A change between a full limit and a reservation has a separate backoff, so that it never delays
+    /// the event about a stuck holder.
+    fn update_wait_event(&mut self, uid: &Uid, cause: Cause) {
+        let now = self.context.now.tick;
+        let Some(request) = self.requests.get(uid) else {
+            return;
+        };
+        if !self.has_spare_event_token(RESERVED_FROM_UPDATES) {
+            return;
+        }
+
+        let has_other_reason = request
+            .reported_cause()
+            .is_some_and(|reported| reported.code() != cause.code());
+        if request.is_update_allowed(now) && self.is_event_outdated(request, &cause) {
+            self.report_wait(uid, cause);
+            self.with_request(uid, |request, _, _| request.back_off_updates(now));
+        } else if has_other_reason && request.is_reservation_change_allowed(now) {
+            self.report_wait(uid, cause);
+            self.with_request(uid, |request, _, _| {
+                request.back_off_reservation_changes(now);
+            });
         }
     }
 
@@ -209,7 +258,7 @@ impl Ledger {
 }
 
 /// Appends a sentence about long-running workloads to a message.
-pub(super) fn with_notice(message: &str, notice: Option<&str>) -> String {
+fn with_notice(message: &str, notice: Option<&str>) -> String {
     match notice {
         Some(notice) => format!("{message}. {notice}"),
         None => message.to_owned(),

@@ -18,6 +18,10 @@ pub(crate) struct WorkQueue {
     passes: BTreeSet<LimitKey>,
     /// Limits that may need a write or a live read.
     limits: BTreeSet<LimitKey>,
+    /// Waiting requests whose events are due for a check.
+    wait_checks: VecDeque<Uid>,
+    /// Requests that keep waiting after a timeout which no event has reported.
+    timeouts: BTreeSet<Uid>,
     timers: Timers,
     effects: VecDeque<Effect>,
 }
@@ -49,6 +53,14 @@ impl WorkQueue {
         insert_key(&mut self.limits, key);
     }
 
+    pub(super) fn enqueue_wait_check(&mut self, uid: Uid) {
+        self.wait_checks.push_back(uid);
+    }
+
+    pub(super) fn enqueue_timeout(&mut self, uid: &Uid) {
+        self.timeouts.insert(uid.clone());
+    }
+
     pub(super) fn set_timer(&mut self, at: Tick, timer: Timer) {
         self.timers.set(at, timer);
     }
@@ -71,6 +83,8 @@ impl WorkQueue {
     pub(super) fn drop_all(&mut self) -> BTreeSet<Uid> {
         self.passes.clear();
         self.limits.clear();
+        self.wait_checks.clear();
+        self.timeouts.clear();
         self.effects.clear();
         std::mem::take(&mut self.requests)
     }
@@ -94,6 +108,14 @@ impl WorkQueue {
 
     pub(super) fn next_limit(&mut self) -> Option<LimitKey> {
         self.limits.pop_first()
+    }
+
+    pub(super) fn next_wait_check(&mut self) -> Option<Uid> {
+        self.wait_checks.pop_front()
+    }
+
+    pub(super) fn next_timeout(&mut self) -> Option<Uid> {
+        self.timeouts.pop_first()
     }
 
     pub(super) fn next_wake(&self) -> Option<Tick> {

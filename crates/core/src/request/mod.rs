@@ -163,8 +163,6 @@ pub(crate) struct Request {
     side_patch_after: Tick,
     /// The annotations last observed with the gate open, for detecting edits that come too late.
     granted_text: Option<Arc<RequestText>>,
-    /// Whether an event has reported the timeout.
-    timeout_reported: bool,
     /// Whether an event has reported a misspelt annotation key.
     unknown_annotation_reported: bool,
     /// When the request was first observed holding its slots.
@@ -221,7 +219,6 @@ impl Request {
             side_patch: false,
             side_patch_after: Tick(0),
             granted_text: None,
-            timeout_reported: false,
             unknown_annotation_reported: false,
             held_since: None,
             was_ready: false,

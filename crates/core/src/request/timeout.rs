@@ -151,11 +151,8 @@ impl Request {
         };
         if remaining > Span(0) {
             actions.push(Action::WakeAt(context.now.tick.after(remaining)));
-        } else if !self.timeout_reported {
-            self.timeout_reported = true;
-            actions.push(Action::Emit(EventMessage::TimedOut(
-                self.explain_timeout(context).text,
-            )));
+        } else if !self.wait_report.timeout_reported {
+            actions.push(Action::ReportTimeout);
         }
     }
 
@@ -180,13 +177,20 @@ impl Request {
         Some(context.explain(&self.queue_state, &self.view.namespace, &cause))
     }
 
-    /// Returns the message for a request that keeps waiting, if its timeout has elapsed.
-    pub(crate) fn elapsed_timeout_message(&self, context: &Context) -> Option<String> {
+    /// Returns how long ago the timeout of a request that keeps waiting expired, unless that has been
+    /// reported.
+    pub(crate) fn unreported_timeout_age(&self, now: Now) -> Option<Span> {
         let timeout = self.parsed()?.timeout?;
-        (self.waited(context.now) >= timeout).then(|| self.explain_timeout(context).text)
+        let has_expired = !self.fails_on_timeout() && self.waited(now) >= timeout;
+
+        // Unlike `waited`, this trusts the creation timestamp immediately. A wrong clock can then only
+        // suppress the event.
+        let observed = now.tick.since(self.first_seen);
+        let total = observed.plus(self.waited_before.unwrap_or_default());
+        (has_expired && !self.wait_report.timeout_reported).then(|| total.minus(timeout))
     }
 
-    pub(super) fn explain_timeout(&self, context: &Context) -> WaitMessage {
+    pub(crate) fn explain_timeout(&self, context: &Context) -> WaitMessage {
         let is_final_attempt = self.view.attempt == Some(Attempt::TimedOut);
         let (detail, ahead) = if is_final_attempt {
             (self.wait_report.timeout_cause.clone(), None)

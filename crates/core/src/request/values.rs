@@ -64,6 +64,8 @@ pub(crate) enum Action {
     /// Records the leases of the grant record in the history.
     RecordGrant,
     Emit(EventMessage),
+    /// Reports the timeout of a request that keeps waiting, once the rate limit of events allows it.
+    ReportTimeout,
 
     /// Reconciles the request again at this time.
     WakeAt(Tick),

@@ -1,12 +1,13 @@
 //! Tracks what events have reported about a request's wait, so that they are repeated only when due.
 //!
-//! Tested in `ledger/tests/wait_events.rs` and `ledger/tests/event_renewal.rs`.
+//! Tested in `ledger/tests/wait_events.rs`, `event_renewal.rs` and `event_volume.rs`.
 
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 
 use super::Request;
 use crate::data::bounds::{
     EVENT_CHANGED_RENEWAL_AGE, EVENT_RENEWAL_CHECK_EVERY, HOLDER_EVENT_BACKOFF_MAX, RECHECK_EVERY,
+    RESERVATION_EVENT_BACKOFF_MAX, RESERVATION_EVENT_BACKOFF_MIN,
 };
 use crate::data::{Micros, Span, Tick};
 use crate::messages::{EventMessage, HolderNotice};
@@ -19,17 +20,34 @@ pub(super) struct WaitReport {
     next_renewal_check_at: Tick,
     /// The notices in the latest event about the wait.
     notices: Notices,
-    /// The earliest time at which an event that has become wrong is replaced.
-    next_update_at: Tick,
-    /// The delay after the latest update. It doubles, because a crashing holder changes its state
+    /// Delays the replacement of an event that has become wrong. A crashing holder changes its state
     /// with every restart, and two busy limits take turns in blocking a request.
-    backoff: Span,
+    updates: Backoff,
+    /// Delays the report of a change between a full limit and a reservation. Behind a large request,
+    /// that changes with every release and grant.
+    reservation_changes: Backoff,
     /// Why the request was waiting when it timed out.
     pub(super) timeout_cause: Option<String>,
+    /// Whether the timeout of a request that keeps waiting needs no further event.
+    pub(super) timeout_reported: bool,
     /// Whether an event has reported that the request fails.
     pub(super) failure_reported: bool,
     /// When the latest grant first sent the patch that opens the gate, on the server's clock.
     pub(super) granted_at: Option<Micros>,
+}
+
+/// An exponential backoff between events of one kind.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+struct Backoff {
+    next_at: Tick,
+    delay: Span,
+}
+
+impl Backoff {
+    fn double(&mut self, now: Tick, min: Span, max: Span) {
+        self.delay = self.delay.plus(self.delay).clamp(min, max);
+        self.next_at = now.after(self.delay);
+    }
 }
 
 /// The hash of a message. Thousands of requests may be waiting, so the message is not stored.
@@ -66,8 +84,6 @@ impl Notices {
 pub(crate) enum EventSubject {
     /// The cause of the wait.
     Wait,
-    /// The timeout has elapsed.
-    Timeout,
     /// The API server rejects the patch that cancels the grant.
     RejectedAbort,
 }
@@ -85,8 +101,6 @@ impl LatestEvent {
     pub(crate) fn of(message: &EventMessage, emitted: Tick) -> Option<Self> {
         let (subject, text) = if let EventMessage::Waiting(_, text) = message {
             (EventSubject::Wait, text)
-        } else if let EventMessage::TimedOut(text) = message {
-            (EventSubject::Timeout, text)
         } else if let EventMessage::AbortRefused(text) = message {
             (EventSubject::RejectedAbort, text)
         } else {
@@ -148,14 +162,33 @@ impl Request {
 
     /// Returns `true` if the backoff since the latest update has elapsed.
     pub(crate) fn is_update_allowed(&self, now: Tick) -> bool {
-        now >= self.wait_report.next_update_at
+        now >= self.wait_report.updates.next_at
     }
 
     /// Doubles the delay before the next update.
     pub(crate) fn back_off_updates(&mut self, now: Tick) {
-        let report = &mut self.wait_report;
-        let doubled = report.backoff.plus(report.backoff);
-        report.backoff = doubled.clamp(RECHECK_EVERY, HOLDER_EVENT_BACKOFF_MAX);
-        report.next_update_at = now.after(report.backoff);
+        self.wait_report
+            .updates
+            .double(now, RECHECK_EVERY, HOLDER_EVENT_BACKOFF_MAX);
+    }
+
+    /// Returns `true` if the backoff since the latest event about a reservation's start or end has
+    /// elapsed.
+    pub(crate) fn is_reservation_change_allowed(&self, now: Tick) -> bool {
+        now >= self.wait_report.reservation_changes.next_at
+    }
+
+    /// Doubles the delay before the next such event.
+    pub(crate) fn back_off_reservation_changes(&mut self, now: Tick) {
+        self.wait_report.reservation_changes.double(
+            now,
+            RESERVATION_EVENT_BACKOFF_MIN,
+            RESERVATION_EVENT_BACKOFF_MAX,
+        );
+    }
+
+    /// Records that the timeout needs no further event.
+    pub(crate) fn mark_timeout_reported(&mut self) {
+        self.wait_report.timeout_reported = true;
     }
 }

@@ -8,11 +8,11 @@ use crate::testing::helpers::{SUSPENDED, create, edit, harness, is_gate_open, te
 use crate::testing::{limit_spec, pod};
 use crate::*;
 
-const MINUTE: u64 = 60;
-const HOUR: u64 = 60 * MINUTE;
+pub(super) const MINUTE: u64 = 60;
+pub(super) const HOUR: u64 = 60 * MINUTE;
 
 /// Advances time, and returns the events with the second in which each was emitted.
-fn run(harness: &mut Harness, seconds: u64) -> Vec<(u64, String)> {
+pub(super) fn run(harness: &mut Harness, seconds: u64) -> Vec<(u64, String)> {
     let mut events = Vec::new();
     for second in 0..seconds {
         harness.drain();
@@ -22,7 +22,7 @@ fn run(harness: &mut Harness, seconds: u64) -> Vec<(u64, String)> {
     events
 }
 
-fn assert_no_gap(events: &[(u64, String)], seconds: u64) {
+pub(super) fn assert_no_gap(events: &[(u64, String)], seconds: u64) {
     let times = events.iter().map(|event| event.0);
     let times: Vec<u64> = [0].into_iter().chain(times).chain([seconds]).collect();
     let gap = times.windows(2).map(|pair| pair[1] - pair[0]).max();
@@ -128,25 +128,6 @@ fn renewal_retains_the_reason_of_a_rejected_write() {
         assert_no_gap(&events, 2 * HOUR);
         assert_reason(&events, reason);
     }
-}
-
-#[test]
-fn renewal_retains_the_reason_of_a_timeout_and_has_current_figures() {
-    let mut harness = harness(&[("gpu", 1)]);
-    let [first, _] = ["first", "second"].map(|name| create(&mut harness, pod(name, "gpu")));
-    let mut view = pod("late", "gpu");
-    if let Ask::Wants(wants) = &mut view.ask {
-        wants.timeout = Some(Span::seconds(30));
-    }
-    create(&mut harness, view);
-    run(&mut harness, MINUTE);
-    terminate(&mut harness, &first);
-    run(&mut harness, 5);
-
-    let events = run(&mut harness, 2 * HOUR);
-    assert_no_gap(&events, 2 * HOUR);
-    assert_reason(&events, "SlotTimeout no slots within 30 s");
-    assert!(events[0].1.ends_with("by second"), "{events:?}");
 }
 
 #[test]
