@@ -32,7 +32,7 @@ use crate::cli::acquisition::request_args::{
 };
 use crate::cli::acquisition::{export, progress, warnings};
 use crate::cli::args::ObjectName;
-use crate::cli::args::moment::{self, Moment, Occurrence};
+use crate::cli::args::moment::{self, InvalidMoment, Moment, Occurrence};
 use crate::cli::error::CliError;
 use crate::cli::exit;
 use crate::cli::output::Output;
@@ -76,7 +76,7 @@ pub(in crate::cli) struct Arguments {
     duration: Option<Duration>,
     /// End of the hold, such as 18:00, "2026-12-24 18:00" or an RFC 3339 time, within the same
     /// maximum as --for. The command waits no longer than that.
-    #[arg(long, value_name = "TIME", conflicts_with = "duration")]
+    #[arg(long, value_name = "TIME", value_parser = parse_end, conflicts_with = "duration")]
     until: Option<Moment>,
     /// Print shell commands that export the same variables as `sluice acquire --export`, and
     /// SLUICE_HOLD_OWNER, which stops child scripts from releasing the inherited claim. On failure,
@@ -139,6 +139,15 @@ fn parse_hold_time(text: &str) -> Result<Duration, String> {
         ));
     }
     Ok(duration)
+}
+
+/// Parses `--until`. The general message would suggest an age, which is in the past.
+fn parse_end(text: &str) -> Result<Moment, String> {
+    text.parse().map_err(|_: InvalidMoment| {
+        "expected a local time such as 18:00 or \"2026-12-24 18:00\", or an RFC 3339 time such as \
+         2026-12-24T18:00:00Z; for a duration, use --for"
+            .to_owned()
+    })
 }
 
 fn parse_reason(text: &str) -> Result<String, String> {
@@ -330,6 +339,7 @@ mod tests {
             ("a --for 24h1s", "at most 24h"),
             ("a --until 2020-01-01", "within the next 24h"),
             ("a --until 2h", "within the next 24h"),
+            ("a --until 6pm", "such as 18:00"),
             ("a --for 1h --until 18:00", "cannot be used with"),
             ("a --for 1h --name birch", "cannot choose one"),
             ("a --for 0s", "longer than 0s"),
