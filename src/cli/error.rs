@@ -102,6 +102,14 @@ impl Retryable for CliError {
             _ => None,
         }
     }
+
+    fn is_outage(&self) -> bool {
+        matches!(self, Self::Server { source, .. } if source.is_outage())
+    }
+
+    fn is_denial(&self) -> bool {
+        matches!(self, Self::Server { source, .. } if source.is_denial())
+    }
 }
 
 impl CliError {

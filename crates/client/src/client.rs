@@ -1,5 +1,6 @@
 //! The [`Client`] handle, the entry point of the SDK.
 
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -134,6 +135,19 @@ impl Client {
     #[doc(hidden)]
     pub fn is_server_responding(&self) -> bool {
         self.engine().responsiveness().is_responding()
+    }
+
+    /// Records that a request of the command that owns this client did not reach the server. Its
+    /// acquisition then retries a denial briefly.
+    #[doc(hidden)]
+    pub fn record_outage(&self) {
+        self.engine().follows_outage.store(true, Ordering::Relaxed);
+    }
+
+    /// Returns whether [`Client::record_outage`] was called.
+    #[doc(hidden)]
+    pub fn follows_outage(&self) -> bool {
+        self.engine().follows_outage.load(Ordering::Relaxed)
     }
 
     /// Returns the namespace of the client's claims, which is `embedded` for an in-process client.

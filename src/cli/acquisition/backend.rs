@@ -131,6 +131,13 @@ impl Backend {
         &self.namespace
     }
 
+    /// Returns whether a request of [`Self::prepare`] did not reach the server.
+    pub(in crate::cli) fn follows_outage(&self) -> bool {
+        self.connected
+            .get()
+            .is_some_and(|connected| connected.client.follows_outage())
+    }
+
     /// Acquires slots and locks, waiting until they are granted.
     pub(in crate::cli) async fn acquire(
         &self,
@@ -296,20 +303,33 @@ impl Backend {
             (Some(Duration::ZERO), IfUnavailable::Fail) => CONNECT_TIMEOUT_MIN,
             _ => READ_RETRY_WINDOW,
         };
-        let deadline = Instant::now() + retry_window;
+        let started = Instant::now();
+        let deadline = started + retry_window;
+        // The user may lack only this permission, so retries of a denial must leave time to acquire.
+        let denial_window = request.timeout.unwrap_or(Duration::MAX) / 2;
         for mention in request.mentions.iter_mut() {
             if mention.kind() == MentionKind::Lock {
                 continue;
             }
 
             let key = limit_key(mention, self.namespace());
-            let is_family =
-                match poll::retry(deadline, async || limits::find(server, &key).await).await {
-                    Ok(found) => found.as_ref().is_some_and(limits::is_family),
-                    Err(error) if error.is_transient() => return Err(error),
-                    // Without permission to read the limit, only `--worker` implies that it is a family.
-                    Err(_) => is_explicit,
-                };
+            let read = async || match limits::find(server, &key).await {
+                Ok(found) => Ok(found.as_ref().is_some_and(limits::is_family)),
+                Err(error) if error.is_outage() => {
+                    client.record_outage();
+                    Err(error)
+                }
+                Err(error) if error.is_denial() && started.elapsed() >= denial_window => {
+                    Ok(is_explicit)
+                }
+                Err(error) => Err(error),
+            };
+            let is_family = match poll::retry(deadline, read).await {
+                Ok(is_family) => is_family,
+                Err(error) if error.is_transient() => return Err(error),
+                // Without permission to read the limit, only `--worker` implies that it is a family.
+                Err(_) => is_explicit,
+            };
             if is_family {
                 mention.key = worker_key(&mention.key, &worker)?;
                 is_used = true;

@@ -7,7 +7,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 use std::sync::{Arc, Mutex, MutexGuard};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use http::header::DATE;
 use http::{HeaderMap, Method, Request, Response};
@@ -39,6 +39,37 @@ pub(super) struct Faults {
     pub(super) is_late_request_pending: bool,
     /// The delay before each write of any kind. A write whose client disconnects is cancelled.
     pub(super) write_delay: Duration,
+    /// A restart that starts with the next request.
+    pub(super) restart: Option<Restart>,
+}
+
+/// The failures of a restarting API server. The first request is always refused.
+#[derive(Clone, Copy)]
+pub(super) struct Restart {
+    refuses_for: Duration,
+    /// For how long after that it denies requests for Sluice's kinds.
+    denies_for: Duration,
+    started: Option<Instant>,
+}
+
+impl Restart {
+    pub(super) fn new(refuses_for: Duration, denies_for: Duration) -> Self {
+        Self {
+            refuses_for,
+            denies_for,
+            started: None,
+        }
+    }
+
+    fn on_request(&mut self, is_sluice: bool) -> Option<Fault> {
+        let is_first = self.started.is_none();
+        let elapsed = self.started.get_or_insert_with(Instant::now).elapsed();
+        if is_first || elapsed < self.refuses_for {
+            return Some(Fault::ClosedBefore);
+        }
+        let is_denied = is_sluice && elapsed < self.refuses_for + self.denies_for;
+        is_denied.then_some(Fault::Replaced(ProxyResponse::Forbidden))
+    }
 }
 
 /// How one request fails.
@@ -131,6 +162,7 @@ async fn forward(
             .once
             .take_if(|(target, _)| *target == index)
             .map(|(_, fault)| fault)
+            .or_else(|| faults.restart.as_mut()?.on_request(is_sluice))
     };
     match fault {
         Some(Fault::Replaced(response)) => {

@@ -36,6 +36,7 @@ mod release;
 mod report;
 mod report_scripts;
 mod request_status;
+mod restart;
 mod rollouts;
 mod run;
 mod server;

@@ -61,6 +61,8 @@ pub struct Degradation {
     pub retry_after: Option<Duration>,
     /// A request with this `Authorization` header gets a 401.
     pub revoked: Option<&'static str>,
+    /// A request for one of these resources gets a 403.
+    pub denied: &'static [&'static str],
 }
 
 impl Connection {
@@ -175,6 +177,8 @@ impl Connection {
                 .is_some_and(|header| head.headers[AUTHORIZATION] == header)
             {
                 Ok(self.replace(ProxyResponse::Unauthorized).await)
+            } else if degradation.denied.contains(&request.plural.as_str()) {
+                Ok(self.replace(ProxyResponse::Forbidden).await)
             } else {
                 self.send_with_fault(request).await
             };

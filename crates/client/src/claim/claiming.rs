@@ -23,7 +23,9 @@ use super::events::{EventContext, StoreCall, StoreResponse};
 use crate::data::{AcquireError, Backoff, ClaimRef, Plan, Stamp, lease_or_default, resolve_keys};
 use crate::engine::{UnfinishedTakeover, host_id};
 use crate::holder::Origin;
-use crate::store::{ClaimVersion, RETRY_BACKOFF, RETRY_WINDOW, StoreError, Swap};
+use crate::store::{
+    ClaimVersion, DENIAL_DELAY, DENIAL_WINDOW, RETRY_BACKOFF, RETRY_WINDOW, StoreError, Swap,
+};
 use sluice_api::claim::{ClaimPhase, PodReference, SlotClaimSpec};
 
 /// Replaces [`RETRY_WINDOW`] for a try-once request. It starts at the first failure.
@@ -50,6 +52,8 @@ pub(super) struct AcquireParams {
     pub(super) previous: Option<String>,
     /// Whether an earlier create of this name by this client has an unknown outcome.
     pub(super) create_in_doubt: bool,
+    /// Whether a request of the same command did not reach the server before the acquisition.
+    pub(super) follows_outage: bool,
     /// Whether the request had a claim before. Any other claim with its ID is then a replacement's.
     pub(super) is_requeued: bool,
     /// The detached claim to resume, and the pod of this process.
@@ -77,6 +81,10 @@ pub(super) struct Claiming {
     /// Limits that may have to be created first.
     limits: Vec<String>,
     failing_since: Option<Stamp>,
+    /// Whether any request did not reach the server, which may then be restarting.
+    follows_outage: bool,
+    /// When a request was first denied after that.
+    denied_since: Option<Stamp>,
     /// When a finished claim was first found occupying the name.
     taken_since: Option<Stamp>,
     /// When the first create was sent.
@@ -124,6 +132,8 @@ type Step = Result<Option<Claimed>, AcquireError>;
 impl Claiming {
     pub(super) fn new(params: Arc<AcquireParams>, limits: Vec<String>) -> Self {
         Self {
+            follows_outage: params.follows_outage,
+            denied_since: None,
             params,
             next: None,
             delay: Countdown::default(),
@@ -211,9 +221,10 @@ impl Claiming {
                 self.limits.pop();
                 Ok(None)
             }
-            (StoreCall::Limit(key), Err(StoreError::Forbidden(why))) => Err(
-                AcquireError::Forbidden(format!("failed to create missing limit {key}: {why}")),
-            ),
+            (StoreCall::Limit(key), Err(StoreError::Forbidden(why))) => {
+                self.on_denied(format!("failed to create missing limit {key}: {why}"), cx)
+            }
+            (_, Err(StoreError::Forbidden(why))) => self.on_denied(why, cx),
             (StoreCall::Create(_), Ok(StoreResponse::Written(claim))) => {
                 Ok(Some(self.created(claim, cx)))
             }
@@ -245,6 +256,7 @@ impl Claiming {
             | (_, Ok(_)) => self.back_off(cx),
             (_, Err(error)) if error.is_outage() => {
                 self.in_doubt |= matches!(request, StoreCall::Create(_));
+                self.follows_outage = true;
                 self.retry(&error, cx)
             }
             (_, Err(error @ StoreError::Busy { .. })) => {
@@ -272,6 +284,28 @@ impl Claiming {
             return Err(error.clone().for_request(&self.params.plan.summary));
         }
         self.back_off(cx)
+    }
+
+    /// Fails after a denial, unless the server may be starting and has yet to load its roles.
+    fn on_denied(&mut self, why: String, cx: &EventContext) -> Step {
+        if !self.follows_outage {
+            return Err(AcquireError::Forbidden(why));
+        }
+
+        let denied_for = cx
+            .now
+            .at_most_since(*self.denied_since.get_or_insert(cx.now));
+        let has_time = match (self.params.plan.timeout, self.params.timeout) {
+            (Some(Duration::ZERO), _) => denied_for < TRY_ONCE_NO_RESPONSE_TIMEOUT,
+            (_, Some(timeout)) => timeout.left(cx.now) > DENIAL_DELAY,
+            (_, None) => true,
+        };
+        if !has_time || denied_for >= DENIAL_WINDOW {
+            return Err(AcquireError::Forbidden(why));
+        }
+
+        self.delay = Countdown::new(cx.now, DENIAL_DELAY);
+        Ok(None)
     }
 
     /// Decides what to do with an existing claim of this name.

@@ -32,6 +32,14 @@ impl Retryable for kube::Error {
     fn retry_after(&self) -> Option<Duration> {
         store_error(self, false).retry_after()
     }
+
+    fn is_outage(&self) -> bool {
+        store_error(self, false).is_outage()
+    }
+
+    fn is_denial(&self) -> bool {
+        store_error(self, false).is_denial()
+    }
 }
 
 /// Maps a kube error to a [`StoreError`]. `creates` is set if the request was a create.

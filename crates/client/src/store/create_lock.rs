@@ -60,7 +60,13 @@ impl OnDemandLock {
     /// Creates the lock unless it exists, for callers that write their own claims.
     #[doc(hidden)]
     pub async fn create(&self, store: &dyn Store) -> Result<(), AcquireError> {
-        create_on_demand(self, store, Retry::DEFAULT).await
+        self.create_with(store, Retry::DEFAULT).await
+    }
+
+    /// Like [`OnDemandLock::create`], with the caller's retry policy.
+    #[doc(hidden)]
+    pub async fn create_with(&self, store: &dyn Store, retry: Retry) -> Result<(), AcquireError> {
+        create_on_demand(self, store, retry).await
     }
 
     /// Fails if the name also refers to an existing lock, as in `namespace/key` or a list. The

@@ -47,8 +47,8 @@ pub use in_process as at_once;
 pub(crate) use in_process::{ClaimOutcome, Holder, InProcessId, InProcessStore, Pace, Take};
 pub use name_status::NameStatus;
 pub(crate) use probe_controller::ControllerProbe;
+pub(crate) use retry::{DENIAL_DELAY, DENIAL_WINDOW, RETRY_BACKOFF, RETRY_WINDOW, with_timeout};
 pub use retry::{RESPONSE_TIMEOUT_MIN, Retry, Retryable};
-pub(crate) use retry::{RETRY_BACKOFF, RETRY_WINDOW, with_timeout};
 
 /// The age from which the transport may send a copy of a request. Either copy may be delivered late.
 pub(crate) const HEDGE_AFTER: Duration = Duration::from_secs(1);

@@ -2,6 +2,9 @@
 //!
 //! A retried write must be safe to repeat after a lost response: it has a fixed name or a
 //! precondition. `tests/workloads/src/sweep` fails each request of each operation once.
+//!
+//! A starting API server denies requests until it has loaded its roles. A denial is therefore
+//! retried briefly after a request that did not reach the server, and is otherwise final.
 
 use std::time::Duration;
 
@@ -16,7 +19,11 @@ pub(crate) const RETRY_WINDOW: Duration = Duration::from_secs(30);
 const RETRY_WINDOW_MIN: Duration = Duration::from_secs(2);
 /// The time that any request gets for its response, which covers a write of three seconds.
 pub const RESPONSE_TIMEOUT_MIN: Duration = Duration::from_secs(5);
-/// The delays between attempts.
+/// How long a denial is retried after an outage, which outlasts the loading of the server's roles.
+pub(crate) const DENIAL_WINDOW: Duration = Duration::from_secs(5);
+/// The delay between attempts that are denied.
+pub(crate) const DENIAL_DELAY: Duration = Duration::from_millis(500);
+/// The delays between other attempts.
 pub(crate) const RETRY_BACKOFF: Backoff =
     Backoff::new(Duration::from_millis(100), Duration::from_secs(2));
 
@@ -28,6 +35,16 @@ pub trait Retryable {
     /// Returns whether a retry may succeed.
     fn is_transient(&self) -> bool {
         self.retry_after().is_some()
+    }
+
+    /// Returns whether the server is out of reach or failing.
+    fn is_outage(&self) -> bool {
+        false
+    }
+
+    /// Returns whether the server rejected the caller's credentials or permissions.
+    fn is_denial(&self) -> bool {
+        false
     }
 }
 
@@ -43,27 +60,38 @@ impl Retryable for StoreError {
             | Self::Forbidden(_) => None,
         }
     }
+
+    fn is_outage(&self) -> bool {
+        StoreError::is_outage(self)
+    }
+
+    fn is_denial(&self) -> bool {
+        matches!(self, Self::Forbidden(_))
+    }
 }
 
 /// A retry policy: the time from the first attempt in which further ones may start.
 #[derive(Clone, Copy, Debug)]
 pub struct Retry {
     window: Duration,
+    /// Whether an earlier request of the same command did not reach the server.
+    follows_outage: bool,
 }
 
 impl Retry {
     /// For a caller without a timeout.
-    pub const DEFAULT: Self = Self {
-        window: RETRY_WINDOW,
-    };
+    pub const DEFAULT: Self = Self::with_window(RETRY_WINDOW);
     /// For a caller that tries once, or that can continue without the response.
-    pub const SHORT: Self = Self {
-        window: RETRY_WINDOW_MIN,
-    };
+    pub const SHORT: Self = Self::with_window(RETRY_WINDOW_MIN);
     /// For the explanation of an error, which must not delay it noticeably.
-    pub const IMMEDIATE: Self = Self {
-        window: Duration::from_millis(300),
-    };
+    pub const IMMEDIATE: Self = Self::with_window(Duration::from_millis(300));
+
+    const fn with_window(window: Duration) -> Self {
+        Self {
+            window,
+            follows_outage: false,
+        }
+    }
 
     /// Returns the policy for a caller with this much of its timeout left.
     pub fn within(timeout: Option<Duration>) -> Self {
@@ -74,8 +102,15 @@ impl Retry {
 
     /// Like [`Retry::within`], for a wait that must outlast an outage.
     pub fn for_all_of(timeout: Duration) -> Self {
+        Self::with_window(timeout.max(RETRY_WINDOW_MIN))
+    }
+
+    /// Returns this policy for a command whose earlier request did not reach the server.
+    #[doc(hidden)]
+    pub fn after_outage(self) -> Self {
         Self {
-            window: timeout.max(RETRY_WINDOW_MIN),
+            follows_outage: true,
+            ..self
         }
     }
 
@@ -92,17 +127,27 @@ impl Retry {
         let started = Instant::now();
         let mut backoff = RETRY_BACKOFF;
         let mut is_first_attempt = true;
+        let mut follows_outage = self.follows_outage;
+        let mut denied_since = None;
 
         loop {
             let error = match request().await {
                 Ok(response) => return Ok(response),
                 Err(error) => error,
             };
-            let Some(retry_after) = error.retry_after() else {
+            follows_outage |= error.is_outage();
+
+            let delay = if let Some(retry_after) = error.retry_after() {
+                backoff.pause(fastrand::f64()).max(retry_after)
+            } else if follows_outage && error.is_denial() {
+                if denied_since.get_or_insert_with(Instant::now).elapsed() >= DENIAL_WINDOW {
+                    return Err(error);
+                }
+                DENIAL_DELAY
+            } else {
                 return Err(error);
             };
 
-            let delay = backoff.pause(fastrand::f64()).max(retry_after);
             let mut elapsed = started.elapsed();
             // A slow server must not use up a short window with its first response.
             if is_first_attempt && elapsed < RESPONSE_TIMEOUT_MIN {

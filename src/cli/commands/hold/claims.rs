@@ -2,11 +2,15 @@
 //!
 //! Every write has a precondition or a fixed name, so it is safe to repeat after a lost response.
 
+use std::cell::{Cell, RefCell};
+
+use futures::TryFutureExt as _;
+
 use crate::cli::api_error;
 use crate::cli::args::{Scope, Server};
 use crate::cli::error::{CliError, with_exit_code};
 use crate::cli::exit;
-use crate::client::store::{ClaimVersion, Retry, StoreError};
+use crate::client::store::{ClaimVersion, Retry, Retryable as _, StoreError};
 use crate::client::{AcquireError, Cluster, Store as _};
 use crate::ledger::Micros;
 
@@ -18,6 +22,10 @@ pub(super) struct Claims {
     pub(super) store: Cluster,
     pub(super) server: Server,
     scope: Scope,
+    /// Whether a request of this command did not reach the server, which may then be restarting.
+    follows_outage: Cell<bool>,
+    /// The denial that is being retried.
+    denial: RefCell<Option<StoreError>>,
 }
 
 impl Claims {
@@ -29,6 +37,8 @@ impl Claims {
             store: Cluster::connect(config, Some(namespace))?,
             server,
             scope: scope.clone(),
+            follows_outage: Cell::new(false),
+            denial: RefCell::default(),
         })
     }
 
@@ -36,12 +46,41 @@ impl Claims {
         &self.server.namespace
     }
 
+    /// Records that a request did not reach the server, so that later ones retry a denial briefly.
+    pub(super) fn record_outage(&self) {
+        self.follows_outage.set(true);
+    }
+
+    /// Returns the retry policy of the next request.
+    pub(super) fn retry_policy(&self) -> Retry {
+        if self.follows_outage.get() {
+            Retry::DEFAULT.after_outage()
+        } else {
+            Retry::DEFAULT
+        }
+    }
+
+    /// Returns the denial that a request was retrying when its future was dropped.
+    pub(super) fn take_denial(&self) -> Option<StoreError> {
+        self.denial.take()
+    }
+
     /// Sends a request with retries.
-    pub(super) async fn retry<T, F>(&self, request: impl FnMut() -> F) -> Result<T, StoreError>
+    pub(super) async fn retry<T, F>(&self, mut request: impl FnMut() -> F) -> Result<T, StoreError>
     where
         F: Future<Output = Result<T, StoreError>>,
     {
-        Retry::DEFAULT.send(&self.store, request).await
+        let record = |error: &StoreError| {
+            if error.is_outage() {
+                self.record_outage();
+            }
+            self.denial
+                .replace(error.is_denial().then(|| error.clone()));
+        };
+        let attempt = || request().inspect_err(record);
+        let result = self.retry_policy().send(&self.store, attempt).await;
+        self.denial.take();
+        result
     }
 
     /// Reads a claim, or returns `None` if it does not exist.

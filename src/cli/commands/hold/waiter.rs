@@ -27,7 +27,7 @@ use crate::cli::process::signals::Signals;
 use crate::cli::query::read::limits;
 use crate::cli::query::report::mode::Inactive;
 use crate::client::external::{Expiry, Response};
-use crate::client::store::{ClaimVersion, NewClaim, Retry, StoreError};
+use crate::client::store::{ClaimVersion, NewClaim, Retry, Retryable as _, StoreError};
 use crate::client::{AcquireError, Store as _, TryAcquireError, external, random};
 use crate::ledger::{Micros, Reason};
 
@@ -92,6 +92,9 @@ impl<'a> Waiter<'a> {
         let request = self.backend.prepare(request).await?;
         let claims = Claims::open(self.scope).await?;
         let claims = self.claims.get_or_init(|| claims);
+        if self.backend.follows_outage() {
+            claims.record_outage();
+        }
 
         let timer = Timer::start(&request);
         loop {
@@ -214,7 +217,7 @@ impl<'a> Waiter<'a> {
                 .iter()
                 .filter_map(|mention| request.on_demand_lock(mention))
             {
-                if let Err(error) = lock.create(&claims.store).await {
+                if let Err(error) = lock.create_with(&claims.store, claims.retry_policy()).await {
                     return Err(to_cli_error(&claims.server, request, error.into()).await);
                 }
                 timer.on_response(Response::Other);
@@ -304,6 +307,9 @@ impl<'a> Waiter<'a> {
             if observed.is_ok_and(|claim| !claim.status.reason.is_empty()) {
                 timer.on_blocked();
             }
+            if observed.is_err_and(StoreError::is_outage) {
+                claims.record_outage();
+            }
 
             let message = match observed.map(|claim| &claim.status) {
                 Ok(status)
@@ -386,6 +392,10 @@ impl<'a> Waiter<'a> {
         request: &ValidatedRequest,
         waited: Duration,
     ) -> CliError {
+        if let Some(denial) = claims.take_denial() {
+            return failed(&format!("failed to hold {request}"), denial);
+        }
+
         let cause = match self.probe(claims).await {
             // The controller is responding, but postpones the decision on a try during a recount.
             Ok(Some(claim)) if !claim.status.reason.is_empty() => {
@@ -393,6 +403,9 @@ impl<'a> Waiter<'a> {
             }
             Ok(Some(_)) => "no controller is responding; run `sluice check`".to_owned(),
             Ok(None) => "the API server did not create the claim in time".to_owned(),
+            Err(denial @ StoreError::Forbidden(_)) => {
+                return failed(&format!("failed to hold {request}"), denial);
+            }
             Err(error) => format!("the API server is not responding: {error}"),
         };
         with_exit_code(exit::FAILED, format!("failed to hold {request}: {cause}"))
@@ -410,6 +423,9 @@ impl<'a> Waiter<'a> {
         request: &ValidatedRequest,
         waited: Duration,
     ) -> CliError {
+        if let Some(denial) = claims.take_denial() {
+            return failed(&format!("failed to hold {request}"), denial);
+        }
         if let Err(error) = self.probe(claims).await
             && error.is_outage()
         {
@@ -506,11 +522,14 @@ async fn check_limits(
 ) -> Result<(), CliError> {
     for mention in &request.mentions {
         let target = limit_key(mention, claims.namespace());
-        let object = Retry::SHORT
-            .run(|| limits::find(&claims.server, &target))
-            .await
-            .ok()
-            .flatten();
+        let read = || async {
+            let found = limits::find(&claims.server, &target).await;
+            if found.as_ref().is_err_and(CliError::is_outage) {
+                claims.record_outage();
+            }
+            found
+        };
+        let object = Retry::SHORT.run(read).await.ok().flatten();
 
         if let Some(disabled) = object
             .as_ref()

@@ -7,6 +7,7 @@ mod controller;
 mod free_lock;
 mod no_controller;
 mod renewals;
+mod restart;
 mod scenario;
 mod shutdown;
 mod timeouts;
