@@ -134,6 +134,7 @@ fn plan() -> Plan {
 
 fn lifecycle() -> ClaimLifecycle {
     let params = AcquireParams {
+        follows_outage: false,
         is_requeued: false,
         plan: Arc::new(plan()),
         name: "job".to_owned(),
