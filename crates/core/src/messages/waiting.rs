@@ -144,17 +144,23 @@ pub(crate) fn other_kind(existing: &LimitKey) -> String {
 }
 
 /// Returns the hint for a name that closely resembles an existing limit or lock.
-pub(crate) fn misspelt(existing: &LimitKey) -> String {
-    format!("did you mean {}?", existing.text())
+pub(crate) fn misspelt(existing: &LimitKey, namespace: &Name) -> String {
+    format!("did you mean {}?", as_requested_from(existing, namespace))
+}
+
+/// Returns the name with which a request in `namespace` refers to a limit or lock.
+fn as_requested_from(limit: &LimitKey, namespace: &Name) -> String {
+    if limit.namespace == *namespace {
+        limit.text()
+    } else {
+        format!("{}/{}", limit.namespace, limit.text())
+    }
 }
 
 /// Returns the hint for a worker's key whose first part names a plain limit. `namespace` is that of
 /// the request.
 pub(crate) fn not_per_worker(existing: &LimitKey, namespace: &Name) -> String {
-    let mut name = existing.text();
-    if existing.namespace != *namespace {
-        name = format!("{}/{name}", existing.namespace);
-    }
+    let name = as_requested_from(existing, namespace);
     format!("{existing} is not per worker: request {name}")
 }
 

@@ -401,7 +401,9 @@ impl Context {
             .siblings(missing)
             .take(COMPARED_MAX)
             .filter(|key| is_misspelt(missing.name.as_str(), key.name.as_str()));
-        similar.find(|key| is_usable(key)).map(misspelt)
+        similar
+            .find(|key| is_usable(key))
+            .map(|key| misspelt(key, namespace))
     }
 
     /// Returns the message for a missing or paused limit or a full family, if other limits determine the fix.
