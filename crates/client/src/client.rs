@@ -159,7 +159,18 @@ impl Client {
     /// `waited`.
     #[doc(hidden)]
     pub async fn obstacles(&self, wanted: Vec<Wanted>, waited: Duration) -> String {
-        let claim = self.engine().claim_for(&wanted);
+        self.obstacles_of(wanted, waited, None).await
+    }
+
+    /// Like [`Client::obstacles`], for `claim` if this client does not manage the request's claim.
+    #[doc(hidden)]
+    pub async fn obstacles_of(
+        &self,
+        wanted: Vec<Wanted>,
+        waited: Duration,
+        claim: Option<String>,
+    ) -> String {
+        let claim = claim.or_else(|| self.engine().claim_for(&wanted));
         let waited = self.engine().waited_for_controller(waited);
         let query = |store: Arc<dyn Store>| async move {
             explain::explain(store.as_ref(), &wanted, waited, claim.as_deref()).await
@@ -171,11 +182,22 @@ impl Client {
     /// that description alone, without its claim name.
     #[doc(hidden)]
     pub async fn brief_obstacles(&self, wanted: Vec<Wanted>, waited: Duration) -> String {
+        self.brief_obstacles_of(wanted, waited, None).await
+    }
+
+    /// Like [`Client::obstacles_of`], but as short as [`Client::brief_obstacles`].
+    #[doc(hidden)]
+    pub async fn brief_obstacles_of(
+        &self,
+        wanted: Vec<Wanted>,
+        waited: Duration,
+        claim: Option<String>,
+    ) -> String {
         if let Some(plugin) = self.engine().store().pending_login() {
             return format!("credential plugin {plugin} is still running");
         }
 
-        let claim = self.engine().claim_for(&wanted);
+        let claim = claim.or_else(|| self.engine().claim_for(&wanted));
         let waited = self.engine().waited_for_controller(waited);
         let query = |store: Arc<dyn Store>| async move {
             explain::brief(store.as_ref(), &wanted, waited, claim.as_deref()).await

@@ -6,12 +6,13 @@
 
 use super::keys::{Subcommand, key};
 use super::request_args::{ValidatedRequest, limit_key};
-use crate::api::request::Mention;
+use crate::api::request::{Mention, MentionKind};
 use crate::api::worker;
 use crate::cli::args::{Server, kind};
 use crate::cli::error::{CliError, with_exit_code};
 use crate::cli::exit;
-use crate::cli::query::read::{family, limits};
+use crate::cli::query::read::family;
+use crate::cli::query::read::limits::{self, Absence};
 use crate::client::{AcquireError, Advice, TryAcquireError};
 use crate::ledger::{LimitKey, LimitKind, Reason};
 
@@ -79,15 +80,28 @@ fn exit_code(error: &AcquireError) -> u8 {
 fn with_advice(error: &AcquireError, request: &ValidatedRequest) -> String {
     let advice = match error.advice() {
         Some(Advice::NameWorker) => {
+            let advice = match &request.worker_from_environment {
+                // The variable applies only to a limit that was read, and found to be per worker.
+                Some(worker) => format!("add --worker {worker}"),
+                None => "add --worker NAME, or set SLUICE_WORKER to a valid label value".to_owned(),
+            };
+            return format!("{request}: this is a per-worker limit; {advice}");
+        }
+        Some(Advice::CreateOrIgnore) => {
+            let has_lock = request
+                .mentions
+                .iter()
+                .any(|mention| mention.kind() == MentionKind::Lock);
             return format!(
-                "{request}: this is a per-worker limit; add --worker NAME, or set SLUICE_WORKER to a valid label value"
+                "{}; correct the name, or create it with `sluice create`{}",
+                error.problem(),
+                options_if_missing(has_lock, request.subcommand)
             );
         }
         Some(Advice::HoldSlots) => {
             "to hold its slots while a command runs, use `sluice run --slots`"
         }
         Some(Advice::UnbindPod) => "omit --pod",
-        Some(Advice::CreateOrIgnore) => "create it with `sluice create`",
         Some(Advice::RequestAsLimit) => "request it as a limit",
         Some(Advice::RequestAsLock) => "request it as a lock",
         _ => return error.to_string(),
@@ -109,7 +123,20 @@ pub(super) async fn controller_warning(
     server.warnings(namespaces).await.into_iter().next()
 }
 
-/// Returns a message that names the missing limit or lock and suggests a fix.
+/// Returns the options for a name that exists in no namespace.
+fn options_if_missing(is_lock: bool, subcommand: Subcommand) -> String {
+    let mut options = String::new();
+    if is_lock {
+        options.push_str("; to create the lock on demand, add --create");
+    }
+    if subcommand != Subcommand::Hold {
+        options.push_str("; to run without it, use --if-missing ignore");
+    }
+    options
+}
+
+/// Returns a message that names the missing limit or lock and suggests a fix. Returns `None` if the
+/// controller's message is the better one, because only the controller can search all namespaces.
 async fn describe_missing(server: &Server, request: &ValidatedRequest) -> Option<String> {
     for mention in &request.mentions {
         let target = limit_key(mention, &server.namespace);
@@ -125,14 +152,16 @@ async fn describe_missing(server: &Server, request: &ValidatedRequest) -> Option
             return Some(format!("{target} does not exist, but {advice}"));
         }
 
-        let mut message = limits::missing(server, &target).await.to_string();
-        if target.kind == LimitKind::Lock {
-            message.push_str("; to create the lock on demand, add --create");
-        }
-        if request.subcommand != Subcommand::Hold {
-            message.push_str("; to run without it, use --if-missing ignore");
-        }
-        return Some(message);
+        let (absence, error) = limits::explain_missing(server, &target).await;
+        return match absence {
+            Absence::Mistaken => Some(error.to_string()),
+            Absence::Everywhere => {
+                let is_lock = target.kind == LimitKind::Lock;
+                let options = options_if_missing(is_lock, request.subcommand);
+                Some(format!("{error}{options}"))
+            }
+            Absence::Unsearched => None,
+        };
     }
     None
 }

@@ -336,7 +336,9 @@ impl Backend {
             }
         }
 
-        if is_explicit && !is_used {
+        if !is_explicit {
+            request.worker_from_environment = Some(worker);
+        } else if !is_used {
             request.warnings.push(format!(
                 "--worker {worker} has no effect, because no requested limit has perWorker"
             ));
@@ -354,12 +356,11 @@ impl Backend {
         self.explain_claim(request, None, waited, detail).await
     }
 
-    /// Like [`Self::explain_wait`], but prefers `reported`, the status message of a claim that the
-    /// SDK does not manage.
+    /// Like [`Self::explain_wait`], for `claim` if the SDK does not manage the request's claim.
     pub(in crate::cli) async fn explain_claim(
         &self,
         request: &ValidatedRequest,
-        reported: Option<String>,
+        claim: Option<&str>,
         waited: Duration,
         detail: Detail,
     ) -> String {
@@ -395,10 +396,7 @@ impl Backend {
             return format!("{prefix}: {reason}");
         }
 
-        let reason = match reported {
-            Some(reason) => reason,
-            None => self.obstacles(request, waited, detail).await,
-        };
+        let reason = self.obstacles(request, claim, waited, detail).await;
         let reason = match (detail, request.mentions.as_slice()) {
             (Detail::Full, [only]) => without_subject(&reason, only),
             _ => &reason,
@@ -419,6 +417,7 @@ impl Backend {
     pub(in crate::cli) async fn obstacles(
         &self,
         request: &ValidatedRequest,
+        claim: Option<&str>,
         waited: Duration,
         detail: Detail,
     ) -> String {
@@ -434,9 +433,14 @@ impl Backend {
             lock: mention.kind() == MentionKind::Lock,
             key: key(mention),
         });
+        let claim = claim.map(str::to_owned);
         match detail {
-            Detail::Full => client.obstacles(wanted.collect(), waited).await,
-            Detail::Brief => client.brief_obstacles(wanted.collect(), waited).await,
+            Detail::Full => client.obstacles_of(wanted.collect(), waited, claim).await,
+            Detail::Brief => {
+                client
+                    .brief_obstacles_of(wanted.collect(), waited, claim)
+                    .await
+            }
         }
     }
 

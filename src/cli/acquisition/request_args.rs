@@ -112,6 +112,8 @@ pub(in crate::cli) struct ValidatedRequest {
     pub(in crate::cli) spent: Duration,
     pub(in crate::cli) lease: Option<Duration>,
     pub(in crate::cli) worker: Option<String>,
+    /// The worker that the environment names, once the request is resolved without `--worker`.
+    pub(in crate::cli) worker_from_environment: Option<String>,
     pub(in crate::cli) priority: Option<i32>,
     pub(in crate::cli) holder: String,
     pub(in crate::cli) if_missing: ClaimIfMissing,
@@ -211,6 +213,7 @@ impl RequestArgs {
             timeout: timeout(terms.timeout.as_deref())?,
             lease,
             worker: terms.worker,
+            worker_from_environment: None,
             priority: terms.priority,
             holder: holder.chars().take(MAX_HOLDER_LENGTH).collect(),
             if_missing: terms.if_missing.into(),

@@ -30,6 +30,8 @@ pub(crate) const COUNTED_WITHIN: Duration =
     Duration::from_millis(sluice_core::bounds::COUNTED_WITHIN.0);
 /// Time within which a running controller grants free slots.
 const GRANTED_WITHIN: Duration = Duration::from_secs(3);
+/// How long the figures in a claim's status are repeated without a warning.
+const FIGURES_CURRENT_FOR: Duration = Duration::from_secs(30);
 /// Message fragment for when no controller is running.
 pub(crate) const NO_CONTROLLER: &str =
     "no controller is responding (run `sluice check` for details)";
@@ -54,6 +56,19 @@ struct StatusMessage {
     reason: Reason,
     message: String,
     ahead: Option<u32>,
+}
+
+impl StatusMessage {
+    /// Returns the message for a request that has waited for `waited`. The controller rewrites a status
+    /// when its reason changes, but not for new figures or holders.
+    fn displayed(&self, waited: Duration) -> String {
+        let has_figures = self.reason.is_capacity() || self.reason == Reason::NamespaceFull;
+        if has_figures && waited >= FIGURES_CURRENT_FOR {
+            format!("{} (these figures may be outdated)", self.message)
+        } else {
+            self.message.clone()
+        }
+    }
 }
 
 /// The state of the requested limits and locks.
@@ -360,7 +375,7 @@ fn detail(
     if let Some(reported) = reported
         && !explains(statuses, reported.reason)
     {
-        return reported.message.clone();
+        return reported.displayed(waited);
     }
 
     let paused = |index| names.get(index).and_then(NameStatus::paused);
@@ -529,6 +544,28 @@ mod tests {
             what: "limit api".to_owned(),
             found: Some(found),
             missing: false,
+        }
+    }
+
+    #[test]
+    fn repeated_figures_of_a_status_are_marked_as_possibly_outdated() {
+        let unread = [LimitStatus {
+            found: None,
+            ..limit(Found::default())
+        }];
+        for (reason, seconds, is_marked) in [
+            (Reason::WaitingForSlots, 3, false),
+            (Reason::WaitingForSlots, 60, true),
+            (Reason::LimitPaused, 60, false),
+        ] {
+            let status = StatusMessage {
+                reason,
+                message: "the controller's message".to_owned(),
+                ahead: None,
+            };
+            let text = detail(Duration::from_secs(seconds), &unread, Some(&status));
+            assert!(text.starts_with("the controller's message"), "{text}");
+            assert_eq!(text.contains("may be outdated"), is_marked, "{text}");
         }
     }
 

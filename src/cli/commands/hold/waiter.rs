@@ -58,8 +58,6 @@ pub(super) struct Waiter<'a> {
     /// The session of the claim to cancel on failure, once such a claim may exist.
     session: RefCell<Option<String>>,
     origin: Cell<Origin>,
-    /// The controller's explanation, if the claim is waiting for something other than capacity.
-    reported: RefCell<Option<String>>,
 }
 
 impl<'a> Waiter<'a> {
@@ -72,7 +70,6 @@ impl<'a> Waiter<'a> {
             has_id: id.is_some(),
             session: RefCell::default(),
             origin: Cell::new(Origin::Created),
-            reported: RefCell::default(),
         }
     }
 
@@ -197,9 +194,8 @@ impl<'a> Waiter<'a> {
         waited: Duration,
         detail: Detail,
     ) -> String {
-        let reported = self.reported.borrow().clone();
         self.backend
-            .explain_claim(request, reported, waited, detail)
+            .explain_claim(request, Some(&self.name), waited, detail)
             .await
     }
 
@@ -310,19 +306,6 @@ impl<'a> Waiter<'a> {
             if observed.is_err_and(StoreError::is_outage) {
                 claims.record_outage();
             }
-
-            let message = match observed.map(|claim| &claim.status) {
-                Ok(status)
-                    if status.phase != ClaimPhase::Pending
-                        || Reason::parse(&status.reason).is_capacity() =>
-                {
-                    None
-                }
-                Ok(status) => Some(status.message.clone()),
-                Err(error) => Some(error.to_string()),
-            };
-            self.reported
-                .replace(message.filter(|message| !message.is_empty()));
         };
 
         let locks = request
@@ -369,7 +352,7 @@ impl<'a> Waiter<'a> {
                 request: summary,
                 detail: self
                     .backend
-                    .obstacles(request, Duration::ZERO, Detail::Full)
+                    .obstacles(request, Some(&self.name), Duration::ZERO, Detail::Full)
                     .await,
             },
             phase => {
@@ -434,10 +417,10 @@ impl<'a> Waiter<'a> {
             return with_exit_code(exit::FAILED, message);
         }
 
-        let detail = match self.reported.take() {
-            Some(reported) => reported,
-            None => self.backend.obstacles(request, waited, Detail::Full).await,
-        };
+        let detail = self
+            .backend
+            .obstacles(request, Some(&self.name), waited, Detail::Full)
+            .await;
         let error = AcquireError::Timeout {
             request: request.to_string(),
             waited,

@@ -16,6 +16,7 @@ use crate::cli::args::{connection, kind, lock_name};
 use crate::cli::command_line::{CommandLine, changes};
 use crate::cli::error::{CliError, failed};
 use crate::cli::objects::list_pages;
+use crate::cli::output::format;
 use crate::cli::query::model::lock_names::LockNames;
 use crate::cli::query::model::request;
 use crate::cli::query::model::workload::Workload;
@@ -158,8 +159,33 @@ pub(in crate::cli) async fn find(
         .map_err(|source| failed(format!("failed to read {target}"), source))
 }
 
+/// The advice for a missing name that another namespace may share.
+pub(in crate::cli) const ELSEWHERE: &str = "write NAMESPACE/NAME for one in another namespace";
+
+/// What a search for a missing limit or lock has established.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(in crate::cli) enum Absence {
+    /// The user probably meant something else, which the message names.
+    Mistaken,
+    /// No namespace shares one of that name. Only this permits advice to create it, or to run
+    /// without it.
+    Everywhere,
+    /// Other namespaces could not be searched.
+    Unsearched,
+}
+
 /// Builds the error for a missing limit or lock, with a suggestion.
 pub(in crate::cli) async fn missing(server: &Server, target: &LimitKey) -> CliError {
+    explain_missing(server, target).await.1
+}
+
+/// Like [`missing`], but also returns the outcome of the search.
+pub(in crate::cli) async fn explain_missing(
+    server: &Server,
+    target: &LimitKey,
+) -> (Absence, CliError) {
+    let shared = find_in_other_namespace(server, target).await;
+    let mut absence = Absence::Mistaken;
     let other = target.other_kind();
     let namespace = &target.namespace;
     let list = CommandLine::sluice("limits").namespace(namespace);
@@ -175,7 +201,7 @@ pub(in crate::cli) async fn missing(server: &Server, target: &LimitKey) -> CliEr
     } else if namespace_is_missing(server, namespace.as_str()).await {
         let name = target.text();
         if server.namespace == namespace.as_str() {
-            return no_namespace(&server.namespace);
+            return (absence, no_namespace(&server.namespace));
         }
         let typed = format!("{namespace}/{name}");
         if request::parse_name(&typed).is_some() || Workload::parse(&typed).is_some() {
@@ -198,7 +224,7 @@ pub(in crate::cli) async fn missing(server: &Server, target: &LimitKey) -> CliEr
         hint
     } else if let Some(hint) = target.meant_as_slots() {
         hint
-    } else if let Some(candidate) = find_in_other_namespace(server, target).await {
+    } else if let Ok(Some(candidate)) = &shared {
         let name = candidate.text();
         format!(
             "{candidate} exists and serves namespace {}: use {}/{name} to refer to it",
@@ -214,13 +240,18 @@ pub(in crate::cli) async fn missing(server: &Server, target: &LimitKey) -> CliEr
         format!("did you mean {candidate}? Run `{list}` to list limits and locks")
     } else if let Some(hint) = meant_as_kind(target) {
         hint
+    } else if shared.is_err() {
+        absence = Absence::Unsearched;
+        format!("run `{list}` to list limits and locks, or {ELSEWHERE}")
     } else {
+        absence = Absence::Everywhere;
         let create = changes::create(target, false);
         format!("run `{list}` to list limits and locks, or `{create}` to create it")
     };
 
     let written = worker::with_names(&target.to_string());
-    CliError::Missing(format!("{written} does not exist; {remedy}"))
+    let error = CliError::Missing(format!("{written} does not exist; {remedy}"));
+    (absence, error)
 }
 
 /// Returns a hint if the key is the name of a kind, as in `sluice get limits`.
@@ -298,23 +329,26 @@ async fn find_as_lock_name(server: &Server, target: &LimitKey) -> Option<String>
 }
 
 /// Finds a limit or lock of the same name in another namespace that serves the current one.
-/// Requires permission to list cluster-wide.
-async fn find_in_other_namespace(server: &Server, target: &LimitKey) -> Option<LimitKey> {
+/// Fails without permission to list cluster-wide, or to read the labels that a candidate selects.
+async fn find_in_other_namespace(
+    server: &Server,
+    target: &LimitKey,
+) -> Result<Option<LimitKey>, CliError> {
     let resource = kind::resource(target.kind);
     let api = connection::api(&server.client, &resource, None);
     let params = ListParams::default().fields(&format!("metadata.name={}", target.name));
     let mut found = Vec::new();
     let collect = |object: DynamicObject| found.push(translate::limit(target.kind, object));
-    list_pages(&api, &resource.plural, params, collect)
-        .await
-        .ok()?;
+    list_pages(&api, &resource.plural, params, collect).await?;
     found.retain(|limit| limit.key.namespace != target.namespace);
 
     let own = server.namespace.as_str();
     let mut labels = BTreeMap::new();
     if found.iter().any(has_namespace_selector) {
         let namespaces: Api<Namespace> = Api::all(server.client.clone());
-        let namespace = apiserver::get_opt(&namespaces, own).await.ok().flatten();
+        let namespace = apiserver::get_opt(&namespaces, own)
+            .await
+            .map_err(|source| failed(format!("failed to read namespace {own}"), source))?;
         if let Some(namespace) = namespace {
             labels.insert(own.into(), translate::label_map(namespace.metadata.labels));
         }
@@ -326,7 +360,7 @@ async fn find_in_other_namespace(server: &Server, target: &LimitKey) -> Option<L
                 .admits(&limit.key.namespace, &own.into(), &labels)
         })
     };
-    found.into_iter().find(serves).map(|limit| limit.key)
+    Ok(found.into_iter().find(serves).map(|limit| limit.key))
 }
 
 /// Finds an existing limit or lock with a similar name, and returns it in command-line form.
@@ -340,7 +374,14 @@ async fn find_similar(server: &Server, target: &LimitKey) -> Option<String> {
         .into_iter()
         .map(|limit| limit.key)
         .find(|key| is_misspelt(target.name.as_str(), key.name.as_str()))?;
-    Some(candidate.short())
+    Some(if candidate.namespace.as_str() == server.namespace {
+        candidate.short()
+    } else {
+        format::short(
+            candidate.kind.word(),
+            &format!("{}/{}", candidate.namespace, candidate.text()),
+        )
+    })
 }
 
 /// Builds the error for a current namespace that does not exist.
