@@ -10,6 +10,7 @@ use crate::cli::args::kind;
 use crate::cli::live::history::History;
 use crate::cli::live::live_snapshot::LiveSnapshot;
 use crate::cli::query::model::request::RequestInfo;
+use crate::cli::query::model::visibility::{Coverage, HiddenRequests, Listing, Visibility};
 use crate::cli::query::read::snapshot::Snapshot;
 use crate::cli::query::read::{claims, jobs, pods};
 use crate::controller::translate;
@@ -190,12 +191,22 @@ pub(in crate::cli) fn snapshot(objects: &[DynamicObject], waiting: &[DynamicObje
     let found = objects.iter().map(read);
     let reads: Vec<Arc<RequestInfo>> = waiting.iter().map(request).map(Arc::new).collect();
     let views = reads.iter().map(|it| it.view.clone());
-    let snapshot = Snapshot::of(found.collect(), views.collect(), Vec::new(), NOW);
+    let mut snapshot = Snapshot::of(found.collect(), views.collect(), Vec::new(), NOW);
     let by_uid = reads.into_iter().map(|it| (it.view.uid.clone(), it));
-    Snapshot {
-        requests: by_uid.collect(),
-        ..snapshot
-    }
+    snapshot.requests = by_uid.collect();
+    snapshot
+}
+
+/// Restricts a snapshot to what a member of `team` has listed.
+pub(in crate::cli) fn restrict(snapshot: &mut Snapshot, listings: &[(&str, Listing)]) {
+    let listings = listings
+        .iter()
+        .map(|(namespace, listing)| ((*namespace).into(), *listing));
+    snapshot.set_visibility(Visibility {
+        limits: Coverage::Namespaces(listings.collect()),
+        hidden: HiddenRequests::OtherNamespaces,
+        ..Visibility::default()
+    });
 }
 
 /// Builds the live snapshot for these limits, locks and pods.

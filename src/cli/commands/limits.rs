@@ -1,13 +1,13 @@
 //! `sluice limits`: lists limits and locks with the usage recorded in their status.
 
-use crate::cli::args::{Scope, kind};
+use crate::cli::args::{Scope, Server, kind};
 use crate::cli::command_line::changes;
 use crate::cli::error::CliError;
 use crate::cli::output::list::ListOutput;
 use crate::cli::output::{self, List};
 use crate::cli::query::model::lock_names::LockNames;
 use crate::cli::query::read::controller_health::Controllers;
-use crate::cli::query::read::limits;
+use crate::cli::query::read::{limits, waiting};
 use crate::cli::query::report::{named_slots, rows};
 
 /// Arguments of `sluice limits`.
@@ -79,8 +79,8 @@ pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
         output::print_notes(&[match selector {
             Some(selector) => format!("no limits or locks{scope} match the selector {selector}"),
             None => format!(
-                "no limits or locks found{scope}; create a limit with `{}`",
-                changes::create_example(namespace)
+                "no limits or locks found{scope}; {}",
+                without_limits(&server, namespace).await
             ),
         }]);
         return Ok(());
@@ -103,4 +103,19 @@ pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
             });
             rows::limit_table(&displayed.collect::<Vec<_>>(), namespace.is_none())
         })
+}
+
+/// Returns where the namespace's requests find their limits, or else how to create a first one.
+async fn without_limits(server: &Server, namespace: Option<&str>) -> String {
+    if namespace.is_some() {
+        let requested = waiting::requested_namespaces(server).await;
+        let names: Vec<&str> = requested.iter().map(|name| name.as_str()).collect();
+        if !names.is_empty() {
+            return format!("its requests use those of namespace {}", names.join(", "));
+        }
+    }
+    format!(
+        "create a limit with `{}`",
+        changes::create_example(namespace)
+    )
 }

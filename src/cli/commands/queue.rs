@@ -15,17 +15,12 @@ use crate::cli::output::table::{Cell, Columns, Tone, printable};
 use crate::cli::output::{self, List, wrap};
 use crate::cli::query::model::request;
 use crate::cli::query::read::limits;
-use crate::cli::query::read::snapshot::Snapshot;
+use crate::cli::query::read::snapshot::{Snapshot, Unread};
 use crate::cli::query::report::mode::Inactive;
 use crate::cli::query::report::overtaking::Overtakable;
 use crate::cli::query::report::request_status::read_status;
 use crate::cli::query::report::{holds, named_slots, rows};
-use crate::ledger::{
-    HolderKind, LimitKey, Micros, Mode, Reason, RequestState, RequestStatus, Span, Waiter,
-};
-
-/// The time within which a healthy controller grants free slots.
-const GRANTED_WITHIN: Span = Span::seconds(3);
+use crate::ledger::{LimitKey, Micros, Mode, RequestStatus, Waiter};
 
 /// The columns that a narrow terminal omits, least important first.
 const EXPENDABLE_COLUMNS: [&str; 8] = [
@@ -129,20 +124,11 @@ pub(in crate::cli) struct QueueRow {
 
 pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
     let (server, key) = arguments.named.open(&arguments.scope).await?;
-    let keys = BTreeSet::from([key.clone()]);
-    let mut snapshot = Snapshot::read(&server, &keys, Vec::new(), arguments.max_priority).await?;
-
+    let snapshot = Snapshot::read_queue(&server, &key, arguments.max_priority).await?;
     let waiters = snapshot.ledger.waiters(&key);
-    let overdue: Vec<_> = waiters
-        .iter()
-        .filter(|waiter| waiter.kind != HolderKind::Claim && is_overdue(&snapshot, waiter))
-        .map(|waiter| (waiter.uid.clone(), waiter.namespace.clone()))
-        .collect();
-    snapshot.load_events(&server, overdue).await;
-
     let mut items = queue(&snapshot, &waiters);
     let label = snapshot.lock_names.label(&key);
-    if !snapshot.has_read(&key) {
+    if snapshot.unread(&key) == Some(Unread::Denied) {
         return Err(CliError::Missing(format!(
             "permission denied reading {key}; ask a cluster administrator for the sluice-viewer role in namespace {}",
             key.namespace
@@ -265,17 +251,6 @@ fn row(snapshot: &Snapshot, waiter: &Waiter, status: RequestStatus) -> QueueRow 
         brief: status.brief,
         needs_attention: status.needs_attention,
     }
-}
-
-/// Returns whether a request should have left the queue by now, because nothing visible blocks it.
-/// Only the controller's events can then explain the delay.
-fn is_overdue(snapshot: &Snapshot, waiter: &Waiter) -> bool {
-    let is_blocked = match &waiter.state {
-        RequestState::Waiting(Some(cause)) => cause.code() != Reason::LimitPending,
-        RequestState::Waiting(None) => true,
-        RequestState::Granting | RequestState::Aborting | RequestState::Held => false,
-    };
-    !is_blocked && snapshot.now.since(waiter.arrival) >= GRANTED_WITHIN
 }
 
 /// Renders the queue. If its table is wider than `width`, the messages move below it.

@@ -15,11 +15,11 @@ use crate::cli::output::{self, Format, Output};
 use crate::cli::query::model::diagnosis::Diagnosis;
 use crate::cli::query::model::request::RequestInfo;
 use crate::cli::query::read::controller_health::is_controller_absent;
+use crate::cli::query::read::limits;
 use crate::cli::query::read::snapshot::Snapshot;
 pub(in crate::cli) use crate::cli::query::report::explain::Explanation;
 use crate::cli::query::report::explain::advice::Advice;
 use crate::cli::query::report::explain::{State, describe_state, explain, holders, template};
-use crate::ledger::HolderKind;
 use lookup::Found;
 
 /// Arguments of `sluice why`.
@@ -45,8 +45,8 @@ The message names holders that have terminated, cannot start, or are on a node t
 For a limit or lock, the JSON has only kind, namespace, name, reason, message, holds and notes.")]
 pub(in crate::cli) struct Arguments {
     /// Object to explain: NAME, pod/NAME, claim/NAME, a workload (job/NAME, deploy/NAME,
-    /// deployment.apps/NAME, workflow/NAME, pipelinerun/NAME, taskrun/NAME, scaledjob/NAME), or a
-    /// limit or lock (climit/NAME, lock/NAME). A bare NAME refers to a pod if one exists, otherwise
+    /// deployment.apps/NAME, sts/NAME, cronjob/NAME, workflow/NAME, pipelinerun/NAME, taskrun/NAME, scaledjob/NAME), or a
+    /// limit or lock (climit/NAME, lock/NAME, NAMESPACE/NAME). A bare NAME refers to a pod if one exists, otherwise
     /// to a claim, a limit or a lock, in that order.
     #[arg(value_name = "POD|CLAIM")]
     subject: String,
@@ -70,7 +70,10 @@ pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
         return limit::run(&server, &key, Vec::new(), &arguments.output).await;
     }
 
-    let subject = lookup::WhyTarget::parse(&arguments.subject)?;
+    let subject = match lookup::WhyTarget::parse(&arguments.subject) {
+        Ok(subject) => subject,
+        Err(error) => return explain_shared_limit(&arguments, error).await,
+    };
     let server = arguments.scope.open().await?;
     let (request, note) = match lookup::read(&server, &subject, arguments.max_priority).await? {
         Found::Request(request, note) => (*request, note),
@@ -79,14 +82,8 @@ pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
         }
     };
 
-    let keys = request.limit_keys().cloned().collect();
-    let mut extra = vec![request.clone()];
-    extra.extend(lookup::finished_whole_job(&server, &request).await);
-    let mut snapshot = Snapshot::read(&server, &keys, extra, arguments.max_priority).await?;
-    if request.view.kind() != HolderKind::Claim && !request.view.is_gate_open() {
-        let pod = (request.view.uid.clone(), request.view.namespace.clone());
-        snapshot.load_events(&server, [pod]).await;
-    }
+    let job = lookup::finished_whole_job(&server, &request).await;
+    let snapshot = Snapshot::read_request(&server, &request, job, arguments.max_priority).await?;
 
     let mut explanation = explain(&request, &snapshot);
     if !is_controller_absent(explanation.reason()) {
@@ -114,6 +111,23 @@ pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
     arguments
         .output
         .one(&explanation, || text(&explanation, &snapshot, &request))
+}
+
+/// Explains a subject of the form NAMESPACE/NAME, whose prefix is no kind. Returns `invalid` unless
+/// that limit or lock may exist.
+async fn explain_shared_limit(arguments: &Arguments, invalid: CliError) -> Result<(), CliError> {
+    let Ok(server) = arguments.scope.open().await else {
+        return Err(invalid);
+    };
+    let resolved = lock_name::resolve(&server.client, &arguments.subject, false, &server.namespace);
+    let Ok(key) = resolved.await else {
+        return Err(invalid);
+    };
+
+    if limits::namespace_is_missing(&server, key.namespace.as_str()).await {
+        return Err(invalid);
+    }
+    limit::run(&server, &key, Vec::new(), &arguments.output).await
 }
 
 fn text(explanation: &Explanation, snapshot: &Snapshot, request: &RequestInfo) -> String {

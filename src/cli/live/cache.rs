@@ -9,10 +9,12 @@ use tokio::time::Instant;
 
 use super::history::History;
 use super::rates::ObservedLimit;
+use super::shared_limits::SharedLimits;
 use crate::cli::api_error;
 use crate::cli::query::model::lock_names::LockNames;
-use crate::cli::query::model::request::{LatestEvent, RequestInfo};
+use crate::cli::query::model::request::{ControllerEvent, RequestInfo};
 use crate::cli::query::read::controller_health::Controllers;
+use crate::cli::query::read::events::Events;
 use crate::cli::query::read::unhealthy::Unhealthy;
 use crate::cli::query::report::explain::advice::Advice;
 use crate::cli::query::report::explain::deadlocks::Deadlocks;
@@ -39,6 +41,11 @@ pub(super) struct ObjectCache {
     pub(super) claims: ObjectMap<Arc<RequestInfo>>,
     /// Jobs that request slots as a whole.
     pub(super) jobs: ObjectMap<Arc<RequestInfo>>,
+    /// The requested limits and locks of namespaces that are not watched.
+    pub(super) shared: SharedLimits,
+    /// The controller's events in the current namespace, with the UIDs of their objects. They are
+    /// watched only for a user who cannot read everything.
+    pub(super) events: ObjectMap<(Uid, ControllerEvent)>,
     /// Namespace labels.
     pub(super) labels: ObjectMap<BTreeMap<Name, Name>>,
     /// The health of the controllers.
@@ -76,14 +83,23 @@ impl ObjectCache {
         self.limits
             .values()
             .chain(self.locks.values())
+            .chain(self.shared.limits())
             .map(|limit| limit.as_of(now))
             .collect()
+    }
+
+    /// Iterates over the watched pods, claims and Jobs.
+    pub(super) fn requests(&self) -> impl Iterator<Item = &Arc<RequestInfo>> {
+        self.pods
+            .values()
+            .chain(self.claims.values())
+            .chain(self.jobs.values())
     }
 
     /// Returns the names of all hashed locks.
     pub(super) fn lock_names(&self) -> LockNames {
         let mut names = LockNames::default();
-        for lock in self.locks.values() {
+        for lock in self.locks.values().chain(self.shared.limits()) {
             names.extend(&lock.name);
         }
         names
@@ -102,8 +118,8 @@ impl ObjectCache {
 /// Cached details of individual objects.
 #[derive(Default)]
 pub(super) struct DetailCache {
-    /// The latest event of each pod or Job.
-    pub(super) events: BTreeMap<Uid, LatestEvent>,
+    /// The latest events of pods and Jobs whose events are not watched.
+    pub(super) events: Events,
     /// Advice to append to the message of each pod.
     pub(super) advice: BTreeMap<Uid, Advice>,
     /// The inspected holders that have a problem.
@@ -126,7 +142,7 @@ impl DetailCache {
     }
 
     /// Stores the latest events. Returns whether any of them changed.
-    pub(super) fn update_events(&mut self, latest: BTreeMap<Uid, LatestEvent>) -> bool {
+    pub(super) fn update_events(&mut self, latest: Events) -> bool {
         let is_new = latest
             .iter()
             .any(|(uid, summary)| self.events.get(uid) != Some(summary));

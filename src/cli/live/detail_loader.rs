@@ -3,7 +3,7 @@
 //! For a pod or Job, the details are the latest controller event and advice about its workload.
 //! Pods that Sluice does not manage are not watched, so they are read here too; a search finds them
 //! only by their full name. For the overview, the details are the pods whose updates the API server
-//! rejects or whose limits the user cannot read, which only events explain, the stuck holders that
+//! rejects, which only events explain, the stuck holders that
 //! the watches do not reveal, and deadlocked rollouts. A healthy cluster without waiting requests
 //! needs no read. Tested in
 //! `tests/it/cli/live.rs`, `tests/it/cli/ui.rs` and `tests/it/cli/request_status.rs`.
@@ -17,7 +17,6 @@ use tokio::time::Instant;
 
 use super::cache::{ObjectCache, ObjectKey};
 use super::live_snapshot::LiveSnapshot;
-use super::problems;
 use super::views::Route;
 use super::watches::Live;
 use crate::apiserver;
@@ -76,14 +75,18 @@ impl DetailLoader {
                 tokio::spawn(async move {
                     tokio::join!(
                         live.load_rejections(),
-                        live.load_unreadable_waits(&snapshot),
                         live.load_stuck_holders(&snapshot),
                         live.load_deadlocks(&snapshot)
                     )
                 });
             }
             Route::Limit(_) => {
-                tokio::spawn(async move { live.load_deadlocks(&snapshot).await });
+                tokio::spawn(async move {
+                    tokio::join!(
+                        live.load_stuck_holders(&snapshot),
+                        live.load_deadlocks(&snapshot)
+                    )
+                });
             }
             Route::Request(HolderKind::Claim, ..) => {}
         }
@@ -91,6 +94,10 @@ impl DetailLoader {
 }
 
 impl Live {
+    fn has_watched_events(&self, namespace: &Name) -> bool {
+        self.watches_events && namespace.as_str() == self.namespace
+    }
+
     async fn load_request(&self, kind: HolderKind, key: ObjectKey, snapshot: &LiveSnapshot) {
         let cached = {
             let cache = self.cache.lock();
@@ -111,14 +118,14 @@ impl Live {
         }
 
         let uid = &request.view.uid;
-        let target = (uid.clone(), key.0.clone());
+        let target = (!self.has_watched_events(&key.0)).then(|| (uid.clone(), key.0.clone()));
         let server = Server {
             client: self.client.clone(),
             clock: self.clock.clone(),
             namespace: key.0.to_string(),
         };
         let (latest, advice) = tokio::join!(
-            events::last(&self.client, [target]),
+            events::of_requests(&self.client, target),
             Advice::for_waiting(&server, &request, &snapshot.cluster),
         );
 
@@ -141,7 +148,8 @@ impl Live {
                 .pods
                 .values()
                 .chain(cache.jobs.values())
-                .filter(|request| !request.view.is_gate_open());
+                .filter(|request| !request.view.is_gate_open())
+                .filter(|request| !self.has_watched_events(&request.view.namespace));
             waiting
                 .map(|request| (request.view.uid.clone(), request.view.namespace.clone()))
                 .collect()
@@ -150,22 +158,7 @@ impl Live {
             return;
         }
 
-        let mut latest = events::rejected(&self.client, &self.namespace).await;
-        latest.retain(|uid, _| waiting.contains_key(uid));
-
-        // A newer event may show that the rejection is over and the pod is waiting for slots again.
-        let rejected = waiting
-            .into_iter()
-            .filter(|(uid, _)| latest.contains_key(uid));
-        let last = events::last(&self.client, rejected).await;
-        latest.extend(last);
-        self.update_cache(|cache| cache.details.update_events(latest));
-    }
-
-    /// Loads the latest events of requests whose limits the user cannot read.
-    async fn load_unreadable_waits(&self, snapshot: &LiveSnapshot) {
-        let requests = problems::with_unreadable_limit(&snapshot.cluster);
-        let latest = events::last(&self.client, requests).await;
+        let latest = events::of_rejected(&self.client, &self.namespace, &waiting).await;
         self.update_cache(|cache| cache.details.update_events(latest));
     }
 
@@ -175,9 +168,7 @@ impl Live {
     async fn load_stuck_holders(&self, snapshot: &LiveSnapshot) {
         let cluster = &snapshot.cluster;
         let mut limits: Vec<&LimitObject> = cluster.limits.values().collect();
-        limits.retain(|limit| {
-            snapshot.waits.contains_key(&limit.key) || unhealthy::requires_proof(limit)
-        });
+        limits.retain(|limit| snapshot.has_queue(limit) || unhealthy::requires_proof(limit));
 
         let holders_of = |is_selected: &dyn Fn(&LimitObject) -> bool| -> BTreeSet<&Uid> {
             limits
@@ -188,9 +179,13 @@ impl Live {
                 .collect()
         };
         let needing_proof = holders_of(&unhealthy::requires_proof);
-        let blocking = holders_of(&|limit| snapshot.waits.contains_key(&limit.key));
+        let blocking = holders_of(&|limit| snapshot.has_queue(limit));
         let is_complete = cluster.visibility.hidden == HiddenRequests::Nothing;
-        let needs_reads = |lease: &Lease| {
+        let only = (!cluster.has_searched_cluster()).then_some(self.namespace.as_str());
+        let needs_reads = |limit: &LimitObject, lease: &Lease| {
+            if !unhealthy::concerns(only, &limit.key, lease) {
+                return false;
+            }
             let holder = cluster.requests.get(&lease.uid);
             if lease.kind == HolderKind::Pod || !blocking.contains(&lease.uid) {
                 return is_complete && holder.is_none() && needing_proof.contains(&lease.uid);

@@ -6,9 +6,11 @@ use serde::Serialize;
 
 use super::live_snapshot::LiveSnapshot;
 use super::rates::unavailable;
+use super::requested::UnreadLimit;
 use crate::api::worker;
 use crate::cli::output::format::{self, Time};
 use crate::cli::output::table::{Tone, printable};
+use crate::cli::query::read::snapshot::Unread;
 use crate::cli::query::report::explain::StuckRollout;
 use crate::cli::query::report::rows::{self, LimitRow};
 use crate::ledger::{LimitKey, LimitObject};
@@ -30,7 +32,9 @@ pub(in crate::cli) struct LiveLimitRow {
     /// The total slots, summed over all workers for a family. Absent for a lock.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(in crate::cli) slots: Option<u64>,
-    pub(in crate::cli) in_use: u64,
+    /// Absent if the limit or lock was not read.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(in crate::cli) in_use: Option<u64>,
     /// The refill rate, such as `100/60s`. Only for a rate limit.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(in crate::cli) rate: Option<String>,
@@ -126,6 +130,18 @@ pub(super) fn limit_row(
         tone = Tone::Bad;
     }
 
+    let mut limits = workers.iter().copied().chain([object]);
+    if tone == Tone::Plain
+        && let Some(stuck) = limits.find(|limit| !snapshot.stuck_holders(limit).is_empty())
+    {
+        state = "Holder stuck".to_owned();
+        tone = if snapshot.has_queue(stuck) {
+            Tone::Bad
+        } else {
+            Tone::Notable
+        };
+    }
+
     let keys = workers
         .iter()
         .map(|worker| &worker.key)
@@ -142,7 +158,7 @@ pub(super) fn limit_row(
             .get(&object.key)
             .map(|name| printable(&name)),
         slots,
-        in_use,
+        in_use: Some(in_use),
         rate: row.rate,
         blocked: waits.iter().map(|wait| wait.requests).sum(),
         since: waits.iter().map(|wait| wait.since).min().map(Time),
@@ -154,6 +170,30 @@ pub(super) fn limit_row(
             Tone::Faint => "faint",
             Tone::Good | Tone::Plain => "",
         },
+    }
+}
+
+/// Returns the row of a requested limit or lock that was not read. It counts only visible requests.
+pub(super) fn unread_row(key: &LimitKey, limit: &UnreadLimit) -> LiveLimitRow {
+    let text = key.text();
+    let state = match limit.why {
+        Unread::Denied => "Not readable",
+        Unread::NotRead => "Not read",
+    };
+    LiveLimitRow {
+        kind: key.kind.word(),
+        namespace: key.namespace.to_string(),
+        worker_key: Some(worker::with_names(&text)).filter(|named| *named != text),
+        key: text,
+        lock_name: None,
+        slots: None,
+        in_use: None,
+        rate: None,
+        blocked: limit.waiting,
+        since: limit.since.map(Time),
+        disabled: false,
+        state: state.to_owned(),
+        tone: "faint",
     }
 }
 

@@ -16,16 +16,22 @@ use tokio::time::Instant;
 use super::cache::ObjectCache;
 use super::history::History;
 use super::watches::Live;
+use crate::cli::output::format;
 use crate::cli::query::model::diagnosis::Diagnosis;
 use crate::cli::query::model::request::{RequestInfo, affects_order};
+use crate::cli::query::model::visibility::HiddenRequests;
+use crate::cli::query::model::{health, leases};
+use crate::cli::query::read::basis::{Basis, Gap};
 use crate::cli::query::read::controller_health::ControllerHealth;
+use crate::cli::query::read::events;
 use crate::cli::query::read::limits::has_namespace_selector;
 use crate::cli::query::read::snapshot::Snapshot;
 use crate::cli::query::read::unhealthy::Unhealthy;
 use crate::cli::query::report::explain::StuckRollout;
 use crate::cli::query::report::explain::advice::Advice;
 use crate::cli::query::report::explain::deadlocks::Deadlocks;
-use crate::ledger::{LimitKey, Uid, Wait};
+use crate::ledger::bounds::COUNTED_WITHIN;
+use crate::ledger::{LimitKey, LimitObject, RequestView, Uid, Wait};
 
 /// The minimum interval between snapshots.
 const INTERVAL_MIN: Duration = Duration::from_millis(500);
@@ -110,6 +116,7 @@ async fn publish(live: Arc<Live>, latest: watch::Sender<Option<Arc<LiveSnapshot>
             }
         }
 
+        live.refresh_shared_limits().await;
         changed.mark_unchanged();
         let live = Arc::clone(&live);
         let latest = latest.clone();
@@ -148,8 +155,10 @@ impl LiveSnapshot {
             Some(Staleness::Partial(_)) => cache.broken.values().cloned().collect(),
             None => Vec::new(),
         };
+        notes.extend(cache.shared.errors().cloned());
         notes.append(&mut visibility.notes);
         visibility.notes = notes;
+        cache.shared.extend_coverage(&mut visibility.limits);
 
         let limits = cache.limits_at(now);
         let lock_names = cache.lock_names();
@@ -160,14 +169,19 @@ impl LiveSnapshot {
             .collect();
         let requests = requests(&cache);
         let history = cache.history.clone();
-        let events = cache.details.events.clone();
+        let mut events = cache.details.events.clone();
+        events.extend(events::latest(cache.events.values().cloned()));
         let advice = cache.details.advice.clone();
         let stuck = cache.details.stuck.clone();
         let deadlocks = cache.details.deadlocks.clone();
         let controllers = cache.controllers.clone();
         drop(cache);
 
-        if visibility.lacks_labels && limits.iter().any(has_namespace_selector) {
+        let reads_all_requests = visibility.hidden == HiddenRequests::Nothing;
+        if visibility.lacks_labels
+            && reads_all_requests
+            && limits.iter().any(has_namespace_selector)
+        {
             visibility.notes.push(
                 "you do not have permission to read namespace labels, so requests from other \
                  namespaces may be missing for limits with a namespace selector"
@@ -190,14 +204,12 @@ impl LiveSnapshot {
             .map(|request| request.view.clone())
             .collect();
 
-        let cluster = Snapshot {
-            lock_names,
-            controllers,
-            visibility,
-            requests,
-            events,
-            ..Snapshot::of(limits, views, labels, now)
-        };
+        let mut cluster = Snapshot::of(limits, views, labels, now);
+        cluster.lock_names = lock_names;
+        cluster.controllers = controllers;
+        cluster.requests = requests;
+        cluster.events = events;
+        cluster.set_visibility(visibility);
         Self {
             staleness,
             advice,
@@ -255,9 +267,53 @@ impl LiveSnapshot {
             .collect()
     }
 
-    pub(in crate::cli) fn new(cluster: Snapshot, history: History) -> Self {
+    /// Returns the stuck holders of a limit or lock, according to the watches and the last inspection.
+    pub(super) fn stuck_holders(&self, limit: &LimitObject) -> Vec<Unhealthy> {
+        let holders = leases::entries(limit).filter_map(|(lease, _)| {
+            let inspected = self
+                .stuck
+                .iter()
+                .find(|holder| holder.limit == limit.key && holder.lease.uid == lease.uid);
+            if inspected.is_some() {
+                return inspected.cloned();
+            }
+
+            let holder = self.cluster.requests.get(&lease.uid)?;
+            let problem = health::diagnose(Some(holder), None, lease.granted_at, self.cluster.now)?;
+            Some(Unhealthy::new(limit, lease, problem))
+        });
+        holders.filter(|holder| holder.stall().is_some()).collect()
+    }
+
+    /// Returns whether requests are waiting for a limit or lock, including those that were not read.
+    pub(super) fn has_queue(&self, limit: &LimitObject) -> bool {
+        self.waits.contains_key(&limit.key)
+            || limit.status.read().is_some_and(|status| status.waiting > 0)
+    }
+
+    /// Iterates over the waiting requests, with the limit or lock that blocks each if that is known.
+    pub(super) fn waiting(&self) -> impl Iterator<Item = (&RequestView, Option<LimitKey>)> {
+        let cluster = &self.cluster;
+        cluster.ledger.waiting_requests().chain(held_back(cluster))
+    }
+
+    pub(in crate::cli) fn new(mut cluster: Snapshot, history: History) -> Self {
+        let mut waits = cluster.ledger.waits();
+        for (view, key) in held_back(&cluster) {
+            let Some(key) = key else { continue };
+            let wait = waits.entry(key).or_insert(Wait {
+                requests: 0,
+                since: view.arrival,
+                slots: 0,
+            });
+            wait.requests = wait.requests.saturating_add(1);
+            wait.since = wait.since.min(view.arrival);
+        }
+
+        let note = unexplained_note(&cluster);
+        cluster.visibility.notes.extend(note);
         Self {
-            waits: cluster.ledger.waits(),
+            waits,
             cluster,
             staleness: None,
             advice: BTreeMap::new(),
@@ -266,6 +322,35 @@ impl LiveSnapshot {
             history,
         }
     }
+}
+
+/// Iterates over the requests that the ledger would grant, but only because it lacks objects.
+fn held_back(cluster: &Snapshot) -> impl Iterator<Item = (&RequestView, Option<LimitKey>)> {
+    cluster
+        .requests
+        .values()
+        .map(|request| &request.view)
+        .filter(|view| cluster.is_granting(&view.uid))
+        .filter_map(|view| match cluster.gap_of(&view.uid)? {
+            Gap::Queue(key) => Some((view, Some(key))),
+            Gap::Limit(..) | Gap::Labels(_) | Gap::Search(_) => Some((view, None)),
+        })
+}
+
+/// Counts the requests whose problems a view would miss, because nothing readable explains them.
+fn unexplained_note(cluster: &Snapshot) -> Option<String> {
+    let count = cluster
+        .requests
+        .values()
+        .map(|request| &request.view)
+        .filter(|view| !view.is_gate_open() && cluster.now.since(view.arrival) >= COUNTED_WITHIN)
+        .filter(|view| {
+            let basis = cluster.basis(&view.uid);
+            matches!(basis, Basis::Unknown(Gap::Limit(..) | Gap::Labels(_)))
+        })
+        .count();
+    let requests = format::counted(count, "waiting request");
+    (count > 0).then(|| format!("no readable event has the reason of {requests}"))
 }
 
 fn staleness(cache: &ObjectCache) -> Option<Staleness> {
@@ -283,9 +368,7 @@ fn requests(cache: &ObjectCache) -> BTreeMap<Uid, Arc<RequestInfo>> {
     cache
         .details
         .unmanaged()
-        .chain(cache.pods.values())
-        .chain(cache.claims.values())
-        .chain(cache.jobs.values())
+        .chain(cache.requests())
         .map(|request| (request.view.uid.clone(), Arc::clone(request)))
         .collect()
 }

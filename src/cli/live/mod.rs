@@ -1,13 +1,15 @@
 //! The live views shared by `sluice ui` and `sluice top`.
 //!
 //! - [`watches`] keeps the [`cache`] current with one watch per kind. [`server_health`] detects API
-//!   server outages, and [`rates`] refills rate limits between status writes.
+//!   server outages, and [`rates`] refills rate limits between status writes. [`shared_limits`]
+//!   polls the limits of other namespaces, for a user who cannot watch them.
 //! - [`live_snapshot`] loads the cache into a ledger, which computes queue order and wait reasons.
 //! - [`detail_loader`] reads additional data for the open view.
 //! - [`history`] samples each limit over the last hour.
 //! - [`views`] renders a snapshot as the overview, one limit, one [`request`] or the results of a
 //!   [`search`], using rows from [`limit_row`], [`request_row`] and [`problems`].
-//!   [`change_commands`] are the commands on the page of a limit.
+//!   [`requested`] selects the limits of a namespace's views. [`change_commands`] are
+//!   the commands on the page of a limit.
 //!
 //! These modules never write to the API server, and every view is a pure function of a snapshot.
 
@@ -20,9 +22,12 @@ pub(super) mod live_snapshot;
 pub(super) mod problems;
 mod rates;
 pub(super) mod request;
+mod request_problems;
 pub(super) mod request_row;
+mod requested;
 mod search;
 mod server_health;
+mod shared_limits;
 pub(super) mod views;
 pub(super) mod watches;
 

@@ -8,21 +8,20 @@ use std::collections::BTreeMap;
 use serde::Serialize;
 
 use super::live_snapshot::LiveSnapshot;
+use super::request_problems;
 use super::request_row::{self, ROWS_MAX, RequestRow};
 use crate::cli::command_line::{CommandLine, changes, with_cluster_flags};
 use crate::cli::output::format::{self, Time};
-use crate::cli::query::model::{health, leases};
+use crate::cli::query::read::basis::Basis;
 use crate::cli::query::read::controller_health::{ControllerHealth, is_controller_absent};
-use crate::cli::query::read::events::REJECTION_REASONS;
-use crate::cli::query::read::snapshot::Snapshot;
 use crate::cli::query::read::unhealthy::{self, DESCRIBED_MAX, Group, Unhealthy};
 use crate::cli::query::report::explain::advice::beside_services;
 use crate::cli::query::report::mode::Inactive;
-use crate::cli::query::report::request_status::{is_reported_only_by_controller, request_status};
-use crate::cli::query::report::{named_slots, suggest};
+use crate::cli::query::report::request_status::request_status;
+use crate::cli::query::report::suggest;
 use crate::ledger::{
     BlockedRequests, BlockingServices, Condition, LimitKey, LimitObject, Mode, Name, Reason,
-    RequestState, RequestView, Uid,
+    RequestView, Uid,
 };
 
 /// The subject of the problem that no controller is responding.
@@ -82,17 +81,13 @@ pub(in crate::cli) fn problems(
     let mut problems = Vec::from_iter(unresponsive_controller(snapshot, namespace));
     problems.extend(pauses(snapshot, &is_selected));
 
-    let mut blocked = snapshot.cluster.ledger.troubles();
-    blocked.extend(rejected(snapshot));
-    blocked.extend(blocked_by_paused_names(snapshot));
-    blocked.retain(|group| is_selected(&group.namespace));
-    blocked.sort_by_key(|group| group.since);
+    let blocked = request_problems::groups(&snapshot.cluster, &is_selected);
     let groups = blocked.iter().take(ROWS_MAX);
     problems.extend(groups.filter_map(|group| request_problem(snapshot, group)));
 
     let holders = unhealthy::groups(unhealthy)
         .into_iter()
-        .filter(|group| is_selected(&group.first.limit.namespace));
+        .filter(|group| unhealthy::concerns(namespace, &group.first.limit, &group.first.lease));
     problems.extend(holders.filter_map(|group| stuck_holders(snapshot, &group)));
     problems.extend(rollouts(snapshot, &is_selected));
     problems.extend(services(snapshot, &is_selected));
@@ -114,39 +109,15 @@ pub(in crate::cli) fn problems(
     problems
 }
 
-/// Returns the first pod or Job of each group that waits for a limit which the user cannot read. Only
-/// their events reveal whether the wait is a problem.
-pub(in crate::cli) fn with_unreadable_limit(cluster: &Snapshot) -> Vec<(Uid, Name)> {
-    let groups = cluster.ledger.troubles().into_iter();
-    groups
-        .filter(|group| is_reported_only_by_controller(cluster, &group.first))
-        .map(|group| (group.first, group.namespace))
-        .collect()
-}
-
-/// Returns the first groups of stuck holders of each limit, according to the watches and the last inspection.
+/// Returns the first groups of stuck holders of each limit, if they block a request or need proof.
 pub(super) fn watched_holders(snapshot: &LiveSnapshot) -> Vec<Unhealthy> {
-    let cluster = &snapshot.cluster;
     let mut found = Vec::new();
-    for object in cluster.limits.values() {
-        if !snapshot.waits.contains_key(&object.key) && !unhealthy::requires_proof(object) {
+    for object in snapshot.cluster.limits.values() {
+        if !snapshot.has_queue(object) && !unhealthy::requires_proof(object) {
             continue;
         }
 
-        let holders = leases::entries(object).filter_map(|(lease, _)| {
-            let inspected = snapshot
-                .stuck
-                .iter()
-                .find(|holder| holder.limit == object.key && holder.lease.uid == lease.uid);
-            if inspected.is_some() {
-                return inspected.cloned();
-            }
-
-            let holder = cluster.requests.get(&lease.uid)?;
-            let problem = health::diagnose(Some(holder), None, lease.granted_at, cluster.now)?;
-            Some(Unhealthy::new(object, lease, problem))
-        });
-        let stuck: Vec<Unhealthy> = holders.filter(|holder| holder.stall().is_some()).collect();
+        let stuck = snapshot.stuck_holders(object);
         for group in unhealthy::groups(&stuck).into_iter().take(DESCRIBED_MAX) {
             found.push(group.first.clone());
             found.extend(group.others.into_iter().cloned());
@@ -165,7 +136,8 @@ fn pauses(snapshot: &LiveSnapshot, is_selected: &dyn Fn(&Name) -> bool) -> Vec<P
             continue;
         };
         let is_visible = is_selected(&view.namespace) || is_selected(&pause.key.namespace);
-        if pause.mode != Mode::Paused || !is_visible {
+        let is_computed = || matches!(cluster.basis(&view.uid), Basis::Computed);
+        if pause.mode != Mode::Paused || !is_visible || !is_computed() {
             continue;
         }
 
@@ -196,29 +168,6 @@ fn pauses(snapshot: &LiveSnapshot, is_selected: &dyn Fn(&Name) -> bool) -> Vec<P
     }
     problems.sort_by_key(|problem| problem.first.since);
     problems
-}
-
-/// Groups the requests that need more slot names than are unpaused.
-fn blocked_by_paused_names(snapshot: &LiveSnapshot) -> impl Iterator<Item = BlockedRequests> {
-    let cluster = &snapshot.cluster;
-    let mut groups: BTreeMap<(&Name, LimitKey), BlockedRequests> = BTreeMap::new();
-    for (view, key) in cluster.ledger.waiting_requests() {
-        let Some(key) = key else { continue };
-        let names = cluster.limits.get(&key).and_then(named_slots::of);
-        if names.is_none_or(|names| names.paused().is_empty()) {
-            continue;
-        }
-
-        if let Some(RequestState::Waiting(Some(cause))) = cluster.ledger.request_state(&view.uid)
-            && cause.code() == Reason::NamesPaused
-        {
-            groups
-                .entry((&view.namespace, key.clone()))
-                .or_insert_with(|| BlockedRequests::of(view, cause.reason(), Some(key)))
-                .add(view);
-        }
-    }
-    groups.into_values()
 }
 
 /// Returns a problem for each stuck update or scale-down whose pod is still waiting.
@@ -282,39 +231,6 @@ fn services(snapshot: &LiveSnapshot, is_selected: &dyn Fn(&Name) -> bool) -> Vec
     problems.collect()
 }
 
-/// Groups the requests for which the API server rejects a write. The ledger cannot detect these.
-fn rejected(snapshot: &LiveSnapshot) -> impl Iterator<Item = BlockedRequests> {
-    let mut groups: BTreeMap<(&Name, Reason), BlockedRequests> = BTreeMap::new();
-    let requests = snapshot
-        .cluster
-        .requests
-        .values()
-        .map(|request| &request.view);
-    for view in requests.filter(|view| !view.is_gate_open()) {
-        let Some(reason) = rejection(&snapshot.cluster, &view.uid) else {
-            continue;
-        };
-
-        groups
-            .entry((&view.namespace, reason))
-            .or_insert_with(|| BlockedRequests::of(view, reason.as_str(), None))
-            .add(view);
-    }
-    groups.into_values()
-}
-
-/// Returns the reason of a waiting request, if it is a rejected write.
-fn rejection(cluster: &Snapshot, uid: &Uid) -> Option<Reason> {
-    let reason = match cluster.ledger.request_state(uid)? {
-        // Composing a message for each request of a long queue would be slow.
-        RequestState::Waiting(Some(cause)) if cause.code() != Reason::LimitPending => {
-            Reason::parse(&cluster.reported_status(uid)?.0)
-        }
-        _ => request_status(cluster, uid)?.reason(),
-    };
-    REJECTION_REASONS.contains(&reason).then_some(reason)
-}
-
 /// Returns the problem of a limit that is quarantined, or that is overcommitted and has waiting
 /// requests.
 fn limit(snapshot: &LiveSnapshot, object: &LimitObject) -> Option<ProblemRow> {
@@ -345,14 +261,8 @@ fn stuck_holders(snapshot: &LiveSnapshot, group: &Group<'_>) -> Option<ProblemRo
     let unhealthy = group.first;
     let stall = unhealthy.stall()?;
     let key = &unhealthy.limit;
-    let status = snapshot
-        .cluster
-        .limits
-        .get(key)
-        .and_then(|limit| limit.status.read());
-    let has_queue =
-        snapshot.waits.contains_key(key) || status.is_some_and(|status| status.waiting > 0);
-    if !has_queue && !unhealthy.needs_proof {
+    let limit = snapshot.cluster.limits.get(key)?;
+    if !snapshot.has_queue(limit) && !unhealthy.needs_proof {
         return None;
     }
 
@@ -457,13 +367,7 @@ fn request_problem(snapshot: &LiveSnapshot, group: &BlockedRequests) -> Option<P
         return None;
     }
 
-    // The ledger takes an unreadable limit for a missing one, so only an event can reveal a problem.
     let reason = status.reason();
-    let is_paused = matches!(reason, Reason::LimitPaused | Reason::NamesPaused);
-    if !is_paused && !reason.needs_attention() && !status.needs_attention {
-        return None;
-    }
-
     let row = request_row::found(snapshot, first);
     let who = match group.requests {
         1 => format!("{} {}/{}", row.kind, row.namespace, row.name),
@@ -471,16 +375,23 @@ fn request_problem(snapshot: &LiveSnapshot, group: &BlockedRequests) -> Option<P
     };
     let command = suggest::command(reason, &group.first, &snapshot.cluster);
     let command = command.unwrap_or_else(|| why(&row));
-    let kind = if is_paused {
+    let kind = if matches!(reason, Reason::LimitPaused | Reason::NamesPaused) {
         ProblemKind::Pause
     } else {
         ProblemKind::Requests
     };
 
+    // Its cause may be an ordinary wait.
+    let predicate = match (reason, group.requests) {
+        (Reason::SlotTimeout, 1) => "has waited past its timeout",
+        (Reason::SlotTimeout, _) => "have waited past their timeouts",
+        _ => "cannot start",
+    };
+
     Some(ProblemRow {
         kind,
         headline: None,
-        summary: format!("{who} cannot start: {}", status.message),
+        summary: format!("{who} {predicate}: {}", status.message),
         remedy: run(&command),
         who,
         command: command.to_string(),
@@ -503,12 +414,15 @@ fn unresponsive_controller(live: &LiveSnapshot, namespace: Option<&str>) -> Opti
             && cluster.controllers.health_of(request_namespace) == ControllerHealth::Unknown
     });
 
-    let has_known_cause = |uid: &Uid| {
-        let state = cluster.ledger.request_state(uid);
-        matches!(state, Some(RequestState::Waiting(Some(cause))) if cause.needs_attention())
+    // Only a limit that was read, and that should count the request, is evidence.
+    let is_evidence = |uid: &Uid| {
+        matches!(cluster.basis(uid), Basis::Computed)
+            && cluster
+                .cause(uid)
+                .is_none_or(|cause| !cause.needs_attention())
     };
     let first = waiting
-        .filter(|request| !has_known_cause(&request.view.uid))
+        .filter(|request| is_evidence(&request.view.uid))
         .min_by_key(|request| request.view.arrival)?;
     let status = request_status(cluster, &first.view.uid)?;
     (status.reason() == Reason::NoController).then(|| ProblemRow {

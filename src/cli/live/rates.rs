@@ -4,7 +4,7 @@
 use crate::cli::query::model::leases;
 use crate::cli::query::model::lock_names::LockNames;
 use crate::cli::query::read::limits;
-use crate::ledger::{LimitObject, Micros};
+use crate::ledger::{GrantedLease, LimitObject, Micros};
 
 /// Returns the number of unavailable slots: those in use, plus external usage.
 pub(in crate::cli) fn unavailable(limit: &LimitObject) -> u64 {
@@ -23,6 +23,18 @@ pub(in crate::cli) struct ObservedLimit {
 impl ObservedLimit {
     pub(in crate::cli) fn new(limit: LimitObject, name: LockNames, at: Micros) -> Self {
         Self { limit, name, at }
+    }
+
+    /// Returns the limit as it was observed.
+    pub(super) fn observed(&self) -> &LimitObject {
+        &self.limit
+    }
+
+    /// Returns whether this limit issued a grant after it was observed.
+    pub(super) fn predates(&self, grant: &GrantedLease) -> bool {
+        let status = self.limit.status.read();
+        self.limit.key == grant.limit
+            && status.is_some_and(|status| status.last_token < grant.token)
     }
 
     /// Returns the limit, refilled up to `now`.

@@ -94,7 +94,7 @@ fn shortfall(
 ) -> Option<(Vec<String>, Vec<RequestRow>)> {
     let ledger = &snapshot.cluster.ledger;
     let uid = &request.view.uid;
-    let status = ledger.told(uid, |limit| !snapshot.cluster.is_partly_read(limit))?;
+    let status = snapshot.cluster.computed_wait(uid)?;
     if status.reason() != reason || !reason.is_capacity() {
         return None;
     }

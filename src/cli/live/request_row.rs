@@ -10,11 +10,13 @@ use crate::api::worker;
 use crate::cli::output::format::{self, Time};
 use crate::cli::query::model::leases;
 use crate::cli::query::model::request::RequestInfo;
+use crate::cli::query::read::basis::Basis;
+use crate::cli::query::read::snapshot::Snapshot;
 use crate::cli::query::report::overtaking::Overtakable;
 use crate::cli::query::report::request_status::{read_status, request_status};
 use crate::cli::query::report::{holds, named_slots};
 use crate::ledger::{
-    Amount, LimitKey, LimitObject, Micros, RequestPhase, RequestState, RequestStatus, Waiter,
+    Amount, LimitKey, LimitObject, Micros, Reason, RequestPhase, RequestStatus, Waiter,
 };
 
 /// The maximum number of rows in a table. The remaining objects are reachable through search.
@@ -56,7 +58,7 @@ pub(in crate::cli) struct RequestRow {
     /// An unusual property, such as a non-zero priority.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(in crate::cli) note: Option<String>,
-    /// The reason for waiting, unless it is only insufficient capacity.
+    /// The reason for waiting, unless it is only insufficient capacity. For a holder, why it is stuck.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(in crate::cli) message: Option<String>,
     /// The phase, or the reason for waiting. Only set in search results.
@@ -123,8 +125,13 @@ impl WaiterGroup<'_> {
 
 /// Returns the holders of a limit or lock, oldest first.
 pub(super) fn holders(snapshot: &LiveSnapshot, limit: &LimitObject) -> Vec<RequestRow> {
+    let stuck = snapshot.stuck_holders(limit);
     let mut groups: Vec<HolderGroup> = Vec::new();
     for (lease, adopted) in leases::oldest_first(limit) {
+        let message = stuck
+            .iter()
+            .find(|holder| holder.lease.uid == lease.uid)
+            .map(|holder| holder.problem.description.clone());
         let request = snapshot.cluster.requests.get(&lease.uid);
         let owner = request.and_then(|request| request.owner.clone());
         let (slots, mode) = parts(lease.amount);
@@ -138,6 +145,7 @@ pub(super) fn holders(snapshot: &LiveSnapshot, limit: &LimitObject) -> Vec<Reque
             && last.row.namespace == lease.namespace.as_str()
             && last.amount == lease.amount
             && last.adopted == adopted
+            && last.row.message == message
         {
             last.row.add(slots);
             continue;
@@ -161,6 +169,7 @@ pub(super) fn holders(snapshot: &LiveSnapshot, limit: &LimitObject) -> Vec<Reque
             mode,
             since: Time(lease.granted_at),
             note: adopted.then(|| "adopted, exceeds capacity".to_owned()),
+            message,
             ..RequestRow::default()
         };
         groups.push(HolderGroup {
@@ -198,7 +207,7 @@ pub(super) fn queue(snapshot: &LiveSnapshot, limit: &LimitKey) -> Vec<RequestRow
         if let Some(last) = groups.last_mut()
             && last.row.owner.is_some()
             && last.row.owner == request.owner
-            && can_merge(last.first, waiter)
+            && can_merge(&snapshot.cluster, last.first, waiter)
         {
             last.row.add(slots);
             last.last_position = position;
@@ -248,10 +257,17 @@ fn note(waiter: &Waiter, limit: &LimitKey, overtakable: Option<String>) -> Optio
 }
 
 /// Returns whether two requests are waiting for the same thing for the same reason.
-fn can_merge(left: &Waiter, right: &Waiter) -> bool {
-    let reason = |waiter: &Waiter| match &waiter.state {
-        RequestState::Waiting(cause) => cause.clone().filter(|cause| !cause.code().is_capacity()),
-        RequestState::Granting | RequestState::Aborting | RequestState::Held => None,
+fn can_merge(cluster: &Snapshot, left: &Waiter, right: &Waiter) -> bool {
+    let reason = |waiter: &Waiter| {
+        let cause = cluster.cause(&waiter.uid);
+        let reported = match cluster.basis(&waiter.uid) {
+            Basis::Reported(statement) => Some(Reason::parse(statement.reason)),
+            Basis::Computed | Basis::Unknown(_) => None,
+        };
+        (
+            cause.filter(|cause| !cause.code().is_capacity()),
+            reported.filter(|reason| !reason.is_capacity()),
+        )
     };
     left.namespace == right.namespace
         && left.limit == right.limit

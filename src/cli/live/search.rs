@@ -2,14 +2,15 @@
 
 use serde::Serialize;
 
-use super::limit_row::{LiveLimitRow, limit_row, workers};
+use super::limit_row::{LiveLimitRow, limit_row, unread_row, workers};
 use super::live_snapshot::LiveSnapshot;
 use super::request_row::{self, ROWS_MAX, RequestRow};
+use super::requested::Selection;
 use crate::api::worker;
 use crate::cli::args::kind;
 use crate::cli::query::model::request::{self, RequestInfo};
 use crate::cli::query::model::workload::Workload;
-use crate::ledger::{LimitObject, Name};
+use crate::ledger::{LimitKey, LimitObject, Name};
 
 /// The results of a search.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
@@ -31,12 +32,19 @@ pub(super) fn search(snapshot: &LiveSnapshot, text: &str, namespace: Option<&str
     };
     let in_scope = |of: &Name| namespace.is_none_or(|namespace| namespace == of.as_str());
 
+    let selection = Selection::new(snapshot, namespace);
+    let is_match = |key: &LimitKey| has(&names_of_limit(snapshot, key));
     let mut limits: Vec<&LimitObject> = snapshot
         .cluster
         .limits
         .values()
-        .filter(|limit| in_scope(&limit.key.namespace) && has(&names_of_limit(snapshot, limit)))
+        .filter(|limit| selection.contains(&limit.key) && is_match(&limit.key))
         .collect();
+    let unread = selection
+        .unread
+        .iter()
+        .filter(|(key, _)| is_match(key))
+        .map(|(key, limit)| unread_row(key, limit));
 
     let mut requests: Vec<&RequestInfo> = snapshot
         .cluster
@@ -62,7 +70,7 @@ pub(super) fn search(snapshot: &LiveSnapshot, text: &str, namespace: Option<&str
         .into_iter()
         .map(|request| request_row::found(snapshot, request));
     Matches {
-        limits: limits.collect(),
+        limits: limits.chain(unread).take(ROWS_MAX).collect(),
         requests: requests.collect(),
         more,
     }
@@ -88,8 +96,7 @@ fn query_forms(text: &str) -> Vec<String> {
         .collect()
 }
 
-fn names_of_limit(snapshot: &LiveSnapshot, limit: &LimitObject) -> Vec<String> {
-    let key = &limit.key;
+fn names_of_limit(snapshot: &LiveSnapshot, key: &LimitKey) -> Vec<String> {
     let names = [worker::with_names(&key.text()), key.text()]
         .into_iter()
         .chain(snapshot.cluster.lock_names.get(key));

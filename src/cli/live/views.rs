@@ -7,16 +7,18 @@ use serde::Serialize;
 
 use super::change_commands::change_commands;
 use super::history::Sample;
-use super::limit_row::{LiveLimitRow, limit_row, limit_rows, stuck_rollout, workers};
+use super::limit_row::{LiveLimitRow, limit_row, limit_rows, stuck_rollout, unread_row, workers};
 use super::live_snapshot::LiveSnapshot;
 use super::problems::{ProblemRow, problems, watched_holders};
 use super::request::{RequestDetail, request_detail};
 use super::request_row::{self, ROWS_MAX, RequestRow};
+use super::requested::{Selection, UnreadLimit};
 use super::search::{Matches, search};
 use crate::cli::command_line::{CommandLine, changes};
 use crate::cli::output::format::Time;
 use crate::cli::query::model::request::{self, RequestInfo};
 use crate::cli::query::read::loaded;
+use crate::cli::query::read::snapshot::{LimitLookup, Unread};
 use crate::cli::query::report::mode::Inactive;
 use crate::cli::query::report::named_slots::{self, PausedName};
 use crate::cli::query::report::rows;
@@ -122,9 +124,17 @@ pub(in crate::cli) fn view(
     match route {
         Route::All => View::All(all(snapshot, namespace)),
         Route::Search(text) => View::Found(search(snapshot, text, namespace)),
-        Route::Limit(key) => match snapshot.cluster.limits.get(key) {
-            Some(object) => View::Limit(Box::new(limit(snapshot, object))),
-            None => gone(&key.to_string()),
+        Route::Limit(key) => match snapshot.cluster.limit(key) {
+            LimitLookup::Read(object) => View::Limit(Box::new(limit(snapshot, object))),
+            LimitLookup::Absent => View::Gone {
+                message: format!("{key} does not exist"),
+            },
+            LimitLookup::Unread(why) => match Selection::new(snapshot, namespace).unread.get(key) {
+                Some(unread) => View::Limit(Box::new(unread_limit(snapshot, key, unread))),
+                None => View::Gone {
+                    message: why.describe(key),
+                },
+            },
         },
         Route::Request(kind, namespace, name) => {
             let is_match = |request: &&std::sync::Arc<RequestInfo>| {
@@ -167,7 +177,14 @@ fn gone(object: &str) -> View {
 
 fn all(snapshot: &LiveSnapshot, namespace: Option<&str>) -> All {
     let is_selected = |other: &Name| namespace.is_none_or(|namespace| namespace == other.as_str());
-    let mut limits = limit_rows(snapshot, |key| is_selected(&key.namespace));
+    let selection = Selection::new(snapshot, namespace);
+    let mut limits = limit_rows(snapshot, |key| selection.contains(key));
+    limits.extend(
+        selection
+            .unread
+            .iter()
+            .map(|(key, limit)| unread_row(key, limit)),
+    );
     // Limits without a queue come last, sorted by name.
     limits.sort_by_cached_key(|row| {
         let name = (row.namespace.clone(), row.displayed_key().to_owned());
@@ -177,9 +194,7 @@ fn all(snapshot: &LiveSnapshot, namespace: Option<&str>) -> All {
     limits.truncate(ROWS_MAX);
 
     let arrivals: Vec<_> = snapshot
-        .cluster
-        .ledger
-        .waiting_requests()
+        .waiting()
         .filter(|(request, limit)| {
             is_selected(&request.namespace)
                 || limit
@@ -189,7 +204,7 @@ fn all(snapshot: &LiveSnapshot, namespace: Option<&str>) -> All {
         .map(|(request, _)| request.arrival)
         .collect();
 
-    // Waiting requests use a limit that the user cannot read, or have a problem of their own.
+    // Requests that are waiting without any limit have a problem of their own.
     let is_unused = limits.is_empty() && arrivals.is_empty();
     let mut trouble = problems(snapshot, &watched_holders(snapshot), namespace);
     trouble.truncate(ROWS_MAX);
@@ -200,6 +215,32 @@ fn all(snapshot: &LiveSnapshot, namespace: Option<&str>) -> All {
         create: is_unused.then(|| changes::create_example(namespace).to_string()),
         limits,
         more,
+    }
+}
+
+/// Returns the view of a limit or lock that was not read, which has only the visible requests.
+fn unread_limit(snapshot: &LiveSnapshot, key: &LimitKey, limit: &UnreadLimit) -> Limit {
+    let mut message = limit.why.describe(key);
+    if limit.why == Unread::Denied {
+        message.push_str(&format!(
+            "; to view its usage and holders, you need the sluice-viewer role in namespace {}",
+            key.namespace
+        ));
+    }
+
+    Limit {
+        line: unread_row(key, limit),
+        message: Some(message),
+        slot_names: None,
+        paused_names: Vec::new(),
+        name_notes: Vec::new(),
+        past: Vec::new(),
+        per_worker: false,
+        workers: Vec::new(),
+        more_workers: 0,
+        holders: Vec::new(),
+        queue: request_row::queue(snapshot, key),
+        changes: Vec::new(),
     }
 }
 
@@ -233,7 +274,7 @@ fn limit(snapshot: &LiveSnapshot, object: &LimitObject) -> Limit {
     let mut past = snapshot.history.get(&object.key);
     past.push(Sample {
         at: snapshot.cluster.now.0 / 1_000_000,
-        in_use: line.in_use,
+        in_use: line.in_use.unwrap_or_default(),
         slots: line.slots.unwrap_or(1),
         waiting: u64::try_from(line.blocked).unwrap_or(u64::MAX),
     });

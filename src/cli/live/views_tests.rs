@@ -67,7 +67,7 @@ fn limit_counts_only_requests_it_blocks() {
     ];
     let all = all(&live_snapshot(&limits, &pods));
     let line = |it: &LiveLimitRow| {
-        let (held, waiting) = (it.in_use, it.blocked);
+        let (held, waiting) = (it.in_use.unwrap(), it.blocked);
         format!("{} {held} {waiting} [{}] [{}]", it.key, it.state, it.tone)
     };
     let lines: Vec<_> = all.limits.iter().map(line).collect();
@@ -390,7 +390,7 @@ fn only_workers_are_merged_into_family_row() {
         limit("db--reports", json!({"slots": 1}), &[("report", 1)]),
     ];
     let snapshot = live_snapshot(&limits, &[]);
-    let line = |it: &LiveLimitRow| format!("{} {} of {:?}", it.key, it.in_use, it.slots);
+    let line = |it: &LiveLimitRow| format!("{} {} of {:?}", it.key, it.in_use.unwrap(), it.slots);
     let lines: Vec<_> = all(&snapshot).limits.iter().map(line).collect();
     assert_eq!(
         lines,

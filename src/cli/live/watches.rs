@@ -4,13 +4,12 @@
 //! connection can be dead without reporting an error. List permissions are probed once at startup,
 //! because a watch would retry a forbidden list indefinitely. Tested in `tests/it/cli/live.rs`.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures::StreamExt as _;
 use k8s_openapi::api::batch::v1::Job;
-use k8s_openapi::api::core::v1::{Namespace, Pod};
+use k8s_openapi::api::core::v1::{Event, Namespace, Pod};
 use kube::api::{ApiResource, DynamicObject, ListParams};
 use kube::runtime::watcher::Config;
 use kube::{Client, Resource};
@@ -28,9 +27,9 @@ use crate::cli::args::connection;
 use crate::cli::error::{CliError, failed};
 use crate::cli::objects::PAGE_SIZE;
 use crate::cli::query::model::lock_names::LockNames;
-use crate::cli::query::model::visibility::{HiddenRequests, Visibility};
+use crate::cli::query::model::visibility::{Coverage, HiddenRequests, Listing, Visibility};
 use crate::cli::query::read::controller_health::Controllers;
-use crate::cli::query::read::{claims, jobs, pods};
+use crate::cli::query::read::{claims, events, jobs, pods};
 use crate::client::{self, ServerClock};
 use crate::controller::lists::{self, Listable};
 use crate::controller::translate::{LimitWire, ParseGuard, PodWire, label_map, limit_of};
@@ -50,6 +49,8 @@ pub(in crate::cli) struct Live {
     pub(super) clock: ServerClock,
     /// The user's read permissions, probed at startup.
     pub(super) visibility: Visibility,
+    /// Whether the controller's events in the current namespace are watched.
+    pub(super) watches_events: bool,
     /// Signals that the cache has changed.
     pub(super) changed: watch::Sender<()>,
     /// Signals all watches to restart.
@@ -71,6 +72,7 @@ const LOCKS: WatchedKind = WatchedKind("locks", resource::<Lock>);
 const PODS: WatchedKind = WatchedKind("pods", resource::<Pod>);
 const CLAIMS: WatchedKind = WatchedKind("claims", resource::<SlotClaim>);
 const JOBS: WatchedKind = WatchedKind("jobs", resource::<Job>);
+const EVENTS: WatchedKind = WatchedKind("events", resource::<Event>);
 const NAMESPACES: WatchedKind = WatchedKind("namespaces", resource::<Namespace>);
 
 fn resource<K: Resource<DynamicType = ()>>() -> ApiResource {
@@ -102,6 +104,7 @@ impl Live {
             cache: SharedCache::default(),
             clock,
             visibility: Visibility::default(),
+            watches_events: false,
             changed: watch::Sender::default(),
             restart: watch::Sender::default(),
             client,
@@ -138,6 +141,9 @@ impl Live {
         }
         live.watch_jobs(jobs, classes, priority_max);
         live.watch_labels(namespaces?);
+        if limits != ListScope::All || pods != ListScope::All {
+            live.watch_events().await?;
+        }
 
         live.cache.lock().controllers = controllers;
         live.watch_controllers();
@@ -163,7 +169,7 @@ impl Live {
     /// Returns the namespace to restrict the views to: the requested one, or the current one if the
     /// user can read no other.
     pub(in crate::cli) fn view_namespace(&self, requested: Option<&str>) -> Option<String> {
-        if requested.is_none() && self.visibility.readable_namespaces.is_some() {
+        if requested.is_none() && self.visibility.limits != Coverage::Cluster {
             return Some(self.namespace.clone());
         }
         requested.map(str::to_owned)
@@ -187,9 +193,10 @@ impl Live {
                  sluice-viewer role in {own}"
             )));
         }
-        if limits == ListScope::Namespace {
-            self.visibility.readable_namespaces = Some(BTreeSet::from([own.clone()]));
-        }
+        self.visibility.limits = match limits {
+            ListScope::All => Coverage::Cluster,
+            _ => Coverage::Namespaces([(own.as_str().into(), Listing::Read)].into()),
+        };
 
         let of = |list_scope: ListScope| {
             let requests = [&PODS, &CLAIMS, &JOBS].into_iter().zip(requests);
@@ -204,8 +211,8 @@ impl Live {
 
         if !only_own.is_empty() {
             let note = format!(
-                "you have permission to list {} only in namespace {own}; those in other \
-                 namespaces are not shown or counted",
+                "you do not have permission to list {} in all namespaces, so this covers \
+                 namespace {own} and the limits that it requests",
                 only_own.join(", ")
             );
             let hidden = if requests.contains(&Some(ListScope::Namespace)) {
@@ -293,6 +300,23 @@ impl Live {
         };
         let ours = Config::default().labels(&ours);
         self.spawn_watch(&JOBS, list_scope, ours, |cache| &mut cache.jobs, read);
+    }
+
+    /// Watches the events that explain what the user cannot read, if that is permitted.
+    async fn watch_events(&mut self) -> Result<(), CliError> {
+        self.watches_events = self.can_list(&EVENTS, Some(&self.namespace)).await?;
+        if self.watches_events {
+            let ours = Config::default().fields(&events::selector());
+            let read = |object: DynamicObject| events::read(object.try_parse().ok()?);
+            self.spawn_watch(
+                &EVENTS,
+                ListScope::Namespace,
+                ours,
+                |cache| &mut cache.events,
+                read,
+            );
+        }
+        Ok(())
     }
 
     fn watch_labels(&mut self, can_list: bool) {
@@ -405,6 +429,7 @@ impl Live {
             loop {
                 ticks.tick().await;
                 let mut cache = cache.lock();
+                cache.shared.expire();
                 // Record no samples during an outage, since the usage is unknown.
                 if cache.stale_reason().is_none() {
                     let now = Micros(clock.micros());

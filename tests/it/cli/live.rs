@@ -59,9 +59,7 @@ async fn namespaced_view_role_is_sufficient() {
         &format!("namespace {namespace}"),
     )
     .await;
-    let note = format!(
-        "you have permission to list limits, pods, claims, jobs only in namespace {namespace}"
-    );
+    let note = format!("so this covers namespace {namespace} and the limits that it requests");
     wait_for_text(&fixture, &browser, "main", &note).await;
     browser.run(&format!("location.hash = '#/pod/{namespace}/second'"));
     wait_for_text(&fixture, &browser, ".answer", "Waiting for 1 slot of gpu").await;

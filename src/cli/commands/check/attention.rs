@@ -4,37 +4,30 @@
 use std::collections::BTreeMap;
 
 use super::{CheckContext, Finding, holders};
-use crate::cli::args::Server;
 use crate::cli::live::history::History;
 use crate::cli::live::live_snapshot::LiveSnapshot;
-use crate::cli::live::problems::{ProblemKind, ProblemRow, problems, with_unreadable_limit};
+use crate::cli::live::problems::{ProblemKind, ProblemRow, problems};
 use crate::cli::query::model::visibility::HiddenRequests;
-use crate::cli::query::read::events;
 use crate::cli::query::read::snapshot::Snapshot;
 use crate::cli::query::read::unhealthy::DESCRIBED_MAX;
 use crate::cli::query::report::explain::deadlocks::{self, ROLLOUTS_MAX};
-use crate::ledger::LimitObject;
 
 const REQUESTS: &str = "requests";
 const SERVICES: &str = "services";
 
-/// Returns a warning for each problem, and a finding for any part that could not be read.
+/// Returns a warning for each problem of the cluster or of the namespace `only`, and a finding for any
+/// part that could not be read.
 pub(super) async fn check(
     context: &CheckContext,
-    server: &Server,
-    mut snapshot: Snapshot,
-    limits: &[LimitObject],
+    snapshot: Snapshot,
+    only: Option<&str>,
 ) -> Vec<Finding> {
-    let (stuck, unread) = holders::inspect(context, limits).await;
-    load_rejections(server, &mut snapshot).await;
-    let unreadable = with_unreadable_limit(&snapshot);
-    snapshot.load_events(server, unreadable).await;
-
+    let (stuck, unread) = holders::inspect(context, &snapshot, only).await;
     let snapshot = LiveSnapshot {
-        deadlocks: deadlocks::find(&server.client, &snapshot).await,
+        deadlocks: deadlocks::find(&context.client, &snapshot).await,
         ..LiveSnapshot::new(snapshot, History::default())
     };
-    let mut findings = findings(problems(&snapshot, &stuck, None));
+    let mut findings = findings(problems(&snapshot, &stuck, only));
     findings.extend(unread);
 
     let visibility = &snapshot.cluster.visibility;
@@ -42,26 +35,6 @@ pub(super) async fn check(
         findings.push(Finding::unknown(REQUESTS, visibility.notes.join("; ")));
     }
     findings
-}
-
-/// Loads the latest events of the waiting requests whose updates the API server has rejected.
-async fn load_rejections(server: &Server, snapshot: &mut Snapshot) {
-    let mut rejected = events::rejected(&server.client, &server.namespace).await;
-    rejected.retain(|uid, _| {
-        snapshot
-            .requests
-            .get(uid)
-            .is_some_and(|request| !request.view.is_gate_open())
-    });
-    let requests: Vec<_> = rejected
-        .keys()
-        .filter_map(|uid| snapshot.requests.get(uid))
-        .map(|request| (request.view.uid.clone(), request.view.namespace.clone()))
-        .collect();
-
-    snapshot.events = rejected;
-    // A newer event may show that the request is waiting for slots again.
-    snapshot.load_events(server, requests).await;
 }
 
 /// Returns the check that warns about a kind of problem.

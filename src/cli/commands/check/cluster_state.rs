@@ -15,11 +15,12 @@ use crate::cli::command_line::{CommandLine, changes};
 use crate::cli::objects::list_as;
 use crate::cli::output::format;
 use crate::cli::query::model::leases;
+use crate::cli::query::model::visibility::Listing;
 use crate::cli::query::read::controller_health::{ControllerHealth, unserved_message};
 use crate::cli::query::read::snapshot::Snapshot;
 use crate::cli::query::read::{objects, requests};
 use crate::controller::translate::{self, PodWire};
-use crate::ledger::{Ask, HolderKind, LimitObject, Micros, RequestView, Uid};
+use crate::ledger::{Ask, HolderKind, LimitKey, LimitObject, Micros, Name, RequestView, Uid};
 
 /// The version of this binary, and of the CRDs in the matching chart.
 const VERSION: &str = env!("CARGO_PKG_VERSION");
@@ -95,15 +96,22 @@ pub(super) async fn limits_and_pods(
     server: &Server,
     snapshot: Snapshot,
 ) -> Vec<Finding> {
-    let readable = snapshot.visibility.readable_namespaces.as_ref();
-    if readable.is_some_and(BTreeSet::is_empty) {
+    let own = Name::from(server.namespace.as_str());
+    if snapshot.visibility.limits.of(&own) != Some(Listing::Read) {
         return vec![Finding::unknown(
             "limits",
             snapshot.visibility.notes.join("; "),
         )];
     }
-    let only = readable.map(|_| server.namespace.as_str());
-    let found: Vec<LimitObject> = snapshot.limits.values().cloned().collect();
+
+    // A member's verdicts exclude the limits of other namespaces, which only explain its requests.
+    let only = (!snapshot.has_searched_cluster()).then_some(server.namespace.as_str());
+    let found: Vec<LimitObject> = snapshot
+        .limits
+        .values()
+        .filter(|limit| is_checked(only, &limit.key))
+        .cloned()
+        .collect();
 
     // No controller updates the conditions of a limit in an unserved namespace.
     let is_served = |limit: &&LimitObject| {
@@ -115,11 +123,15 @@ pub(super) async fn limits_and_pods(
     let mut findings = vec![limits(&found, only)];
     findings.extend(super::aftermath::disabled(&found));
     findings.extend(super::families::unmatched_settings(&found));
-    findings.extend(super::attention::check(context, server, snapshot, &found).await);
+    findings.extend(super::attention::check(context, snapshot, only).await);
     findings.extend(super::holders::released(context, &found).await);
     findings.extend(of_pods);
     findings.extend(unguarded);
     findings
+}
+
+fn is_checked(only: Option<&str>, limit: &LimitKey) -> bool {
+    only.is_none_or(|namespace| namespace == limit.namespace.as_str())
 }
 
 /// Returns a message suffix that names the only namespace that was checked.
@@ -225,12 +237,12 @@ async fn pods(
         }
     });
     let listed = listed.await;
-    // A limit that the user cannot read may count the pod.
+    // A limit of another namespace may count the pod.
     uncounted.retain(|pod| match &pod.ask {
         Ask::Wants(wants) => wants
             .mentions
             .iter()
-            .all(|mention| snapshot.has_read(&mention.limit)),
+            .all(|mention| is_checked(only, &mention.limit)),
         Ask::Bad(_) => true,
     });
 

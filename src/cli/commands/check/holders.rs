@@ -4,25 +4,31 @@ use super::finding::read_failure;
 use super::{CheckContext, Finding};
 use crate::cli::output::format;
 use crate::cli::query::read::released;
+use crate::cli::query::read::snapshot::Snapshot;
 use crate::cli::query::read::unhealthy::{self, Unhealthy};
-use crate::ledger::{LimitObject, Micros};
+use crate::ledger::{Lease, LimitObject, Micros};
 
 pub(super) const CHECK: &str = "holders";
 
 /// Inspects the holders that block a request or may need proof. Returns those with a problem, and a
-/// finding if some could not be read.
+/// finding if some could not be read. With `only`, inspects the holders of that namespace's limits,
+/// and its own holders of shared limits.
 pub(super) async fn inspect(
     context: &CheckContext,
-    limits: &[LimitObject],
+    snapshot: &Snapshot,
+    only: Option<&str>,
 ) -> (Vec<Unhealthy>, Option<Finding>) {
     let has_queue =
         |limit: &LimitObject| limit.status.read().is_some_and(|status| status.waiting > 0);
-    let relevant: Vec<&LimitObject> = limits
-        .iter()
+    let relevant: Vec<&LimitObject> = snapshot
+        .limits
+        .values()
         .filter(|limit| has_queue(limit) || unhealthy::requires_proof(limit))
         .collect();
     let now = Micros(context.clock.micros());
-    let report = unhealthy::inspect(&context.client, &relevant, None, now).await;
+    let is_selected =
+        |limit: &LimitObject, lease: &Lease| unhealthy::concerns(only, &limit.key, lease);
+    let report = unhealthy::inspect_where(&context.client, &relevant, &is_selected, now).await;
 
     let unread = report.unread.map(|(count, failure)| {
         let pods = format::counted(count, "pod");

@@ -112,7 +112,9 @@ async fn check_installation(context: &CheckContext, namespace: Option<&str>) -> 
             for release in &releases {
                 // An OOM kill explains the failures that follow.
                 findings.extend(aftermath::oom_kills(context, release).await);
-                findings.extend(admission::check(context, Some(release)).await);
+                findings.extend(
+                    admission::check(&context.client, Some(release), &server.namespace).await,
+                );
                 findings.push(release.replicas());
                 findings.extend(placement::check(context, release).await);
                 findings.push(release.leader(context).await);
@@ -121,7 +123,7 @@ async fn check_installation(context: &CheckContext, namespace: Option<&str>) -> 
             }
         }
         Err(finding) => {
-            findings.extend(admission::check(context, None).await);
+            findings.extend(admission::check(&context.client, None, &server.namespace).await);
             let is_denied = finding.is_denied;
             findings.push(finding);
             if is_denied {

@@ -82,7 +82,7 @@ pub(super) async fn check(
         Ok(cluster) => cluster,
         Err(error) => return vec![read_failure(CHECK, error)],
     };
-    if cluster.visibility.readable_namespaces.is_some() {
+    if !cluster.has_searched_cluster() {
         let found = "you do not have permission to list limits and locks in all namespaces";
         return vec![Finding::unknown(CHECK, found)];
     }

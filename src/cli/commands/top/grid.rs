@@ -59,8 +59,12 @@ impl Grid {
             &|limit| format::short(limit.kind, limit.displayed_key()),
             &|request| format!("{} {}", request.kind, request.name),
         );
-        column("", &|row| columns::bar(row.in_use, row.slots, bar), &empty);
-        column("IN-USE", &|limit| limit.in_use.to_string(), &empty);
+        let usage_bar = |limit: &LiveLimitRow| {
+            let in_use = limit.in_use;
+            in_use.map_or_else(String::new, |in_use| columns::bar(in_use, limit.slots, bar))
+        };
+        column("", &usage_bar, &empty);
+        column("IN-USE", &in_use, &empty);
         column("SLOTS", &slots, &empty);
         column("WAITING", &|limit| limit.blocked.to_string(), &empty);
         column("SINCE", &|limit| age(limit.since, now), &|request| {
@@ -157,6 +161,12 @@ fn age(since: Option<Time>, now: Micros) -> String {
     since
         .map(|since| format::age(now, since.0))
         .unwrap_or_default()
+}
+
+fn in_use(limit: &LiveLimitRow) -> String {
+    limit
+        .in_use
+        .map_or_else(|| "?".to_owned(), |in_use| in_use.to_string())
 }
 
 fn slots(limit: &LiveLimitRow) -> String {

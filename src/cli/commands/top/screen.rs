@@ -266,10 +266,11 @@ impl Screen {
                     "" => String::new(),
                     state => format!(", {state}"),
                 };
-                let usage = match line.slots {
-                    Some(slots) => format!("{} in use of {slots}", line.in_use),
-                    None if line.in_use == 0 => "free".to_owned(),
-                    None => format!("held by {}", line.in_use),
+                let usage = match (line.in_use, line.slots) {
+                    (Some(in_use), Some(slots)) => format!("{in_use} in use of {slots}"),
+                    (Some(0), None) => "free".to_owned(),
+                    (Some(holders), None) => format!("held by {holders}"),
+                    (None, _) => "usage unknown".to_owned(),
                 };
                 format!(
                     "{} {}/{}: {usage}, {} waiting{state}  {at}",

@@ -12,7 +12,7 @@ use crate::cli::output::format;
 use crate::cli::output::table::printable;
 use crate::controller::translate::PodWire;
 use crate::ledger::{
-    Ask, ClaimPhase, HolderKind, Lease, LimitKey, Micros, Name, PodPhase, RequestView, Uid,
+    Ask, ClaimPhase, HolderKind, Lease, LimitKey, Micros, Name, PodPhase, Reason, RequestView, Uid,
 };
 
 /// Container waiting reasons that are part of a normal start.
@@ -21,20 +21,54 @@ const STARTING: [&str; 2] = ["ContainerCreating", "PodInitializing"];
 /// A CamelCase reason and a message.
 pub(in crate::cli) type EventSummary = (String, String);
 
-/// The latest event that a controller emitted for a pod or Job.
+/// An event that a controller emitted for a pod or Job.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(in crate::cli) struct LatestEvent {
+pub(in crate::cli) struct ControllerEvent {
     pub(in crate::cli) summary: EventSummary,
     pub(in crate::cli) time: Option<Micros>,
 }
 
+/// The latest events of a pod or Job. A timeout is retained separately, so that it hides no cause.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub(in crate::cli) struct LatestEvents {
+    timeout: Option<ControllerEvent>,
+    other: Option<ControllerEvent>,
+}
+
+impl LatestEvents {
+    /// Records an event, unless a newer one of its kind is known.
+    pub(in crate::cli) fn record(&mut self, event: ControllerEvent) {
+        let latest = match Reason::parse(&event.summary.0) {
+            Reason::SlotTimeout => &mut self.timeout,
+            _ => &mut self.other,
+        };
+        if latest.as_ref().is_none_or(|known| known.time <= event.time) {
+            *latest = Some(event);
+        }
+    }
+
+    /// Returns the event that explains a request which is still waiting.
+    pub(in crate::cli) fn of_wait(&self) -> Option<&ControllerEvent> {
+        self.other.as_ref().or(self.timeout.as_ref())
+    }
+
+    pub(in crate::cli) fn newest(&self) -> Option<&ControllerEvent> {
+        self.other
+            .iter()
+            .chain(&self.timeout)
+            .max_by_key(|event| event.time)
+    }
+}
+
 #[cfg(test)]
-impl From<EventSummary> for LatestEvent {
+impl From<EventSummary> for LatestEvents {
     fn from(summary: EventSummary) -> Self {
-        Self {
+        let mut events = Self::default();
+        events.record(ControllerEvent {
             summary,
             time: None,
-        }
+        });
+        events
     }
 }
 
@@ -77,15 +111,18 @@ pub(in crate::cli) struct RequestInfo {
 impl RequestInfo {
     /// Iterates over the limits and locks that the request names or was granted.
     pub(in crate::cli) fn limit_keys(&self) -> impl Iterator<Item = &LimitKey> {
+        let granted = self.view.granted.iter();
+        let leases = granted.flat_map(|granted| granted.leases.iter());
+        self.named_keys().chain(leases.map(|lease| &lease.limit))
+    }
+
+    /// Iterates over the limits and locks that the request names.
+    pub(in crate::cli) fn named_keys(&self) -> impl Iterator<Item = &LimitKey> {
         let mentions = match &self.view.ask {
             Ask::Wants(wants) => wants.mentions.iter(),
             Ask::Bad(_) => [].iter(),
         };
-        let granted = self.view.granted.iter();
-        let leases = granted.flat_map(|granted| granted.leases.iter());
-        mentions
-            .map(|mention| &mention.limit)
-            .chain(leases.map(|lease| &lease.limit))
+        mentions.map(|mention| &mention.limit)
     }
 }
 

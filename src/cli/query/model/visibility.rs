@@ -1,6 +1,8 @@
 //! The gaps in a view of the cluster that are due to missing permissions.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
+
+use crate::ledger::Name;
 
 /// The waiting requests that may be missing because the user cannot read them.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
@@ -13,13 +15,52 @@ pub(in crate::cli) enum HiddenRequests {
     All,
 }
 
+/// The outcome of listing the limits and locks of one namespace.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(in crate::cli) enum Listing {
+    Read,
+    Denied,
+}
+
+/// The namespaces whose limits and locks were listed.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(in crate::cli) enum Coverage {
+    /// All were read, so a missing name exists nowhere.
+    Cluster,
+    /// Only these were listed. Nothing is known about the others.
+    Namespaces(BTreeMap<Name, Listing>),
+}
+
+impl Default for Coverage {
+    fn default() -> Self {
+        Self::Namespaces(BTreeMap::new())
+    }
+}
+
+impl Coverage {
+    /// Returns the outcome for a namespace, or `None` if it was not listed.
+    pub(in crate::cli) fn of(&self, namespace: &Name) -> Option<Listing> {
+        match self {
+            Self::Cluster => Some(Listing::Read),
+            Self::Namespaces(listings) => listings.get(namespace).copied(),
+        }
+    }
+
+    /// Records the outcome for a namespace.
+    pub(in crate::cli) fn record(&mut self, namespace: Name, listing: Listing) {
+        if let Self::Namespaces(listings) = self {
+            listings.insert(namespace, listing);
+        }
+    }
+}
+
 /// The parts of the cluster state that the user does not have permission to read.
 #[derive(Clone, Debug, Default)]
 pub(in crate::cli) struct Visibility {
     /// Warnings that describe the missing data.
     pub(in crate::cli) notes: Vec<String>,
-    /// The namespaces whose limits and locks were read. `None` means all.
-    pub(in crate::cli) readable_namespaces: Option<BTreeSet<String>>,
+    /// The namespaces whose limits and locks were read.
+    pub(in crate::cli) limits: Coverage,
     /// The waiting requests that may be missing.
     pub(in crate::cli) hidden: HiddenRequests,
     /// Whether the labels of a queried namespace are unreadable, so that namespace selectors cannot

@@ -13,8 +13,10 @@ use kube::api::{Api, ListParams};
 
 use super::requests::READS_MAX;
 use crate::api::names;
+use crate::cli::error::CliError;
+use crate::cli::objects::list_pages;
 use crate::cli::output::table::printable;
-use crate::cli::query::model::request::LatestEvent;
+use crate::cli::query::model::request::{ControllerEvent, LatestEvents};
 use crate::ledger::{Micros, Name, Reason, Uid};
 
 /// The maximum number of pods to read events for in one call. Each pod costs one API request.
@@ -32,41 +34,75 @@ pub(in crate::cli) const REJECTION_REASONS: [Reason; 3] = [
     Reason::LimitNotCreated,
 ];
 
-/// Returns the latest event of each pod, omitting pods with no readable event.
-pub(in crate::cli) async fn last(
+/// The latest events of each pod or Job. Those without a readable event are omitted.
+pub(in crate::cli) type Events = BTreeMap<Uid, LatestEvents>;
+
+/// Returns the field selector for the controller's events.
+pub(in crate::cli) fn selector() -> String {
+    format!("reportingComponent={}", names::REPORTER)
+}
+
+/// Reads the events of these pods and Jobs, with one request for each.
+pub(in crate::cli) async fn of_requests(
     client: &Client,
-    pods: impl IntoIterator<Item = (Uid, Name)>,
-) -> BTreeMap<Uid, LatestEvent> {
-    let reads = pods
+    requests: impl IntoIterator<Item = (Uid, Name)>,
+) -> Events {
+    let reads = requests
         .into_iter()
         .take(PODS_MAX)
         .map(|(uid, namespace)| async move {
             let api: Api<Event> = Api::namespaced(client.clone(), namespace.as_str());
             let params = ListParams::default().fields(&format!("involvedObject.uid={uid}"));
-            let found = api.list(&params).await.ok()?;
-            Some((uid, newest(found.items)?))
+            let found = api.list(&params).await;
+            found.map(|list| list.items).unwrap_or_default()
         });
 
-    let summaries: Vec<Option<(Uid, LatestEvent)>> = stream::iter(reads)
+    let found: Vec<Vec<Event>> = stream::iter(reads)
         .buffer_unordered(READS_MAX)
         .collect()
         .await;
-    summaries.into_iter().flatten().collect()
+    latest(found.into_iter().flatten().filter_map(read))
 }
 
-/// Returns the pods with a rejected-write event: cluster-wide, or else in the namespace `own`.
-pub(in crate::cli) async fn rejected(client: &Client, own: &str) -> BTreeMap<Uid, LatestEvent> {
-    match rejected_in(client, None).await {
+/// Reads the events of all pods and Jobs in a namespace, with one paged list.
+pub(super) async fn of_namespace(client: &Client, namespace: &Name) -> Result<Events, CliError> {
+    let api: Api<Event> = Api::namespaced(client.clone(), namespace.as_str());
+    let params = ListParams::default().fields(&selector());
+    let mut events = Events::new();
+    list_pages(&api, "events", params, |event| {
+        if let Some((uid, event)) = read(event) {
+            events.entry(uid).or_default().record(event);
+        }
+    })
+    .await?;
+    Ok(events)
+}
+
+/// Reads the events of those `waiting` requests for which the API server has rejected a write. They
+/// are searched for cluster-wide, or else in the namespace `own`.
+pub(in crate::cli) async fn of_rejected(
+    client: &Client,
+    own: &str,
+    waiting: &BTreeMap<Uid, Name>,
+) -> Events {
+    let mut events = match rejections(client, None).await {
         Some(found) => found,
-        None => rejected_in(client, Some(own)).await.unwrap_or_default(),
-    }
+        None => rejections(client, Some(own)).await.unwrap_or_default(),
+    };
+    events.retain(|uid, _| waiting.contains_key(uid));
+
+    // A newer event may report that the request is waiting for slots again.
+    let rejected: Vec<(Uid, Name)> = waiting
+        .iter()
+        .filter(|(uid, _)| events.contains_key(*uid))
+        .map(|(uid, namespace)| (uid.clone(), namespace.clone()))
+        .collect();
+    events.extend(of_requests(client, rejected).await);
+    events
 }
 
 /// Returns `None` if the events cannot be listed.
-async fn rejected_in(
-    client: &Client,
-    namespace: Option<&str>,
-) -> Option<BTreeMap<Uid, LatestEvent>> {
+async fn rejections(client: &Client, namespace: Option<&str>) -> Option<Events> {
     let api: Api<Event> = match namespace {
         Some(namespace) => Api::namespaced(client.clone(), namespace),
         None => Api::all(client.clone()),
@@ -79,38 +115,35 @@ async fn rejected_in(
         async move { api.list(&params).await.map(|found| found.items) }
     });
     let found = futures::future::try_join_all(lists).await.ok()?;
-
-    let mut by_pod: BTreeMap<Uid, Vec<Event>> = BTreeMap::new();
-    for event in found.into_iter().flatten() {
-        if let Some(uid) = event.involved_object.uid.as_deref() {
-            by_pod.entry(uid.into()).or_default().push(event);
-        }
-    }
-
-    Some(
-        by_pod
-            .into_iter()
-            .filter_map(|(uid, events)| Some((uid, newest(events)?)))
-            .collect(),
-    )
+    Some(latest(found.into_iter().flatten().filter_map(read)))
 }
 
-fn newest(events: Vec<Event>) -> Option<LatestEvent> {
+/// Retains the latest events of each object.
+pub(in crate::cli) fn latest(all: impl IntoIterator<Item = (Uid, ControllerEvent)>) -> Events {
+    let mut events = Events::new();
+    for (uid, event) in all {
+        events.entry(uid).or_default().record(event);
+    }
+    events
+}
+
+/// Parses an event of the controller, and returns it with the UID of its object.
+pub(in crate::cli) fn read(event: Event) -> Option<(Uid, ControllerEvent)> {
+    let time = time_of(&event);
+    let reason = event.reason?;
+    let is_ours = event.reporting_component.as_deref() == Some(names::REPORTER);
     // These do not explain a wait, so they must not hide an earlier event.
     let is_uninformative =
-        |reason: &str| Reason::parse(reason) == Reason::Pending || reason == UNKNOWN_ANNOTATION;
-    let ours = events
-        .into_iter()
-        .filter(|event| event.reporting_component.as_deref() == Some(names::REPORTER))
-        .filter(|event| !event.reason.as_deref().is_some_and(is_uninformative));
-    let last = ours.max_by_key(time_of)?;
+        Reason::parse(&reason) == Reason::Pending || reason == UNKNOWN_ANNOTATION;
+    if !is_ours || is_uninformative {
+        return None;
+    }
 
-    let time = time_of(&last);
-    let message = printable(&last.message.unwrap_or_default());
-    Some(LatestEvent {
-        summary: (last.reason?, message),
-        time,
-    })
+    let summary = (reason, printable(&event.message.unwrap_or_default()));
+    Some((
+        event.involved_object.uid?.into(),
+        ControllerEvent { summary, time },
+    ))
 }
 
 fn time_of(event: &Event) -> Option<Micros> {
@@ -126,10 +159,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn newest_controller_event_is_selected() {
+    fn wait_is_explained_by_the_newest_controller_event_other_than_a_timeout() {
         let event = |reason: &str, second: u32, by: &str| -> Event {
             let event = json!({
-                "metadata": {}, "involvedObject": {}, "reason": reason, "message": "why\u{7}",
+                "metadata": {}, "involvedObject": {"uid": "pod"}, "reason": reason, "message": "why\u{7}",
                 "reportingComponent": by, "eventTime": format!("2026-11-21T10:00:{second:02}.000000Z"),
             });
             serde_json::from_value(event).unwrap()
@@ -139,11 +172,13 @@ mod tests {
             event("WaitingForSlots", 2, names::REPORTER),
             event("Pending", 20, names::REPORTER),
             event("UnknownAnnotation", 25, names::REPORTER),
+            event("SlotTimeout", 27, names::REPORTER),
             event("FailedScheduling", 30, "default-scheduler"),
         ];
         let summary = ("RevealRefused".to_owned(), "why\\u{7}".to_owned());
         let time = Some(Micros(1_795_255_209_000_000));
-        assert_eq!(newest(events), Some(LatestEvent { summary, time }));
-        assert_eq!(newest(Vec::new()), None);
+        let latest = &latest(events.into_iter().filter_map(read))[&Uid::from("pod")];
+        assert_eq!(latest.of_wait(), Some(&ControllerEvent { summary, time }));
+        assert_eq!(latest.newest().unwrap().summary.0, "SlotTimeout");
     }
 }

@@ -8,10 +8,12 @@
 //! - [`controller_health`]: whether a leader is elected, and which namespaces it serves.
 //!   [`controller_rollout`]: whether its replicas run the current pod template.
 //! - [`snapshot`]: everything that determines grant order, loaded into a dry-run ledger.
-//!   [`objects`] lists them, within the [`reach`] that a query needs.
+//!   [`objects`] lists them, within the [`reach`] that a query needs. [`basis`] decides whether
+//!   that ledger or the controller explains a request.
 //! - [`unhealthy`], [`job_health`]: holders that are stuck. [`released`]: holders that are still
 //!   running after a forced release.
 
+pub(in crate::cli) mod basis;
 pub(in crate::cli) mod claims;
 pub(in crate::cli) mod controller_health;
 pub(in crate::cli) mod controller_rollout;
@@ -24,9 +26,9 @@ pub(in crate::cli) mod loaded;
 pub(in crate::cli) mod lookup;
 pub(in crate::cli) mod objects;
 pub(in crate::cli) mod pods;
-mod reach;
+pub(in crate::cli) mod reach;
 pub(in crate::cli) mod released;
 pub(in crate::cli) mod requests;
 pub(in crate::cli) mod snapshot;
 pub(in crate::cli) mod unhealthy;
-mod waiting;
+pub(in crate::cli) mod waiting;

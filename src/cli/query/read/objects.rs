@@ -8,7 +8,7 @@ use kube::Client;
 use kube::api::{Api, ApiResource, DynamicObject};
 
 use super::limits;
-use super::reach::Reach;
+use super::reach::{self, Reach};
 use super::waiting::Reader;
 use crate::apiserver;
 use crate::cli::args::Server;
@@ -16,9 +16,12 @@ use crate::cli::error::CliError;
 use crate::cli::objects::list_all;
 use crate::cli::query::model::lock_names::LockNames;
 use crate::cli::query::model::request::RequestInfo;
-use crate::cli::query::model::visibility::{Denials, Visibility};
+use crate::cli::query::model::visibility::{Coverage, Denials, Listing, Visibility};
 use crate::controller::translate::label_map;
 use crate::ledger::{LimitKey, LimitObject, Name};
+
+/// The maximum number of namespaces whose limits are read only because a request names them.
+pub(in crate::cli) const REQUESTED_NAMESPACES_MAX: usize = 8;
 
 /// Labels by namespace.
 pub(in crate::cli) type Labels = Vec<(Name, BTreeMap<Name, Name>)>;
@@ -27,7 +30,7 @@ pub(in crate::cli) type Labels = Vec<(Name, BTreeMap<Name, Name>)>;
 #[derive(Clone, Copy)]
 pub(super) struct Query<'a> {
     pub(super) server: &'a Server,
-    /// The limits and locks whose queues must be complete.
+    /// The limits and locks whose queues must be complete. If there are none, all are.
     pub(super) keys: &'a BTreeSet<LimitKey>,
     /// The controller's `--max-priority`.
     pub(super) priority_max: Option<i32>,
@@ -62,6 +65,10 @@ impl Query<'_> {
                     priority_max: self.priority_max,
                 };
                 objects.requests = reader.all(&mut objects.visibility, &mut denials).await?;
+                if reach > Reach::Namespaces {
+                    self.read_requested_limits(&mut objects, &mut denials)
+                        .await?;
+                }
                 needed = Reach::needed(self.keys, &objects.limits, &objects.requests);
             }
             if needed <= reach {
@@ -92,37 +99,73 @@ impl Query<'_> {
         denials: &mut Denials,
     ) -> Result<(), CliError> {
         let Server { client, clock, .. } = self.server;
-        let names = &mut objects.lock_names;
-        let needs_all = reach > Reach::Namespaces;
-        if needs_all {
-            match limits::list_both_named(client, clock, None, names).await {
+        if reach > Reach::Namespaces {
+            match limits::list_both_named(client, clock, None, &mut objects.lock_names).await {
                 Err(error) if error.is_forbidden() => {}
                 found => {
                     objects.limits = found?;
+                    objects.visibility.limits = Coverage::Cluster;
                     return Ok(());
                 }
             }
         }
 
-        let namespaces = self.namespaces();
-        let mut readable = BTreeSet::new();
-        for namespace in &namespaces {
-            match limits::list_both_named(client, clock, Some(namespace), names).await {
-                Err(error) if error.is_forbidden() => {
-                    for kind in ["limits", "locks"] {
-                        denials.record(kind, format!("in namespace {namespace}"));
-                    }
-                }
-                found => {
-                    objects.limits.extend(found?);
-                    readable.insert(namespace.clone());
-                }
-            }
+        for namespace in self.namespaces() {
+            self.read_limits_in(namespace.into(), objects, denials)
+                .await?;
         }
+        Ok(())
+    }
 
-        if needs_all || readable != namespaces {
-            objects.visibility.readable_namespaces = Some(readable);
+    /// Reads the limits and locks of the other namespaces that the relevant requests name.
+    async fn read_requested_limits(
+        self,
+        objects: &mut Objects,
+        denials: &mut Denials,
+    ) -> Result<(), CliError> {
+        let keys = if self.keys.is_empty() {
+            let requests = objects.requests.iter();
+            requests
+                .flat_map(RequestInfo::limit_keys)
+                .cloned()
+                .collect()
+        } else {
+            reach::involved(self.keys, &objects.requests)
+        };
+        let unlisted: BTreeSet<Name> = keys
+            .into_iter()
+            .map(|key| key.namespace.clone())
+            .filter(|namespace| objects.visibility.limits.of(namespace).is_none())
+            .collect();
+
+        for namespace in unlisted.into_iter().take(REQUESTED_NAMESPACES_MAX) {
+            self.read_limits_in(namespace, objects, denials).await?;
         }
+        Ok(())
+    }
+
+    async fn read_limits_in(
+        self,
+        namespace: Name,
+        objects: &mut Objects,
+        denials: &mut Denials,
+    ) -> Result<(), CliError> {
+        let Server { client, clock, .. } = self.server;
+        let names = &mut objects.lock_names;
+        let found = limits::list_both_named(client, clock, Some(namespace.as_str()), names).await;
+        let listing = match found {
+            Err(error) if error.is_forbidden() => {
+                for kind in ["limits", "locks"] {
+                    denials.record(kind, format!("in namespace {namespace}"));
+                }
+                Listing::Denied
+            }
+            found => {
+                objects.limits.extend(found?);
+                Listing::Read
+            }
+        };
+        objects.visibility.limits.record(namespace, listing);
         Ok(())
     }
 

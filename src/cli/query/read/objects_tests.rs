@@ -149,3 +149,40 @@ async fn reports_equal_those_of_a_full_snapshot() {
         assert!(scoped.to_string().contains(expected), "{request}: {scoped}");
     }
 }
+
+#[tokio::test]
+async fn members_check_lists_events_once_and_reads_a_bounded_number_of_namespaces() {
+    let pods: Vec<DynamicObject> = (0..100)
+        .map(|index| pod(&format!("pod-{index}"), 1, &format!("ns-{}/db", index % 20)))
+        .collect();
+    let (sent, received) = std::sync::mpsc::channel();
+    let client = mock_client(move |request| {
+        let path = request.uri().path().to_owned();
+        let is_own = path.contains("/namespaces/team/");
+        let items = if path.ends_with("/pods") {
+            &pods[..]
+        } else {
+            &[]
+        };
+        sent.send(path).unwrap();
+        if is_own {
+            (200, json!({"metadata": {}, "items": items}))
+        } else {
+            (403, json!({"kind": "Status", "code": 403}))
+        }
+    });
+    let server = Server {
+        client,
+        clock: ServerClock::default(),
+        namespace: "team".to_owned(),
+    };
+
+    Snapshot::read_cluster(&server).await.unwrap();
+    let paths: Vec<String> = received.try_iter().collect();
+    let count = |part: &str| paths.iter().filter(|path| path.contains(part)).count();
+    assert_eq!(
+        (count("/events"), count("/namespaces/ns-")),
+        (1, 8),
+        "{paths:?}"
+    );
+}

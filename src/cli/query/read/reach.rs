@@ -52,7 +52,7 @@ impl Reach {
 }
 
 /// Returns `keys`, and the keys that requests connect to them.
-fn involved(keys: &BTreeSet<LimitKey>, requests: &[RequestInfo]) -> BTreeSet<LimitKey> {
+pub(super) fn involved(keys: &BTreeSet<LimitKey>, requests: &[RequestInfo]) -> BTreeSet<LimitKey> {
     let mut neighbours: BTreeMap<LimitKey, BTreeSet<&LimitKey>> = BTreeMap::new();
     for request in requests {
         for key in request.limit_keys() {
@@ -73,7 +73,7 @@ fn involved(keys: &BTreeSet<LimitKey>, requests: &[RequestInfo]) -> BTreeSet<Lim
 }
 
 /// Returns the first segment of a key, which a family shares with its workers.
-fn root(key: &LimitKey) -> LimitKey {
+pub(in crate::cli) fn root(key: &LimitKey) -> LimitKey {
     key.parent()
         .map_or_else(|| key.clone(), |(parent, _)| root(&parent))
 }

@@ -3,23 +3,59 @@
 //! Queue order and wait reasons come from the same ledger code that the controller runs. The ledger
 //! is fed the objects and made leader, and its effects are discarded. A request that it would grant
 //! immediately is reported as being granted. [`objects`](super::objects) reads the objects.
+//!
+//! That ledger takes a limit that was not read for a missing one. Query a request's cause through
+//! [`basis`](super::basis), never from the ledger directly.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::controller_health::Controllers;
+use super::events::{self, Events};
+use super::loaded;
 use super::objects::{Labels, Objects, Query};
-use super::reach::Reach;
-use super::{events, loaded};
+use super::reach::{Reach, root};
 use crate::cli::args::Server;
 use crate::cli::error::CliError;
+use crate::cli::query::model::leases;
 use crate::cli::query::model::lock_names::LockNames;
-use crate::cli::query::model::request::{EventSummary, LatestEvent, RequestInfo};
-use crate::cli::query::model::visibility::{HiddenRequests, Visibility};
+use crate::cli::query::model::request::RequestInfo;
+use crate::cli::query::model::visibility::{Coverage, HiddenRequests, Listing, Visibility};
 use crate::ledger::{
-    Admits, ClaimOptions, Command, Ledger, LimitKey, LimitKind, LimitObject, MemoryBounds, Micros,
-    Name, Now, Options, Reason, RequestView, Tick, Uid,
+    Admits, ClaimOptions, Command, HolderKind, Ledger, LimitKey, LimitKind, LimitObject,
+    MemoryBounds, Micros, Name, Now, Options, Reason, RequestState, RequestView, Span, Tick, Uid,
 };
+
+/// The time within which a healthy controller grants free slots.
+const GRANTED_WITHIN: Span = Span::seconds(3);
+
+/// What a snapshot knows about one limit or lock.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::cli) enum LimitLookup<'a> {
+    Read(&'a LimitObject),
+    /// Its namespace was listed, and has none of that name.
+    Absent,
+    Unread(Unread),
+}
+
+/// Why a limit or lock is unknown.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(in crate::cli) enum Unread {
+    /// The API server denied the list. Only this justifies advice about a role.
+    Denied,
+    /// Its namespace was not listed.
+    NotRead,
+}
+
+impl Unread {
+    /// Returns a clause such as `you do not have permission to read limit a/b`.
+    pub(in crate::cli) fn describe(self, key: &LimitKey) -> String {
+        match self {
+            Self::Denied => format!("you do not have permission to read {key}"),
+            Self::NotRead => format!("{key} was not read"),
+        }
+    }
+}
 
 /// The cluster state at one point in time.
 pub(in crate::cli) struct Snapshot {
@@ -35,35 +71,87 @@ pub(in crate::cli) struct Snapshot {
     pub(in crate::cli) visibility: Visibility,
     /// The pods, claims and Jobs that were read.
     pub(in crate::cli) requests: BTreeMap<Uid, Arc<RequestInfo>>,
-    /// The latest event of each request, where loaded.
-    pub(in crate::cli) events: BTreeMap<Uid, LatestEvent>,
+    /// The latest events of the requests that need them.
+    pub(in crate::cli) events: Events,
+    /// The namespaces whose labels were read.
+    pub(super) labelled: BTreeSet<Name>,
+    /// The limits and families that have a waiting request which also names an unread limit. The
+    /// ledger does not queue that request.
+    incomplete_queues: BTreeSet<LimitKey>,
+    /// The limits and locks on which the ledger has granted a request that has no stored lease.
+    pub(super) dry_grants: BTreeSet<LimitKey>,
 }
 
 impl Snapshot {
-    /// Reads everything that affects the queues of the limits and locks `keys`. `extra` holds
-    /// requests that the caller has already read.
-    pub(in crate::cli) async fn read(
+    /// Reads everything that explains one request. `related` is another that the caller has read.
+    pub(in crate::cli) async fn read_request(
         server: &Server,
-        keys: &BTreeSet<LimitKey>,
-        extra: Vec<RequestInfo>,
+        request: &RequestInfo,
+        related: Option<RequestInfo>,
         priority_max: Option<i32>,
     ) -> Result<Self, CliError> {
         let query = Query {
             server,
-            keys,
+            keys: &request.limit_keys().cloned().collect(),
             priority_max,
         };
-        Self::read_with(query, Reach::Namespaces, extra).await
+        let extra = [request.clone()].into_iter().chain(related).collect();
+        let mut snapshot = Self::read_with(query, Reach::Namespaces, extra).await?;
+
+        let subject = has_wait_events(&request.view).then(|| event_target(&request.view));
+        snapshot.events = events::of_requests(&server.client, subject).await;
+        Ok(snapshot)
     }
 
-    /// Reads the limits, locks and requests of all namespaces, or else of the current one.
+    /// Reads everything that explains the queue of one limit or lock.
+    pub(in crate::cli) async fn read_queue(
+        server: &Server,
+        key: &LimitKey,
+        priority_max: Option<i32>,
+    ) -> Result<Self, CliError> {
+        let query = Query {
+            server,
+            keys: &BTreeSet::from([key.clone()]),
+            priority_max,
+        };
+        let mut snapshot = Self::read_with(query, Reach::Namespaces, Vec::new()).await?;
+
+        let waiters = snapshot.ledger.waiters(key);
+        let waiters: BTreeSet<&Uid> = waiters.iter().map(|waiter| &waiter.uid).collect();
+        snapshot
+            .list_needed_events(server, |uid| waiters.contains(uid))
+            .await;
+        let overdue: Vec<(Uid, Name)> = snapshot
+            .pods_and_jobs_at_the_gate()
+            .filter(|view| waiters.contains(&view.uid) && snapshot.is_overdue(view))
+            .filter(|view| !snapshot.needs_statement(&view.uid))
+            .map(event_target)
+            .collect();
+        let of_overdue = events::of_requests(&server.client, overdue).await;
+        snapshot.events.extend(of_overdue);
+        Ok(snapshot)
+    }
+
+    /// Reads everything that explains the requests of all namespaces, or else of the current one.
     pub(in crate::cli) async fn read_cluster(server: &Server) -> Result<Self, CliError> {
         let query = Query {
             server,
             keys: &BTreeSet::new(),
             priority_max: None,
         };
-        Self::read_with(query, Reach::Cluster, Vec::new()).await
+        let mut snapshot = Self::read_with(query, Reach::Cluster, Vec::new()).await?;
+
+        let listed = snapshot.list_needed_events(server, |_| true).await;
+        let others: BTreeMap<Uid, Name> = snapshot
+            .pods_and_jobs_at_the_gate()
+            .filter(|view| !listed.contains(&view.namespace))
+            .map(event_target)
+            .collect();
+        if !others.is_empty() {
+            let of_rejected = events::of_rejected(&server.client, &server.namespace, &others).await;
+            snapshot.events.extend(of_rejected);
+        }
+        Ok(snapshot)
     }
 
     /// Reads at least as far as `reach`.
@@ -101,28 +189,88 @@ impl Snapshot {
             .map(|request| request.view.clone())
             .collect();
         let requests = requests.into_iter().map(Arc::new);
-        Ok(Self {
-            lock_names,
-            controllers,
-            visibility,
-            requests: requests
-                .map(|request| (request.view.uid.clone(), request))
-                .collect(),
-            ..Self::of(limits, views, labels, now)
-        })
+        let mut snapshot = Self::of(limits, views, labels, now);
+        snapshot.lock_names = lock_names;
+        snapshot.controllers = controllers;
+        snapshot.requests = requests
+            .map(|request| (request.view.uid.clone(), request))
+            .collect();
+        snapshot.set_visibility(visibility);
+        Ok(snapshot)
     }
 
-    /// Loads the latest controller event of each pod. Each pod costs one API request.
-    pub(in crate::cli) async fn load_events(
+    /// Lists the events of each namespace in which a selected request needs the controller's
+    /// statement. Returns those namespaces.
+    async fn list_needed_events(
         &mut self,
         server: &Server,
-        pods: impl IntoIterator<Item = (Uid, Name)>,
-    ) {
-        let reported_status = events::last(&server.client, pods).await;
-        self.events.extend(reported_status);
+        is_selected: impl Fn(&Uid) -> bool,
+    ) -> BTreeSet<Name> {
+        let namespaces: BTreeSet<Name> = self
+            .pods_and_jobs_at_the_gate()
+            .filter(|view| is_selected(&view.uid) && self.needs_statement(&view.uid))
+            .map(|view| view.namespace.clone())
+            .collect();
+        for namespace in &namespaces {
+            match events::of_namespace(&server.client, namespace).await {
+                Ok(events) => self.events.extend(events),
+                Err(error) => self.visibility.notes.push(error.to_string()),
+            }
+        }
+        namespaces
     }
 
-    /// Feeds the objects into a new ledger and discards its effects.
+    fn pods_and_jobs_at_the_gate(&self) -> impl Iterator<Item = &RequestView> {
+        self.requests
+            .values()
+            .map(|request| &request.view)
+            .filter(|view| has_wait_events(view))
+    }
+
+    /// Returns whether a request should have left the queue by now, because nothing visible blocks
+    /// it. Only the controller's events can then explain the delay.
+    fn is_overdue(&self, view: &RequestView) -> bool {
+        let is_blocked = match self.ledger.request_state(&view.uid) {
+            Some(RequestState::Waiting(Some(cause))) => cause.code() != Reason::LimitPending,
+            Some(RequestState::Waiting(None)) | None => true,
+            Some(RequestState::Granting | RequestState::Aborting | RequestState::Held) => false,
+        };
+        !is_blocked && self.now.since(view.arrival) >= GRANTED_WITHIN
+    }
+
+    /// Records which objects were not read. Call it once `requests` is set.
+    pub(in crate::cli) fn set_visibility(&mut self, visibility: Visibility) {
+        self.visibility = visibility;
+        self.incomplete_queues = self
+            .requests
+            .values()
+            .filter(|request| !request.view.is_gate_open())
+            .filter(|request| self.unread_limit(&request.view.uid).is_some())
+            .flat_map(|request| request.limit_keys().map(root))
+            .collect();
+
+        let stored: BTreeSet<&Uid> = self
+            .limits
+            .values()
+            .flat_map(leases::entries)
+            .map(|(lease, _)| &lease.uid)
+            .collect();
+        self.dry_grants = self
+            .requests
+            .keys()
+            .filter(|uid| !stored.contains(uid) && self.is_granting(uid))
+            .flat_map(|uid| self.ledger.demand(uid))
+            .map(|(key, _)| key)
+            .collect();
+    }
+
+    /// Returns whether the ledger has started to grant a request. The controller need not have.
+    pub(in crate::cli) fn is_granting(&self, uid: &Uid) -> bool {
+        self.ledger.request_state(uid) == Some(RequestState::Granting)
+    }
+
+    /// Feeds the objects into a new ledger and discards its effects. `found` must be all limits and
+    /// locks, unless the caller then calls [`Self::set_visibility`].
     pub(in crate::cli) fn of(
         found: Vec<LimitObject>,
         requests: Vec<RequestView>,
@@ -141,6 +289,7 @@ impl Snapshot {
             server: now,
         };
 
+        let labelled = labels.iter().map(|(name, _)| name.clone()).collect();
         let mut send = |command| ledger.handle(at, command);
         for (name, labels) in labels {
             let labels = Some(labels);
@@ -180,35 +329,53 @@ impl Snapshot {
             lock_names: LockNames::default(),
             now,
             controllers: Controllers::default(),
-            visibility: Visibility::default(),
+            visibility: Visibility {
+                limits: Coverage::Cluster,
+                ..Visibility::default()
+            },
             requests: BTreeMap::new(),
-            events: BTreeMap::new(),
+            events: Events::new(),
+            labelled,
+            incomplete_queues: BTreeSet::new(),
+            dry_grants: BTreeSet::new(),
         }
     }
 
-    /// Returns the last status that a controller reported for a request, in an event or in the
-    /// request's status.
-    pub(in crate::cli) fn reported_status(&self, uid: &Uid) -> Option<&EventSummary> {
-        let in_status = || self.requests.get(uid)?.reported.as_ref();
-        let in_event = self.events.get(uid).map(|event| &event.summary);
-        in_event.or_else(in_status)
+    /// Returns a limit or lock, or why the snapshot does not have it.
+    pub(in crate::cli) fn limit(&self, key: &LimitKey) -> LimitLookup<'_> {
+        match self.visibility.limits.of(&key.namespace) {
+            Some(Listing::Read) => self
+                .limits
+                .get(key)
+                .map_or(LimitLookup::Absent, LimitLookup::Read),
+            Some(Listing::Denied) => LimitLookup::Unread(Unread::Denied),
+            None => LimitLookup::Unread(Unread::NotRead),
+        }
     }
 
-    /// Returns the controller's message about a missing limit or lock, if the user cannot read
-    /// limits cluster-wide. The controller may know of a match in another namespace.
-    pub(in crate::cli) fn missing_limit_message(
-        &self,
-        uid: &Uid,
-        missing: &LimitKey,
-    ) -> Option<&str> {
-        self.visibility.readable_namespaces.as_ref()?;
-        let (reason, message) = self.reported_status(uid)?;
+    /// Returns why it is unknown whether a limit or lock exists, if it is.
+    pub(in crate::cli) fn unread(&self, key: &LimitKey) -> Option<Unread> {
+        match self.limit(key) {
+            LimitLookup::Unread(why) => Some(why),
+            LimitLookup::Read(_) | LimitLookup::Absent => None,
+        }
+    }
 
-        // The report may predate an edit of the request. Neither events nor claim statuses have a
-        // field for the limit, but every `LimitNotFound` message starts with it.
-        let is_match = Reason::parse(reason) == Reason::LimitNotFound
-            && message.starts_with(&format!("{missing} "));
-        is_match.then_some(message.as_str())
+    /// Returns a limit or lock that a request names and that was not read, if any.
+    pub(in crate::cli) fn unread_limit(&self, uid: &Uid) -> Option<(LimitKey, Unread)> {
+        if self.has_searched_cluster() {
+            return None;
+        }
+        self.ledger.names(uid).into_iter().find_map(|key| {
+            let why = self.unread(&key)?;
+            Some((key, why))
+        })
+    }
+
+    /// Returns whether the limits and locks of all namespaces were read. Otherwise a missing one may
+    /// be a shared one without its namespace, so no message may advise creating or ignoring it.
+    pub(in crate::cli) fn has_searched_cluster(&self) -> bool {
+        self.visibility.limits == Coverage::Cluster
     }
 
     /// Returns the family of a per-worker limit. Returns `None` for any other limit, even if its
@@ -227,19 +394,12 @@ impl Snapshot {
         self.limits.get(key).into_iter().chain(workers).collect()
     }
 
-    /// Returns whether the limits and locks in the namespace of `limit` were read.
-    pub(in crate::cli) fn has_read(&self, limit: &LimitKey) -> bool {
-        self.visibility
-            .readable_namespaces
-            .as_ref()
-            .is_none_or(|readable_namespaces| {
-                readable_namespaces.contains(limit.namespace.as_str())
-            })
-    }
-
     /// Returns whether the queue of `limit` may be incomplete because the user cannot read all
-    /// requests.
+    /// requests, or all of their limits.
     pub(in crate::cli) fn is_partly_read(&self, limit: &LimitKey) -> bool {
+        if !self.incomplete_queues.is_empty() && self.incomplete_queues.contains(&root(limit)) {
+            return true;
+        }
         let spec = self.limits.get(limit).and_then(|limit| limit.spec.read());
         match self.visibility.hidden {
             HiddenRequests::Nothing => false,
@@ -247,4 +407,13 @@ impl Snapshot {
             HiddenRequests::All => true,
         }
     }
+}
+
+/// Returns whether events explain why a request has not started. A claim has its status instead.
+fn has_wait_events(view: &RequestView) -> bool {
+    view.kind() != HolderKind::Claim && !view.is_gate_open()
+}
+
+fn event_target(view: &RequestView) -> (Uid, Name) {
+    (view.uid.clone(), view.namespace.clone())
 }

@@ -183,6 +183,13 @@ pub(in crate::cli) fn requires_proof(limit: &LimitObject) -> bool {
         .is_some_and(|spec| spec.release == ReleasePolicy::Confirmed)
 }
 
+/// Returns whether a view of `namespace`, or of the cluster, includes a holder: that namespace has the
+/// limit, or the holder.
+pub(in crate::cli) fn concerns(namespace: Option<&str>, limit: &LimitKey, lease: &Lease) -> bool {
+    namespace
+        .is_none_or(|name| name == limit.namespace.as_str() || name == lease.namespace.as_str())
+}
+
 /// Inspects the holders of these limits and locks, and the pods of their claims and Jobs. `only` selects a single holder.
 pub(in crate::cli) async fn inspect(
     client: &Client,
@@ -190,7 +197,7 @@ pub(in crate::cli) async fn inspect(
     only: Option<&Uid>,
     now: Micros,
 ) -> Report {
-    let is_selected = |lease: &Lease| only.is_none_or(|uid| *uid == lease.uid);
+    let is_selected = |_: &LimitObject, lease: &Lease| only.is_none_or(|uid| *uid == lease.uid);
     inspect_where(client, limits, &is_selected, now).await
 }
 
@@ -198,14 +205,14 @@ pub(in crate::cli) async fn inspect(
 pub(in crate::cli) async fn inspect_where(
     client: &Client,
     limits: &[&LimitObject],
-    is_selected: &(dyn Fn(&Lease) -> bool + Sync),
+    is_selected: &(dyn Fn(&LimitObject, &Lease) -> bool + Sync),
     now: Micros,
 ) -> Report {
     let mut leases = Vec::new();
     for limit in limits {
         let held = leases::entries(limit)
             .map(|(lease, _)| lease)
-            .filter(|lease| !lease.amount.is_rate() && is_selected(lease));
+            .filter(|lease| !lease.amount.is_rate() && is_selected(limit, lease));
         leases.extend(held.map(|lease| (*limit, lease)));
     }
 

@@ -7,7 +7,28 @@ use crate::cli::args::Server;
 use crate::cli::error::CliError;
 use crate::cli::query::model::request::RequestInfo;
 use crate::cli::query::model::visibility::{Denials, HiddenRequests, Visibility};
-use crate::ledger::HolderKind;
+use crate::ledger::{HolderKind, Name};
+
+/// Returns the other namespaces whose limits or locks the current one requests, as far as its
+/// requests are readable.
+pub(in crate::cli) async fn requested_namespaces(server: &Server) -> BTreeSet<Name> {
+    let reader = Reader {
+        server,
+        namespaces: &BTreeSet::from([server.namespace.clone()]),
+        cluster_wide: false,
+        priority_max: None,
+    };
+    let requests = reader
+        .all(&mut Visibility::default(), &mut Denials::default())
+        .await
+        .unwrap_or_default();
+    requests
+        .iter()
+        .flat_map(RequestInfo::limit_keys)
+        .map(|key| key.namespace.clone())
+        .filter(|namespace| namespace.as_str() != server.namespace)
+        .collect()
+}
 
 /// A reader for waiting requests.
 pub(super) struct Reader<'a> {

@@ -1,22 +1,24 @@
 //! The status of a waiting request, as reported by every command.
 //!
-//! The core computes the status from the objects that could be read. If those are not sufficient,
-//! the controller's last message is used, or the cause is reported as unknown. Tested in
-//! `explain/tests.rs`.
+//! [`Basis`] decides whether the core computes the status or the controller's statement is repeated.
+//! This module words it. Tested in `explain/tests.rs` and `explain/basis_tests.rs`.
 
 use super::mode::Inactive;
 use super::overdue;
+use super::overtaking::is_blocked_by_holders;
 use crate::api::ConditionType;
 use crate::cli::command_line::with_cluster_flags;
 use crate::cli::output::format;
+use crate::cli::query::read::basis::{Basis, Gap, Source, Statement};
 use crate::cli::query::read::controller_health::{
     ControllerHealth, is_controller_absent, no_leader_message, unserved_message,
 };
-use crate::cli::query::read::limits;
-use crate::cli::query::read::snapshot::Snapshot;
+use crate::cli::query::read::limits::ELSEWHERE;
+use crate::cli::query::read::snapshot::{Snapshot, Unread};
 use crate::ledger::bounds::COUNTED_WITHIN;
 use crate::ledger::{
-    LimitKey, LimitObject, Reason, RequestPhase, RequestStatus, StatusReader, Uid, unread,
+    LimitKey, LimitObject, Reason, RequestPhase, RequestStatus, StatusReader, Uid, fragments,
+    unread,
 };
 
 /// Returns the status of a request, or `None` if the ledger does not know it because it was just
@@ -107,65 +109,30 @@ fn observed_status(
     uid: &Uid,
     controller_health: &ControllerHealth,
 ) -> Option<RequestStatus> {
-    let knows_all = |limit: &LimitKey| !snapshot.is_partly_read(limit);
-    let status = reader.status(uid, knows_all)?;
-    let reported = snapshot
-        .reported_status(uid)
-        .filter(|(reason, _)| !reason.is_empty());
-    let repeat = |reason: &str, message: &str| {
-        with_event_age(snapshot, uid, with_reason(&status, reason, message))
-    };
+    let status = reader.status(uid, |limit| !snapshot.is_partly_read(limit))?;
+    Some(match snapshot.basis(uid) {
+        Basis::Computed => computed(snapshot, uid, status, controller_health),
+        Basis::Reported(statement) => reported(snapshot, uid, statement),
+        Basis::Unknown(gap) => unknown(snapshot, uid, status, &gap),
+    })
+}
 
+/// Completes the ledger's status with the conditions of the limits, and with overdue steps.
+fn computed(
+    snapshot: &Snapshot,
+    uid: &Uid,
+    status: RequestStatus,
+    controller_health: &ControllerHealth,
+) -> RequestStatus {
     // The request is invalid, is being deleted, or has other gates, so its limits are irrelevant.
     if status.phase() == RequestPhase::Waiting
         && status.limit.is_none()
         && status.reason() != Reason::Pending
     {
-        return Some(status);
+        return status;
     }
-
-    let unlabelled = limit_lacking_labels(snapshot, &status);
-    if let Some(unreadable_limit) = unreadable_limit(snapshot, uid).or(unlabelled) {
-        return Some(match reported {
-            Some((reason, message)) => repeat(reason, message),
-            None => with_reason(
-                &status,
-                Reason::LimitNotReadable.as_str(),
-                &unreadable_message(snapshot, uid, &unreadable_limit),
-            ),
-        });
-    }
-
     if let Some(quarantined) = quarantined(snapshot, uid, &status) {
-        return Some(quarantined);
-    }
-
-    // No limit counts a request whose updates the API server rejects, so this must precede the
-    // check for an unresponsive controller.
-    if let Some((reason, message)) = reported
-        && Reason::parse(reason).is_controller_only()
-    {
-        return Some(repeat(reason, message));
-    }
-
-    // The claim of a back-off may be in a namespace that the user cannot read.
-    if let Some((reason, message)) = reported
-        && Reason::parse(reason) == Reason::BackingOff
-        && !snapshot.ledger.names(uid).iter().all(knows_all)
-    {
-        return Some(repeat(reason, message));
-    }
-
-    if status.reason() == Reason::LimitNotFound
-        && let Some(missing) = &status.limit
-        && let Some(message) = snapshot.missing_limit_message(uid, missing)
-    {
-        let status = RequestStatus {
-            brief: message.to_owned(),
-            message: message.to_owned(),
-            ..status
-        };
-        return Some(with_event_age(snapshot, uid, status));
+        return quarantined;
     }
 
     let is_uncounted = is_unresponsive(snapshot, uid, &status);
@@ -178,37 +145,93 @@ fn observed_status(
     if !is_leaderless
         && let Some((reason, message)) = overdue::infer(snapshot, uid, &status, evidence)
     {
-        return Some(with_reason(&status, reason.as_str(), &message));
+        return with_reason(&status, reason.as_str(), &message);
     }
 
     if is_uncounted {
         let message = unresponsive_message(controller_health);
-        return Some(with_reason(&status, Reason::NoController.as_str(), message));
+        return with_reason(&status, Reason::NoController.as_str(), message);
     }
 
-    Some(with_pause_time(snapshot, status))
+    with_pause_time(snapshot, status)
 }
 
-/// Adds the age of a request's latest event to a status that repeats it.
-fn with_event_age(snapshot: &Snapshot, uid: &Uid, mut status: RequestStatus) -> RequestStatus {
-    if let Some(time) = snapshot.events.get(uid).and_then(|event| event.time) {
-        let age = format::age(snapshot.now, time);
-        status.message = format!("{} (from an event {age} ago)", status.message);
+/// Repeats the controller's statement, with its age.
+fn reported(snapshot: &Snapshot, uid: &Uid, statement: Statement<'_>) -> RequestStatus {
+    let Statement {
+        reason,
+        message,
+        source,
+    } = statement;
+    let parsed = Reason::parse(reason);
+    let age = match source {
+        Source::Event(Some(time)) => {
+            format!(" (from an event {} ago)", format::age(snapshot.now, time))
+        }
+        Source::Status if is_blocked_by_holders(parsed) => {
+            " (from the claim's status, whose figures may be outdated)".to_owned()
+        }
+        Source::Event(None) | Source::Status => String::new(),
+    };
+
+    RequestStatus {
+        state: RequestPhase::Waiting.as_str(),
+        reason: reason.to_owned().into(),
+        brief: message.to_owned(),
+        message: format!("{message}{age}"),
+        needs_attention: parsed.needs_attention(),
+        limit: snapshot.cause(uid).and_then(|cause| cause.limit().cloned()),
     }
-    status
 }
 
-/// Returns the message for a request that has an unreadable limit, and no reported reason.
-fn unreadable_message(snapshot: &Snapshot, uid: &Uid, limit: &LimitKey) -> String {
+/// States what is known about a request despite a gap.
+fn unknown(snapshot: &Snapshot, uid: &Uid, status: RequestStatus, gap: &Gap) -> RequestStatus {
+    const NO_EVENT: &str = "no readable event has a reason";
     let arrival = snapshot.ledger.arrival(uid);
-    if arrival.is_none_or(|arrival| snapshot.now.since(arrival) < COUNTED_WITHIN) {
-        return unread(&limit.to_string());
+    let is_new = arrival.is_none_or(|arrival| snapshot.now.since(arrival) < COUNTED_WITHIN);
+
+    let (reason, message) = match gap {
+        Gap::Limit(key, Unread::Denied) if is_new => {
+            (Reason::LimitNotReadable, unread(&key.to_string()))
+        }
+        Gap::Limit(key, Unread::Denied) => (
+            Reason::LimitNotReadable,
+            format!(
+                "permission denied reading {key}, and {NO_EVENT}; ask a cluster administrator for \
+                 the sluice-viewer role in namespace {}",
+                key.namespace
+            ),
+        ),
+        Gap::Limit(key, Unread::NotRead) => (
+            Reason::Pending,
+            format!("{key} was not read, and {NO_EVENT}"),
+        ),
+        Gap::Labels(key) => (
+            Reason::LimitNotReadable,
+            format!(
+                "permission denied reading the namespace labels that {key} selects, and {NO_EVENT}"
+            ),
+        ),
+        Gap::Queue(key) => (
+            Reason::Pending,
+            format!("{key} has free slots, but other requests may be ahead"),
+        ),
+        Gap::Search(_) => return without_advice_to_create(status),
+    };
+    with_reason(&status, reason.as_str(), &message)
+}
+
+/// Replaces the advice to create or ignore a missing limit, which may exist in another namespace.
+fn without_advice_to_create(status: RequestStatus) -> RequestStatus {
+    let Some((fact, _)) = status.message.split_once(fragments::CORRECT_THE_NAME) else {
+        return status;
+    };
+    let message = format!("{fact}; correct the name, or {ELSEWHERE}");
+    RequestStatus {
+        brief: message.clone(),
+        message,
+        ..status
     }
-    format!(
-        "permission denied reading {limit}, and no readable event has a reason; ask a cluster \
-         administrator for the sluice-viewer role in namespace {}",
-        limit.namespace
-    )
 }
 
 /// Returns the status of a request for a limit whose conditions report a quarantine. Only the
@@ -236,17 +259,6 @@ fn quarantined(snapshot: &Snapshot, uid: &Uid, inferred: &RequestStatus) -> Opti
     })
 }
 
-/// Returns the limit that appears not to serve a request's namespace, if the user cannot read the
-/// labels that its namespace selector needs.
-fn limit_lacking_labels(snapshot: &Snapshot, status: &RequestStatus) -> Option<LimitKey> {
-    if !snapshot.visibility.lacks_labels || status.reason() != Reason::NamespaceNotAllowed {
-        return None;
-    }
-
-    let key = status.limit.as_ref()?;
-    limits::has_namespace_selector(snapshot.limits.get(key)?).then(|| key.clone())
-}
-
 /// Adds the time of the pause to the message of a request that a paused limit or lock blocks.
 fn with_pause_time(snapshot: &Snapshot, mut status: RequestStatus) -> RequestStatus {
     if status.reason() == Reason::LimitPaused
@@ -259,28 +271,7 @@ fn with_pause_time(snapshot: &Snapshot, mut status: RequestStatus) -> RequestSta
     status
 }
 
-/// Returns whether the user cannot read enough of a request's limits to determine its status.
-pub(in crate::cli) fn is_reported_only_by_controller(snapshot: &Snapshot, uid: &Uid) -> bool {
-    let lacks_labels = || {
-        let status = snapshot.ledger.told(uid, |_| false)?;
-        limit_lacking_labels(snapshot, &status)
-    };
-    unreadable_limit(snapshot, uid)
-        .or_else(lacks_labels)
-        .is_some()
-}
-
-/// Returns one of the request's limits or locks that the user cannot read, if any.
-pub(in crate::cli) fn unreadable_limit(snapshot: &Snapshot, uid: &Uid) -> Option<LimitKey> {
-    snapshot
-        .ledger
-        .names(uid)
-        .into_iter()
-        .find(|limit| !snapshot.has_read(limit))
-}
-
-/// Replaces the reason and message. `reason` is a string because it may come from a newer
-/// controller.
+/// Replaces the reason and message.
 fn with_reason(status: &RequestStatus, reason: &str, message: &str) -> RequestStatus {
     let parsed = Reason::parse(reason);
     RequestStatus {

@@ -21,11 +21,8 @@ pub(in crate::cli) fn command(
         return Some(changes::ungate(waits.namespace.as_str()));
     }
 
-    let status = snapshot.ledger.told(uid, |_| true)?;
-    if status.reason() != reason {
-        return None;
-    }
-    let key = status.limit.as_ref()?;
+    let cause = snapshot.cause(uid).filter(|cause| cause.code() == reason)?;
+    let key = cause.limit()?;
     let limit = snapshot.limits.get(key);
 
     match reason {

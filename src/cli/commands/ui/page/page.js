@@ -87,7 +87,7 @@ function cells(it) {
   const bar = (from, to) => `M${from} 0H${to}V12H${from}Z`;
   const row = (from, to) => Array.from({ length: Math.max(to - from, 0) }, (_, at) => bar((from + at) * step, (from + at + 1) * step - gap)).join("");
   const part = (kind, d) => d && h(`path.${kind}`, { d });
-  const parts = it.disabled ? []
+  const parts = it.disabled || it.inUse === undefined ? []
     : Math.max(slots, used) > most ? [part("free", bar(0, whole)), part("used", used > 0 && bar(0, Math.max(whole * Math.min(used / slots, 1), 2)))]
     : [part("used", row(0, Math.min(used, slots))), part("over", row(slots, used)), part("free", row(used, slots))];
   return h("svg.cells", { "aria-hidden": "true", width: whole, height: 12 }, parts);
@@ -118,8 +118,9 @@ const amountCell = it => h("td.number", {}, it.slots ?? it.mode);
 const ageCell = it => h("td.number", {}, age(it.since));
 
 function used(it) {
+  if (it.inUse === undefined) return "unknown";
   if (it.kind === "lock") return ["free", "held"][it.inUse] ?? `${it.inUse} sharing`;
-  return it.disabled ? "off" : `${it.inUse ?? "?"} of ${it.slots ?? "?"}`;
+  return it.disabled ? "off" : `${it.inUse} of ${it.slots ?? "?"}`;
 }
 // The bar comes first, so that a large number has all the room it needs.
 const use = it => h("td.use", {}, cells(it), h("span", {}, used(it)));
@@ -186,7 +187,7 @@ function hold({ user, until }) {
 const isShared = (home, requests) => requests.some(it => it.namespace !== home);
 
 /** A pod or claim, or several neighbours with the same owner. */
-const who = namesNamespace => it => h("th", { scope: "row" }, h("a", { href: link(it) }, it.owner ?? it.name), namesNamespace && h("span.faint", {}, ` in ${it.namespace}`), h("span.name", {}, it.count > 1 ? `${it.count} pods` : it.owner && it.name, it.note && ` ${it.note}`),
+const who = namesNamespace => it => h("th", { scope: "row" }, h("a", { href: link(it) }, it.owner ?? it.name), namesNamespace && h("span.faint", {}, ` in ${it.namespace}`), h("span.name", {}, it.count > 1 ? `${it.count} pods` : it.owner && it.name, it.note && `${it.count > 1 || it.owner ? " · " : ""}${it.note}`),
   hold(it) && h("span.name", {}, hold(it)), it.message && h("span.notable.name", {}, it.message));
 
 function past(it) {
@@ -243,6 +244,7 @@ function family(limit, namesNamespace) {
 }
 
 function limit(it) {
+  if (it.inUse === undefined) return [path(it), h("h1", {}, named(it)), h("p", {}, it.message), waiters(it.queue, false)];
   const shared = isShared(it.namespace, [...it.holders, ...it.queue]);
   const body = it.perWorker ? family(it, shared) : [past(it), slotNames(it), h("div.columns", { "data-key": "columns" }, holders("Holding", it.holders, shared), waiters(it.queue, shared))];
   return [it.lockName ?? path(it),

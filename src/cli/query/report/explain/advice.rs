@@ -1,7 +1,7 @@
 //! Collects the advice about one request that needs further API requests.
 
 use super::rollout::OwnWait;
-use super::{Explanation, holders, template};
+use super::{Explanation, deadlocks, holders, template};
 use crate::cli::args::Server;
 use crate::cli::query::model::diagnosis::Diagnosis;
 use crate::cli::query::model::health::Severity;
@@ -32,10 +32,10 @@ impl Advice {
         let own_wait = OwnWait::of(request, snapshot);
         let (outdated, rollout, blocking) = tokio::join!(
             template::outdated(server, request, snapshot),
-            async { own_wait.as_ref()?.diagnose(&server.client).await },
+            async { deadlocks::diagnose(&server.client, own_wait.as_ref()?, snapshot).await },
             holders::blocking(server, request, snapshot),
         );
-        let status = snapshot.ledger.told(&request.view.uid, |_| true);
+        let status = snapshot.computed_wait(&request.view.uid);
         let reason = status.as_ref().map(|status| status.reason());
 
         let mut advice = Self::default();

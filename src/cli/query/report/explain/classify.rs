@@ -9,9 +9,9 @@ use crate::cli::output::format;
 use crate::cli::query::model::leases;
 use crate::cli::query::model::request::{self, RequestInfo};
 use crate::cli::query::read::controller_health::{ControllerHealth, unserved_message};
-use crate::cli::query::read::snapshot::Snapshot;
+use crate::cli::query::read::snapshot::{LimitLookup, Snapshot};
 use crate::cli::query::report::named_slots;
-use crate::cli::query::report::request_status::{request_status, unreadable_limit};
+use crate::cli::query::report::request_status::request_status;
 use crate::ledger::{
     Amount, Ask, ClaimView, End, HolderKind, Lease, LimitKey, LimitObject, Mention, Mode, NO_PODS,
     Parsed, Reason, ReleasePolicy, RequestStatus, Uid,
@@ -144,7 +144,7 @@ fn held(pod: &RequestInfo, snapshot: &Snapshot) -> StatusParts {
         text.push(format!("the pod is unschedulable: {cause}"));
     }
 
-    let is_counted = !lost.iter().any(|key| snapshot.has_read(key));
+    let is_counted = !lost.iter().any(|key| snapshot.unread(key).is_none());
     let reason = match (adopted, is_counted) {
         (true, _) => "Adopted",
         (false, true) => "SlotsGranted",
@@ -156,28 +156,28 @@ fn held(pod: &RequestInfo, snapshot: &Snapshot) -> StatusParts {
 /// Explains why a limit or lock that granted a request has no lease for it.
 fn missing_lease(pod: &RequestInfo, key: &LimitKey, snapshot: &Snapshot) -> String {
     let view = &pod.view;
-    match snapshot.limits.get(key) {
-        _ if !snapshot.has_read(key) => {
-            format!(
-                "you do not have permission to read {key}, so it is unknown whether \
-                 this holder is counted there"
-            )
-        }
-        None => {
+    match snapshot.limit(key) {
+        LimitLookup::Unread(why) => format!(
+            "{}, so it is unknown whether this holder is counted there",
+            why.describe(key)
+        ),
+        LimitLookup::Absent => {
             format!("{key} no longer exists; if it is recreated, this holder will be counted")
         }
-        Some(limit) if limit.released.contains(&pod.view.uid) => {
+        LimitLookup::Read(limit) if limit.released.contains(&pod.view.uid) => {
             format!("an administrator released its slots of {key} (sluice.dev/release)")
         }
-        Some(limit) if is_disabled(limit) => format!("{key} is disabled and counts no holders"),
-        Some(_) if !snapshot.ledger.serves(key, &view.namespace) => format!(
+        LimitLookup::Read(limit) if is_disabled(limit) => {
+            format!("{key} is disabled and counts no holders")
+        }
+        LimitLookup::Read(_) if !snapshot.ledger.serves(key, &view.namespace) => format!(
             "{key} does not count it, because it does not serve this namespace \
              (spec.allowedNamespaces)"
         ),
-        Some(_) if let Some(cause) = unserved(snapshot, view.namespace.as_str()) => {
+        LimitLookup::Read(_) if let Some(cause) = unserved(snapshot, view.namespace.as_str()) => {
             format!("{key} does not count it, and will not: {cause}")
         }
-        Some(_) => format!(
+        LimitLookup::Read(_) => format!(
             "{key} does not count it yet; a controller will count it within ten minutes, \
              or later on a large cluster"
         ),
@@ -229,7 +229,7 @@ fn granted_without_lease(pod: &RequestInfo, snapshot: &Snapshot) -> StatusParts 
 
     // A worker's limit is deleted when it is idle, and has the mode of its family.
     let limit = |key: &LimitKey| snapshot.limits.get(key).or_else(|| snapshot.family_of(key));
-    let is_missing = |key: &LimitKey| snapshot.has_read(key) && limit(key).is_none();
+    let is_missing = |key: &LimitKey| snapshot.unread(key).is_none() && limit(key).is_none();
     let needs_lease = |mention: &&Mention| {
         !mention.amount.is_rate() && !limit(&mention.limit).is_some_and(is_disabled)
     };
@@ -289,10 +289,10 @@ fn uncounted(pod: &RequestInfo, snapshot: &Snapshot) -> String {
     if let Some(why) = unserved(snapshot, pod.view.namespace.as_str()) {
         return format!("it did not wait for its slots, and is not counted: {why}");
     }
-    if let Some(hidden) = unreadable_limit(snapshot, uid) {
+    if let Some((key, why)) = snapshot.unread_limit(uid) {
         return format!(
-            "{bypassed}. You do not have permission to read {hidden}, so it is unknown whether \
-             it is counted there"
+            "{bypassed}; {}, so it is unknown whether it is counted there",
+            why.describe(&key)
         );
     }
 
@@ -416,10 +416,10 @@ fn ended(pod: &RequestInfo, snapshot: &Snapshot) -> StatusParts {
         .collect();
 
     if lingering.is_empty() {
-        let mut text = match unreadable_limit(snapshot, &pod.view.uid) {
-            Some(limit) => format!(
-                "it has terminated ({phase}). You do not have permission to read {limit}, so it \
-                 is unknown whether its slots are free"
+        let mut text = match snapshot.unread_limit(&pod.view.uid) {
+            Some((key, why)) => format!(
+                "it has terminated ({phase}); {}, so it is unknown whether its slots are free",
+                why.describe(&key)
             ),
             None => format!("it has terminated ({phase}) and holds nothing"),
         };
@@ -428,6 +428,7 @@ fn ended(pod: &RequestInfo, snapshot: &Snapshot) -> StatusParts {
         let event = snapshot
             .events
             .get(&pod.view.uid)
+            .and_then(|events| events.newest())
             .map(|event| &event.summary)
             .filter(|(reason, _)| ABANDON_REASONS.contains(&Reason::parse(reason)));
         let reported = match pod.view.kind() {

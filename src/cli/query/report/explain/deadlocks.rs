@@ -26,16 +26,13 @@ pub(in crate::cli) type Deadlocks = BTreeMap<Uid, (StuckRollout, Diagnosis)>;
 /// The namespace and the owner of a pod.
 type Owner<'a> = (&'a Name, &'a Option<String>);
 
+/// A workload that cannot continue with the slots that are free now.
+type Stuck<'a> = (OwnWait<'a>, StuckRollout, Diagnosis);
+
 /// Returns the stuck workloads among the first [`ROLLOUTS_MAX`] candidates.
 pub(in crate::cli) async fn find(client: &Client, snapshot: &Snapshot) -> Deadlocks {
-    let mut found = Vec::new();
-    for wait in candidates(snapshot) {
-        if let Some((Some(stuck), diagnosis)) = wait.diagnose(client).await {
-            found.push((wait, stuck, diagnosis));
-        }
-    }
-
-    let blocked: BTreeSet<Owner<'_>> = found.iter().map(|(wait, ..)| owner(wait.pod)).collect();
+    let mut found = inspect(client, snapshot).await;
+    let blocked = owners(&found);
     // Rollouts that share a spare slot take turns, and finish unaided.
     found.retain(|(wait, stuck, _)| {
         stuck.is_deadlocked
@@ -45,6 +42,42 @@ pub(in crate::cli) async fn find(client: &Client, snapshot: &Snapshot) -> Deadlo
         .into_iter()
         .map(|(wait, stuck, diagnosis)| (wait.pod.view.uid.clone(), (stuck, diagnosis)))
         .collect()
+}
+
+/// Explains one wait. As in [`find`], a rollout that only waits for its turn is not stuck.
+pub(super) async fn diagnose(
+    client: &Client,
+    wait: &OwnWait<'_>,
+    snapshot: &Snapshot,
+) -> Option<(Option<StuckRollout>, Diagnosis)> {
+    let (stuck, diagnosis) = wait.diagnose(client).await?;
+    let mut blocked = BTreeSet::from([owner(wait.pod)]);
+    let is_blocked_by_others = stuck.as_ref().is_some_and(|stuck| !stuck.is_deadlocked);
+    if !is_blocked_by_others || !expects_release(wait, &blocked, snapshot) {
+        return Some((stuck, diagnosis));
+    }
+
+    // The other rollout may be stuck itself, which costs further requests to find out.
+    blocked.extend(owners(&inspect(client, snapshot).await));
+    Some(if expects_release(wait, &blocked, snapshot) {
+        (None, wait.diagnose_turn())
+    } else {
+        (stuck, diagnosis)
+    })
+}
+
+async fn inspect<'a>(client: &Client, snapshot: &'a Snapshot) -> Vec<Stuck<'a>> {
+    let mut found = Vec::new();
+    for wait in candidates(snapshot) {
+        if let Some((Some(stuck), diagnosis)) = wait.diagnose(client).await {
+            found.push((wait, stuck, diagnosis));
+        }
+    }
+    found
+}
+
+fn owners<'a>(found: &[Stuck<'a>]) -> BTreeSet<Owner<'a>> {
+    found.iter().map(|(wait, ..)| owner(wait.pod)).collect()
 }
 
 fn owner(pod: &RequestInfo) -> Owner<'_> {

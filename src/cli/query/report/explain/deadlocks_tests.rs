@@ -112,7 +112,7 @@ impl Cluster {
             .values()
             .find(|pod| pod.view.name.as_str().starts_with("web-") && !pod.view.is_gate_open())?;
         let wait = OwnWait::of(pod, &snapshot)?;
-        let (_, diagnosis) = wait.diagnose(&self.client().0).await?;
+        let (_, diagnosis) = diagnose(&self.client().0, &wait, &snapshot).await?;
         assert!(diagnosis.options.is_empty(), "{diagnosis}");
         Some(diagnosis.to_string())
     }
@@ -269,7 +269,9 @@ async fn rollout_beside_a_neighbour_is_listed_unless_that_is_replacing_a_pod() {
             .with("api", spec, pods);
         let why = cluster.why().await.unwrap();
         let until = "it waits until Deployment team/api releases slots of limit team/db;";
-        assert!(why.contains(until), "{pods}: {why}");
+        assert_eq!(why.contains(until), is_listed, "{pods}: {why}");
+        assert_eq!(why.contains("is blocked"), is_listed, "{pods}: {why}");
+        assert_eq!(why.contains("another rollout"), !is_listed, "{pods}: {why}");
         assert!(!why.contains("deadlocked"), "{why}");
         assert_eq!(
             cluster.inspect().await.0,

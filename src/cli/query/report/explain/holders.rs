@@ -19,10 +19,7 @@ pub(super) async fn blocking(
     snapshot: &Snapshot,
 ) -> Vec<Unhealthy> {
     let uid = &request.view.uid;
-    let full = snapshot
-        .ledger
-        .told(uid, |_| true)
-        .and_then(|status| status.limit);
+    let full = snapshot.cause(uid).and_then(|cause| cause.limit().cloned());
     let keys = snapshot
         .ledger
         .demand(uid)

@@ -209,10 +209,9 @@ pub(in crate::cli) fn explain(pod: &RequestInfo, snapshot: &Snapshot) -> Explana
     let view = &pod.view;
     let (user, until) = holds::user_and_end(Some(pod), snapshot.now);
     let full = snapshot
-        .ledger
-        .told(&view.uid, |_| true)
-        .filter(|status| is_blocked_by_holders(status.reason()))
-        .and_then(|status| status.limit);
+        .cause(&view.uid)
+        .filter(|cause| is_blocked_by_holders(cause.code()))
+        .and_then(|cause| cause.limit().cloned());
 
     let own_holders = full.as_ref().and_then(|key| {
         own_job_holds(pod, key, snapshot).or_else(|| engine_run::own_holders(pod, key, snapshot))
@@ -350,7 +349,8 @@ fn limit_details(pod: &RequestInfo, snapshot: &Snapshot) -> Vec<LimitDetail> {
             since: lease.map(|lease| format::time(lease.granted_at)),
             of: limit.and_then(rows::slots),
             in_use: snapshot
-                .has_read(&key)
+                .unread(&key)
+                .is_none()
                 .then(|| limit.map_or(0, leases::used)),
             position: if snapshot.is_partly_read(&key) {
                 None
@@ -392,6 +392,8 @@ pub(in crate::cli) fn describe_state(
     }
 }
 
+#[cfg(test)]
+mod basis_tests;
 #[cfg(test)]
 mod reason_tests;
 #[cfg(test)]

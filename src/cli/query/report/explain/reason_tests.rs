@@ -9,6 +9,7 @@ use super::advice::Advice;
 use super::*;
 use crate::cli::args::Server;
 use crate::cli::fixtures::{self, limit, named_limit, waiting};
+use crate::cli::query::model::visibility::Listing;
 use crate::cli::query::read::controller_health::{ControllerHealth, Controllers};
 use crate::client::ServerClock;
 use crate::ledger::bounds::LEASES_MAX;
@@ -149,7 +150,7 @@ fn snapshot_of(objects: Objects, reason: Reason, counted: u32) -> (Snapshot, Req
         Reason::NamespaceNotServed => {
             snapshot.controllers = controller("other", ControllerHealth::Unknown)
         }
-        Reason::LimitNotReadable => snapshot.visibility.readable_namespaces = Some([].into()),
+        Reason::LimitNotReadable => fixtures::restrict(&mut snapshot, &[("team", Listing::Denied)]),
         _ if reason.is_controller_only() => {
             snapshot
                 .events

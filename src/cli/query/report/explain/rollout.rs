@@ -14,7 +14,7 @@ use crate::cli::query::model::diagnosis::Diagnosis;
 use crate::cli::query::model::request::RequestInfo;
 use crate::cli::query::model::workload::{DEPLOYMENT, STATEFUL_SET, Workload};
 use crate::cli::query::read::snapshot::Snapshot;
-use crate::ledger::{Amount, Cause, LimitKey, LimitSpec, RequestState, WorkloadCapacity, manual};
+use crate::ledger::{Amount, Cause, LimitKey, LimitSpec, WorkloadCapacity, manual};
 
 /// An update or a scale-down that is waiting for its own pod.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -82,9 +82,7 @@ impl<'a> OwnWait<'a> {
             .workload
             .as_ref()
             .filter(|workload| matches!(workload.kind, DEPLOYMENT | STATEFUL_SET))?;
-        let RequestState::Waiting(Some(Cause::NoRoom(cause) | Cause::NamespaceFull(cause))) =
-            snapshot.ledger.request_state(uid)?
-        else {
+        let (Cause::NoRoom(cause) | Cause::NamespaceFull(cause)) = snapshot.cause(uid)? else {
             return None;
         };
 
@@ -161,6 +159,18 @@ impl<'a> OwnWait<'a> {
             diagnosis.link.get_or_insert(old_pods.link());
         }
         Some((stuck, diagnosis))
+    }
+
+    /// Explains the wait of a rollout whose slots are about to be released.
+    pub(super) fn diagnose_turn(&self) -> Diagnosis {
+        let Workload { kind, name } = self.workload;
+        let mut diagnosis = Diagnosis::of_fact(format!(
+            "the rollout of {kind} {}/{name} is waiting for slots that another rollout or a \
+             terminating pod is expected to release",
+            self.pod.view.namespace
+        ));
+        diagnosis.facts.extend(self.full_limits());
+        diagnosis
     }
 
     /// Returns whether the pod would not fit even if its workload were the only user of its limits.

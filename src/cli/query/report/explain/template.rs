@@ -18,7 +18,7 @@ use crate::cli::query::model::workload::{CRON_JOB, Workload};
 use crate::cli::query::read::snapshot::Snapshot;
 use crate::cli::query::read::{jobs, requests};
 use crate::cli::query::report::holds::quoted;
-use crate::ledger::{Cause, HolderKind, Name, Reason, RequestState};
+use crate::ledger::{Cause, HolderKind, Name, Reason};
 use crate::webhook::pod_rules::recorded;
 
 /// A waiting request that its workload will not replace.
@@ -131,10 +131,7 @@ pub(super) async fn outdated(
         .filter_map(|key| snapshot.limits.get(key)?.spec.read()?.family.as_ref());
     let wait = Wait {
         labels: families.map(|family| family.label.as_str()).collect(),
-        cause: match snapshot.ledger.request_state(&view.uid) {
-            Some(RequestState::Waiting(cause)) => cause,
-            _ => None,
-        },
+        cause: snapshot.cause(&view.uid),
     };
 
     if view.kind() == HolderKind::Job {

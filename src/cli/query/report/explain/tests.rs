@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 
 use super::*;
 use crate::cli::fixtures::{self, limit, snapshot, waiting};
-use crate::cli::query::model::visibility::HiddenRequests;
+use crate::cli::query::model::visibility::{HiddenRequests, Listing};
 use crate::cli::query::read::claims;
 use crate::ledger::RequestPhase;
 
@@ -147,7 +147,10 @@ fn explanation_names_other_scheduling_gates() {
 fn unreadable_limit_is_reported_as_the_reason() {
     let pod = waiting("pod", 1, slots("other/x"));
     let mut found = snapshot(&[], std::slice::from_ref(&pod));
-    found.visibility.readable_namespaces = Some(["team".to_owned()].into());
+    fixtures::restrict(
+        &mut found,
+        &[("team", Listing::Read), ("other", Listing::Denied)],
+    );
     let explanation = explain(&fixtures::pod(&pod), &found);
     explanation.assert_status(State::Waiting, "LimitNotReadable", "");
     assert!(
@@ -330,7 +333,10 @@ fn explanations_include_hold_user_and_end_time() {
 fn report_about_another_missing_limit_is_ignored() {
     let pod = waiting("pod", 1, slots("gpu"));
     let mut found = snapshot(&[], std::slice::from_ref(&pod));
-    found.visibility.readable_namespaces = Some(["team".to_owned()].into());
+    fixtures::restrict(
+        &mut found,
+        &[("team", Listing::Read), ("other", Listing::Denied)],
+    );
     for (name, is_used) in [("gpu", true), ("gpus", false)] {
         let message = format!("limit team/{name} does not exist; a hint");
         let event = ("LimitNotFound".to_owned(), message.clone());
@@ -462,7 +468,7 @@ fn controller_message_is_used_as_fallback() {
         let mut found = snapshot(std::slice::from_ref(&free), std::slice::from_ref(&pod));
         found.events.insert("uid-pod".into(), event(reason).into());
         assert_eq!(status(&found) == event(reason), counts, "{reason}");
-        found.visibility.readable_namespaces = Some(["other".to_owned()].into());
+        fixtures::restrict(&mut found, &[("team", Listing::Denied)]);
         assert_eq!(status(&found), event(reason));
     }
 }

@@ -1,0 +1,294 @@
+//! Polls the limits of other namespaces that a team requests, for a user who cannot watch them all.
+//!
+//! Polling runs only while a view is open. It needs no watch per namespace, and follows a change of
+//! permissions. Tested in `tests/it/cli/views/member`.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use k8s_openapi::api::core::v1::Namespace;
+use kube::Api;
+use tokio::time::Instant;
+
+use super::rates::ObservedLimit;
+use super::watches::Live;
+use crate::apiserver;
+use crate::cli::error::CliError;
+use crate::cli::query::model::lock_names::LockNames;
+use crate::cli::query::model::request::RequestInfo;
+use crate::cli::query::model::visibility::{Coverage, Listing};
+use crate::cli::query::read::limits::{self, has_namespace_selector};
+use crate::cli::query::read::objects::REQUESTED_NAMESPACES_MAX;
+use crate::controller::translate::label_map;
+use crate::ledger::{GrantedLease, Name};
+
+/// The interval at which a namespace is listed.
+const POLL_INTERVAL: Duration = Duration::from_secs(10);
+/// The interval for a namespace whose limits lack a grant that the team has received since.
+const OUTDATED_POLL_INTERVAL: Duration = Duration::from_secs(2);
+/// The interval for a namespace whose list was denied.
+const DENIED_POLL_INTERVAL: Duration = Duration::from_secs(60);
+/// The age from which a list is discarded. It reaches that only while no view is open.
+const AGE_MAX: Duration = Duration::from_secs(30);
+/// How long a snapshot waits for a poll. A slower one appears in a later snapshot.
+const POLL_WAIT_MAX: Duration = Duration::from_secs(2);
+
+/// The latest poll of each namespace.
+#[derive(Default)]
+pub(super) struct SharedLimits(BTreeMap<Name, Poll>);
+
+struct Poll {
+    started: Instant,
+    /// `None` until the first poll has an outcome.
+    listing: Option<Listing>,
+    limits: Vec<ObservedLimit>,
+    /// The error of the latest poll, if it failed for another reason than a denial.
+    error: Option<String>,
+}
+
+impl Poll {
+    fn is_due(&self, grants: &[&GrantedLease]) -> bool {
+        let lacks = |grant: &&GrantedLease| self.limits.iter().any(|limit| limit.predates(grant));
+        let interval = if self.listing == Some(Listing::Denied) {
+            DENIED_POLL_INTERVAL
+        } else if grants.iter().any(lacks) {
+            OUTDATED_POLL_INTERVAL
+        } else {
+            POLL_INTERVAL
+        };
+        self.started.elapsed() >= interval
+    }
+}
+
+impl SharedLimits {
+    pub(super) fn limits(&self) -> impl Iterator<Item = &ObservedLimit> {
+        self.0.values().flat_map(|poll| &poll.limits)
+    }
+
+    pub(super) fn errors(&self) -> impl Iterator<Item = &String> {
+        self.0.values().filter_map(|poll| poll.error.as_ref())
+    }
+
+    /// Adds the polled namespaces to `coverage`.
+    pub(super) fn extend_coverage(&self, coverage: &mut Coverage) {
+        for (namespace, poll) in &self.0 {
+            if let Some(listing) = poll.listing {
+                coverage.record(namespace.clone(), listing);
+            }
+        }
+    }
+
+    /// Discards the limits that no view has refreshed.
+    pub(super) fn expire(&mut self) {
+        self.0.retain(|_, poll| {
+            poll.listing == Some(Listing::Denied) || poll.started.elapsed() < AGE_MAX
+        });
+    }
+
+    /// Follows the namespaces that `requests` name, apart from `own`. Returns those to poll now.
+    fn start_polls(&mut self, requests: &[Arc<RequestInfo>], own: &str) -> Vec<Name> {
+        let requested: BTreeSet<&Name> = requests
+            .iter()
+            .flat_map(|request| request.limit_keys())
+            .map(|key| &key.namespace)
+            .filter(|namespace| namespace.as_str() != own)
+            .collect();
+        let requested: Vec<&Name> = requested
+            .into_iter()
+            .take(REQUESTED_NAMESPACES_MAX)
+            .collect();
+        self.0.retain(|namespace, _| requested.contains(&namespace));
+
+        let grants: Vec<&GrantedLease> = requests
+            .iter()
+            .flat_map(|request| &request.view.granted)
+            .flat_map(|granted| granted.leases.iter())
+            .collect();
+        let mut due = Vec::new();
+        for namespace in requested {
+            if self
+                .0
+                .get(namespace)
+                .is_some_and(|poll| !poll.is_due(&grants))
+            {
+                continue;
+            }
+            let started = Instant::now();
+            let first = Poll {
+                started,
+                listing: None,
+                limits: Vec::new(),
+                error: None,
+            };
+            self.0.entry(namespace.clone()).or_insert(first).started = started;
+            due.push(namespace.clone());
+        }
+        due
+    }
+
+    fn record(&mut self, namespace: &Name, outcome: Result<Vec<ObservedLimit>, CliError>) {
+        let Some(poll) = self.0.get_mut(namespace) else {
+            return;
+        };
+        poll.error = None;
+        match outcome {
+            Ok(limits) => {
+                poll.listing = Some(Listing::Read);
+                poll.limits = limits;
+            }
+            Err(error) if error.is_forbidden() => {
+                poll.listing = Some(Listing::Denied);
+                poll.limits.clear();
+            }
+            Err(error) => {
+                poll.error = Some(format!(
+                    "the limits of namespace {namespace} may be out of date: {error}"
+                ));
+            }
+        }
+    }
+}
+
+impl Live {
+    /// Polls the namespaces that are due, and waits briefly for the responses.
+    pub(super) async fn refresh_shared_limits(self: &Arc<Self>) {
+        if self.visibility.limits == Coverage::Cluster {
+            return;
+        }
+        let due = {
+            let mut cache = self.cache.lock();
+            if cache.stale_reason().is_some() {
+                return;
+            }
+            let requests: Vec<_> = cache.requests().cloned().collect();
+            cache.shared.start_polls(&requests, &self.namespace)
+        };
+        if due.is_empty() {
+            return;
+        }
+
+        let live = Arc::clone(self);
+        let polls = tokio::spawn(async move {
+            futures::future::join_all(due.iter().map(|namespace| live.poll(namespace))).await;
+            live.read_own_labels().await;
+            live.changed.send_replace(());
+        });
+        let _ = tokio::time::timeout(POLL_WAIT_MAX, polls).await;
+    }
+
+    async fn poll(&self, namespace: &Name) {
+        let mut names = LockNames::default();
+        let listed = limits::list_both_named(
+            &self.client,
+            &self.clock,
+            Some(namespace.as_str()),
+            &mut names,
+        )
+        .await;
+
+        let observed = listed.map(|limits| {
+            limits
+                .into_iter()
+                .map(|limit| {
+                    let mut name = LockNames::default();
+                    if let Some(text) = names.get(&limit.key) {
+                        name.record_name(&limit.key, &text);
+                    }
+                    ObservedLimit::new(limit, name, self.now())
+                })
+                .collect()
+        });
+        self.cache.lock().shared.record(namespace, observed);
+    }
+
+    /// Reads the labels of the current namespace, if a polled limit selects by labels. A Role in that
+    /// namespace permits this, but not the watch of all namespaces.
+    async fn read_own_labels(&self) {
+        let has_selector = |limit: &ObservedLimit| has_namespace_selector(limit.observed());
+        if !self.visibility.lacks_labels || !self.cache.lock().shared.limits().any(has_selector) {
+            return;
+        }
+
+        let api: Api<Namespace> = Api::all(self.client.clone());
+        // Without the labels, the controller's statement explains the requests.
+        if let Ok(Some(namespace)) = apiserver::get_opt(&api, &self.namespace).await {
+            let key = (Name::from(""), self.namespace.as_str().into());
+            let labels = label_map(namespace.metadata.labels);
+            self.cache.lock().labels.insert(key, labels);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::cli::error::failed;
+    use crate::cli::fixtures;
+
+    fn requests(slots: &[impl AsRef<str>]) -> Vec<Arc<RequestInfo>> {
+        slots
+            .iter()
+            .map(|slots| fixtures::waiting("pod", 1, json!({"sluice.dev/slots": slots.as_ref()})))
+            .map(|pod| Arc::new(fixtures::pod(&pod)))
+            .collect()
+    }
+
+    fn error(code: u16) -> CliError {
+        let status = serde_json::from_value(json!({"code": code})).unwrap();
+        failed("failed to list".to_owned(), kube::Error::Api(status))
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn namespaces_are_polled_every_ten_seconds_and_denied_ones_every_minute() {
+        let requests = requests(&["db", "open/db", "closed/db"]);
+        let mut shared = SharedLimits::default();
+        let mut polls: BTreeMap<String, usize> = BTreeMap::new();
+        for _ in 0..120 {
+            for namespace in shared.start_polls(&requests, "team") {
+                let is_open = namespace.as_str() == "open";
+                shared.record(
+                    &namespace,
+                    if is_open {
+                        Ok(Vec::new())
+                    } else {
+                        Err(error(403))
+                    },
+                );
+                *polls.entry(namespace.to_string()).or_default() += 1;
+            }
+            shared.expire();
+            tokio::time::advance(Duration::from_secs(1)).await;
+        }
+        assert_eq!(polls, [("closed".into(), 2), ("open".into(), 12)].into());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn polls_are_bounded_and_end_with_the_requests_or_the_view() {
+        let keys: Vec<String> = (0..20).map(|index| format!("ns-{index}/db")).collect();
+        let mut shared = SharedLimits::default();
+        assert_eq!(shared.start_polls(&requests(&keys), "team").len(), 8);
+        shared.start_polls(&requests(&keys[..1]), "team");
+        assert_eq!(shared.0.len(), 1);
+
+        tokio::time::advance(AGE_MAX).await;
+        shared.expire();
+        assert!(shared.0.is_empty());
+    }
+
+    #[tokio::test]
+    async fn failed_poll_is_reported_and_is_no_denial() {
+        let mut shared = SharedLimits::default();
+        let namespace = shared
+            .start_polls(&requests(&["other/db"]), "team")
+            .remove(0);
+        shared.record(&namespace, Err(error(503)));
+
+        let mut coverage = Coverage::default();
+        shared.extend_coverage(&mut coverage);
+        assert_eq!(coverage.of(&namespace), None);
+        assert_eq!(shared.errors().count(), 1);
+    }
+}
