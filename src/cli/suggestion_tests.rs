@@ -159,6 +159,7 @@ fn only_command_line_formats_commands_and_only_changes_modify_the_cluster() {
             "`sluice ",
             "`kubectl ",
             "`helm ",
+            "`flux ",
             "!(\"sluice ",
             "!(\"kubectl ",
         ] {

@@ -162,6 +162,14 @@ pub(in crate::cli) fn resume_job(name: &str, namespace: &str) -> CommandLine {
         .option("-p", json!({"spec": {"suspend": false}}))
 }
 
+/// Makes Flux reapply a HelmRelease, even if it is unchanged.
+pub(in crate::cli) fn flux_reconcile(name: &str, namespace: &str) -> CommandLine {
+    CommandLine::new("flux", "reconcile helmrelease")
+        .arg(name)
+        .namespace(namespace)
+        .arg("--force")
+}
+
 /// Reapplies a Helm release with its current values.
 pub(in crate::cli) fn helm_upgrade(release: &str, namespace: &str) -> CommandLine {
     CommandLine::new("helm", "upgrade")

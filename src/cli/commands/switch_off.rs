@@ -80,7 +80,7 @@ pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
          Confirmed limit can retain its finalizer, which `sluice ungate-all` removes",
     )?;
     // The way back is needed even if some pods could not be started.
-    for line in restore_commands(&found) {
+    for line in restore_commands(&found, &releases) {
         output::print_line(&line)?;
     }
 
@@ -164,9 +164,13 @@ async fn still_blocked(client: &Client) -> String {
 }
 
 /// Returns how to restore the deleted objects of each release.
-fn restore_commands(deleted: &[DynamicObject]) -> BTreeSet<String> {
-    let restore = |object: &DynamicObject| reapply::advice(object.annotations());
-    let mut steps: Vec<String> = deleted.iter().map(restore).collect();
+fn restore_commands(deleted: &[DynamicObject], releases: &[Release]) -> BTreeSet<String> {
+    let mut steps: Vec<String> = deleted.iter().map(reapply::advice).collect();
+    // An earlier run has deleted the objects.
+    if steps.is_empty() {
+        let deployments = releases.iter().map(|release| &release.deployment);
+        steps.extend(deployments.map(reapply::advice));
+    }
     if steps.is_empty() {
         steps.push(format!(
             "apply Sluice's manifests again, or run {}",

@@ -4,7 +4,7 @@ use kube::api::PostParams;
 
 use super::helm::{NAMESPACE, RELEASE, wait_for};
 use super::helm_cluster::{HelmCluster, requesting_pod, wait_until_gating};
-use crate::support::{Output, PodFacts as _, SLUICE, dry_run, run_to_exit};
+use crate::support::{Output, PodFacts as _, SLUICE, Shell, dry_run, run_to_exit};
 
 impl HelmCluster {
     /// Switches Sluice off, and checks that it deleted `kind` and that new pods start.
@@ -49,9 +49,35 @@ async fn switch_off_starts_waiting_and_new_pods() {
     cluster.wait_for_running("first").await;
 }
 
+#[tokio::test]
+async fn way_back_under_flux_does_not_use_helm() {
+    let cluster = HelmCluster::start().await;
+    cluster.helm.install(&[]).await.unwrap();
+    cluster.create_first_waiting_pod().await;
+    let flux = "helm.toolkit.fluxcd.io/name=gate helm.toolkit.fluxcd.io/namespace=flux-system";
+    let kinds = "deployments,mutatingwebhookconfigurations,mutatingadmissionpolicybindings,\
+                 validatingadmissionpolicybindings";
+    cluster.kubectl(&format!("label {kinds} --all -n {NAMESPACE} {flux}"));
+
+    let shell = Shell::open(&cluster.plane, &cluster.team).await;
+    // The second run finds nothing to delete.
+    for command in [
+        "sluice switch-off",
+        "sluice switch-off",
+        "! sluice check -o json",
+    ] {
+        let printed = shell.run(command).await;
+        assert!(
+            printed.contains("`flux reconcile helmrelease gate -n flux-system --force`")
+                && !printed.contains("helm upgrade")
+                && !printed.contains("install the chart"),
+            "{command}: {printed}"
+        );
+    }
+}
+
 mod long {
     use super::*;
-    use crate::support::Shell;
 
     #[tokio::test]
     async fn switch_off_fails_if_it_cannot_find_what_gates_pods() {

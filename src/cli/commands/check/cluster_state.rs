@@ -189,7 +189,7 @@ fn unguarded(limit: &LimitObject) -> Option<Finding> {
         ),
         "PoliciesMissing" => (
             "policies",
-            "reinstall the policies: upgrade the Helm release with your values, or apply install.yaml",
+            "reinstall the policies: apply Sluice's chart or manifests again, with the tool that installed them",
         ),
         _ => ("policies", "check the controller log"),
     };

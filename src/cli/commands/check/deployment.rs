@@ -11,6 +11,7 @@ use crate::cli::output::format;
 pub(super) use crate::cli::query::read::controller_health::Release;
 use crate::cli::query::read::controller_health::{self, ControllerHealth, DEFAULT_LEASE};
 use crate::cli::query::read::controller_rollout::IncompleteRollout;
+use crate::cli::query::report::reapply;
 use crate::ledger::Micros;
 
 const CHECK_LOGS: &str = "nothing is granted until a leader is elected; check the controller logs";
@@ -129,6 +130,15 @@ impl Release {
             Some(_) => " by the webhook in the controller",
             None => " by a mutating admission policy",
         }
+    }
+
+    /// Returns how to restore admission objects, as after `sluice switch-off`. The chart omits them
+    /// with the value `disabled_by`.
+    pub(super) fn admission_remedy(&self, disabled_by: &str) -> String {
+        format!(
+            "{}; if your values have {disabled_by}, remove it first",
+            reapply::advice(&self.deployment)
+        )
     }
 
     /// Returns the port of the webhook, if the controller serves one.

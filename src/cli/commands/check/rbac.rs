@@ -8,7 +8,7 @@ use k8s_openapi::api::authorization::v1::{
 use k8s_openapi::api::core::v1::Namespace;
 use k8s_openapi::api::rbac::v1::PolicyRule;
 use kube::api::{Api, PostParams};
-use kube::{Client, Error, ResourceExt as _};
+use kube::{Client, Error};
 
 use super::deployment::Release;
 use super::finding::join_truncated;
@@ -82,7 +82,7 @@ pub(super) async fn check_controller(context: &CheckContext, release: &Release) 
             format!("{user} does not have permission to {missing}"),
             format!(
                 "{}; unless rbac.create=true, bind an equivalent role manually",
-                reapply::advice(release.deployment.annotations())
+                reapply::advice(&release.deployment)
             ),
         );
     }
