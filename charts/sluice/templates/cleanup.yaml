@@ -84,8 +84,7 @@ metadata:
     helm.sh/hook: pre-delete
     helm.sh/hook-weight: "0"
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
-    # The log explains a failure.
-    helm.sh/hook-output-log-policy: hook-failed
+    # Omits the annotation that prints a failed hook's log, because it makes Flux's helm-controller panic.
 spec:
   backoffLimit: 5
   podFailurePolicy:
@@ -93,8 +92,7 @@ spec:
     # Too many pods are waiting, so a retry would fail too.
     - {action: FailJob, onExitCodes: {containerName: ungate-all, operator: In, values: [123]}}
   activeDeadlineSeconds: {{ .Values.cleanup.deadlineSeconds }}
-  # Used instead of the hook-failed delete policy, because older Helm versions do not print the log that explains the
-  # failure.
+  # Used instead of the hook-failed delete policy, so that the log that explains a failure remains readable.
   ttlSecondsAfterFinished: 300
   template:
     metadata: {{- include "sluice.pod.metadata" $pod | nindent 6 }}
