@@ -31,6 +31,8 @@ type LossFuture = Pin<Box<dyn Future<Output = Loss> + Send>>;
 /// Watches one block for the loss of its slots.
 pub(crate) struct Watch {
     task: Py<PyWeakrefReference>,
+    /// The task's address.
+    pub(crate) task_id: usize,
     /// The task's number of pending cancellation requests when the block was entered.
     cancelling: u32,
     held: Weak<Held>,
@@ -160,6 +162,7 @@ pub(crate) fn register(py: Python<'_>, held: &Arc<Held>) -> PyResult<Option<Arc<
     let watch = Arc::new(Watch {
         cancelling: task.call_method0(intern!(py, "cancelling"))?.extract()?,
         task: PyWeakrefReference::new(&task)?.unbind(),
+        task_id: task.as_ptr().addr(),
         held: Arc::downgrade(held),
         state: Mutex::new(WatchState::Queued),
     });

@@ -324,8 +324,14 @@ impl Entering {
         } else {
             None
         };
+        // A watch has already found the task, which can cost a system call.
+        let task = match &watch {
+            Some(watch) => Some(watch.task_id),
+            None => with_blocks::task_id(py)?,
+        };
 
         let entry = Entry {
+            task,
             slots: slots.clone().unbind(),
             watch,
             owner: self.owner.clone_ref(py),

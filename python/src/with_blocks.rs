@@ -27,6 +27,8 @@ pub(crate) struct Entry {
     pub(crate) frame: Option<usize>,
     /// The thread that entered.
     pub(crate) thread: ThreadId,
+    /// The ID of the asyncio task that entered, if any.
+    pub(crate) task: Option<usize>,
     /// The task or thread that entered, if others may release the entry.
     pub(crate) caller: Option<u64>,
     /// Whether an exit stack will release the entry by its ID. A release without an ID prefers other entries.
@@ -114,6 +116,11 @@ pub(crate) fn caller(py: Python<'_>) -> PyResult<u64> {
     }
 }
 
+/// Identifies the running asyncio task.
+pub(crate) fn task_id(py: Python<'_>) -> PyResult<Option<usize>> {
+    Ok(current_task(py)?.map(|task| task.as_ptr().addr()))
+}
+
 /// Registers an entry under an unused ID.
 pub(crate) fn insert(id: u64, entry: Entry) {
     let mut registry = locked(&REGISTRY);
@@ -183,16 +190,35 @@ pub(crate) fn enclosing_tokens(py: Python<'_>) -> Vec<Token> {
         .collect()
 }
 
-/// Returns the grants of this thread's blocks that do not enclose this call, and so are suspended in a task or a
-/// generator. Synchronous exit stacks and `Lock.acquire()` are in `thread_holds` instead.
-pub(crate) fn suspended_tokens(py: Python<'_>) -> Vec<Token> {
+/// The grants of this thread's blocks that do not enclose a call, and so are suspended in a task or a generator.
+#[derive(Default)]
+pub(crate) struct Suspended {
+    /// The blocks that the calling task entered, as through a `@contextmanager` function.
+    pub(crate) by_caller: Vec<Token>,
+    pub(crate) by_other_tasks: Vec<Token>,
+}
+
+/// Returns the grants of the suspended blocks. Synchronous exit stacks and `Lock.acquire()` are in `thread_holds` instead.
+pub(crate) fn suspended(py: Python<'_>) -> PyResult<Suspended> {
+    let task = task_id(py)?;
     let enclosing = enclosing(py);
     let thread = os_thread();
-    locked(&REGISTRY)
+
+    let registry = locked(&REGISTRY);
+    let blocks = registry
         .entries
         .iter()
         .filter(|(id, entry)| entry.thread == thread && !enclosing.contains(id))
-        .filter(|(_, entry)| entry.frame.is_some() || entry.watch.is_some())
-        .flat_map(|(_, entry)| entry.slots.get().held().valid_tokens())
-        .collect()
+        .filter(|(_, entry)| entry.frame.is_some() || entry.watch.is_some());
+
+    let mut suspended = Suspended::default();
+    for (_, entry) in blocks {
+        let tokens = entry.slots.get().held().valid_tokens();
+        if entry.task == task {
+            suspended.by_caller.extend(tokens);
+        } else {
+            suspended.by_other_tasks.extend(tokens);
+        }
+    }
+    Ok(suspended)
 }

@@ -232,6 +232,36 @@ def test_long_wait_does_not_warn_if_tasks_hold_none_of_the_limit() -> None:
         assert not time_warnings([hold(sluice.concurrency("gpu"), "with")], lambda: enter(closed))
 
 
+@pytest.mark.parametrize("form", ["with", "async with"])
+def test_long_wait_ignores_blocks_of_the_calling_task(form: str) -> None:
+    request = sluice.concurrency("gpu", timeout=LONG_WAIT + 4)
+
+    async def cell() -> None:
+        async with hold(request, form):
+            with pytest.raises(sluice.AcquireTimeout):
+                enter(request)
+
+    with sluice.embedded({"gpu": 2}), ThreadPoolExecutor(1) as threads, warnings.catch_warnings(action="error"):
+        slots = threads.submit(request.acquire).result(TIMEOUT)
+        try:
+            asyncio.run(cell())
+        finally:
+            slots.release()
+
+
+@pytest.mark.parametrize("form", ["with", "async with", "AsyncExitStack"])
+def test_deadlock_with_a_block_of_the_calling_task_blames_no_other_task(form: str) -> None:
+    request = sluice.concurrency("gpu", timeout=0.1)
+
+    async def cell() -> None:
+        async with hold(request, form):
+            with pytest.raises(RuntimeWarning, match="an enclosing block holds 1 of 1 slots"):
+                enter(request)
+
+    with sluice.embedded({"gpu": 1}):
+        asyncio.run(cell())
+
+
 def test_grant_after_three_seconds_does_not_warn() -> None:
     request = sluice.concurrency("gpu", timeout=TIMEOUT)
     with sluice.embedded({"gpu": 2}), ThreadPoolExecutor(1) as threads, warnings.catch_warnings(action="error"):

@@ -18,7 +18,7 @@ use crate::gevent::gevent_waker;
 use crate::request_args::{AcquireResult, Acquiring, RequestArgs};
 use crate::thread_holds;
 use crate::wait::wait;
-use crate::with_blocks::{enclosing_tokens, suspended_tokens};
+use crate::with_blocks::{enclosing_tokens, suspended};
 
 /// How long a synchronous call waits before it inspects its event loop. On a cluster, even a
 /// request for free slots waits for a round trip, and must not pay for a read of the limit.
@@ -33,6 +33,8 @@ const LONG_WAIT: Duration = Duration::from_secs(10);
 #[derive(Clone, Copy, PartialEq)]
 enum Holder {
     EnclosingBlock,
+    /// A block that the calling task entered in a generator or an asynchronous exit stack.
+    SuspendedBlock,
     /// An earlier `acquire()` of the calling thread.
     Thread,
     /// A task of the event loop that the call blocks.
@@ -58,7 +60,7 @@ fn holder_name<'py>(
     py: Python<'py>,
 ) -> PyResult<Bound<'py, PyAny>> {
     let name = match *holder {
-        Holder::EnclosingBlock => "block",
+        Holder::EnclosingBlock | Holder::SuspendedBlock => "block",
         Holder::Thread => "thread",
         Holder::Task => "task",
     };
@@ -227,7 +229,7 @@ where
     })
 }
 
-/// Warns if tasks of this thread's event loop hold a requested limit or lock, in any amount or mode.
+/// Warns if other tasks of this thread's event loop hold a requested limit or lock, in any amount or mode.
 fn warn_of_long_wait(py: Python<'_>, args: &RequestArgs) -> PyResult<()> {
     if !is_blocking_loop(py)? {
         return Ok(());
@@ -241,7 +243,7 @@ fn warn_of_long_wait(py: Python<'_>, args: &RequestArgs) -> PyResult<()> {
             args.slots_needed(token).is_some()
         }
     };
-    let mut held = suspended_tokens(py);
+    let mut held = suspended(py)?.by_other_tasks;
     held.extend(thread_holds::of_this_thread(py)?.by_tasks);
 
     if let Some(token) = held.into_iter().find(is_requested) {
@@ -265,14 +267,16 @@ fn held_by_tasks(py: Python<'_>, args: &RequestArgs) -> PyResult<Vec<Overlap>> {
     }
 
     let holds = thread_holds::of_this_thread(py)?;
+    let suspended = suspended(py)?;
     let held = [
-        (Holder::Task, suspended_tokens(py)),
+        (Holder::Task, suspended.by_other_tasks),
         (Holder::Task, holds.by_tasks),
+        (Holder::SuspendedBlock, suspended.by_caller),
         (Holder::EnclosingBlock, enclosing_tokens(py)),
         (Holder::Thread, holds.by_caller),
     ];
     let mut overlaps = overlaps(args, held);
-    overlaps.retain(|overlap| overlap.holder == Holder::Task);
+    overlaps.retain(|overlap| matches!(overlap.holder, Holder::Task | Holder::SuspendedBlock));
     Ok(overlaps)
 }
 
