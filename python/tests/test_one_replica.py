@@ -1,4 +1,4 @@
-"""Runs the loop of docs/locks.md in several processes: two never work concurrently, and one works again soon."""
+"""Passes a lock between the `async with` blocks of several processes, also across outages of one client."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ import sluice
 from conftest import TIMEOUT, Backend, Cluster, wait_for_usage
 
 LEASE = 15
-"""The lease in the manual, in seconds."""
+"""The replicas' lease, in seconds."""
 RETRIES = 30
 """How long the SDK retries a new request before it raises `Unavailable`, in seconds."""
 RETRY_LOG = "will request the lock again"

@@ -45,12 +45,16 @@ async def handle():
         return slots.state
 """
 
-# Inside the manual's lifespan, one worker holds a lock as docs/locks.md describes.
+# Inside the manual's lifespan, one worker holds a lock and the others wait for it.
 SCHEDULER = """
+async def hold_lock():
+    async with sluice.lock("scheduler", lease=15):
+        await asyncio.Event().wait()
+
 @asynccontextmanager
 async def with_scheduler(app):
     async with lifespan(app):
-        task = asyncio.create_task(in_one_replica(asyncio.Event().wait))
+        task = asyncio.create_task(hold_lock())
         yield
         task.cancel()
         await asyncio.wait([task])
@@ -58,7 +62,7 @@ async def with_scheduler(app):
 app.router.lifespan_context = with_scheduler
 """
 
-ASGI = snippet("uvicorn", "python") + snippet("Run something in one replica", "python") + SCHEDULER + ROUTES
+ASGI = snippet("uvicorn", "python") + SCHEDULER + ROUTES
 
 WSGI = """
 def app(environ, start):

@@ -1,4 +1,4 @@
-"""A replica that runs the loop of docs/locks.md until SIGTERM. Usage: replica.py NAME NAMESPACE JOURNAL.
+"""A replica that competes for a lock until SIGTERM. Usage: replica.py NAME NAMESPACE JOURNAL.
 
 Its work appends `start NAME` and `stop NAME` to the journal.
 """
@@ -6,15 +6,13 @@ Its work appends `start NAME` and `stop NAME` to the journal.
 from __future__ import annotations
 
 import asyncio
+import math
 import signal
 import sys
-from pathlib import Path
-from typing import Any
 
 import sluice
 
 NAME, NAMESPACE, JOURNAL = sys.argv[1:]
-PAGE = (Path(__file__).parents[3] / "docs/locks.md").read_text()
 
 
 def record(event: str) -> None:
@@ -30,13 +28,21 @@ async def work() -> None:
         record("stop")
 
 
+async def compete() -> None:
+    while True:
+        try:
+            async with sluice.lock("scheduler", lease=15, timeout=math.inf):
+                await work()
+        except (sluice.SlotsLost, sluice.Unavailable) as error:
+            print(f"will request the lock again: {error}", file=sys.stderr)
+            await asyncio.sleep(5)
+
+
 async def main() -> None:
-    manual: dict[str, Any] = {}
-    exec(PAGE.split("\n## Run something in one replica\n")[1].split("```python\n")[1].split("```")[0], manual)
     # The application's default timeout must not end a standby's wait.
     sluice.use(sluice.Client(namespace=NAMESPACE, timeout=1))
 
-    task = asyncio.create_task(manual["in_one_replica"](work))
+    task = asyncio.create_task(compete())
     asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, task.cancel)
     await asyncio.wait([task])
     await sluice.client().aclose()

@@ -12,7 +12,7 @@ while [ -d ~ ] && [ ! -e "$wait_for" ]; do /bin/sleep 0.1; done"#;
 
 /// The user's own programs in the guides and recipes.
 const PROGRAMS: &str =
-    "backfill export-reports helm nightly-load notify-send run-model simulate sync-orders";
+    "backfill export-reports helm nightly-load notify-send python run-model simulate sync-orders";
 /// The commands that set a variable for the rest of a page.
 const ASSIGNMENTS: [&str; 3] = ["PIPELINE=", "NODE=", "export SLUICE_WORKER="];
 

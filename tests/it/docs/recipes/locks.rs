@@ -1,4 +1,4 @@
-//! Tests the recipes for skipping a run, locking by name, and migrating in an init container.
+//! Tests the recipes for skipping a run, locking by name, one replica, and migrating in an init container.
 
 use serde_json::json;
 use sluice::client::OnDemandLock;
@@ -8,6 +8,7 @@ use crate::support::{Fixture, read_repository_file};
 
 pub(super) const SKIP: &str = "Skip a run while the previous one is running";
 const BRANCH: &str = "Lock a branch, table or partition by name";
+const ONE_REPLICA: &str = "Run something in one replica";
 pub(super) const MIGRATE: &str = "Migrate a database from one replica at a time";
 
 #[tokio::test]
@@ -79,6 +80,63 @@ async fn each_branch_has_a_lock_that_needs_the_documented_permission() {
     let key = OnDemandLock::new("deploy-feature/ABC_12").key().unwrap();
     let lock = fixture.get_lock(&key.replace(':', "--")).await;
     assert_eq!(lock.spec()["idleSeconds"], 3_600);
+    fixture.finish().await;
+}
+
+/// Runs the command for three replicas, which have only the documented role. The neighbour keeps
+/// its own lock of that name busy.
+#[tokio::test]
+async fn one_replica_runs_the_scheduler() {
+    let builder = Fixture::builder("recipe-replica").namespaces(2);
+    let fixture = builder.start().await;
+    let neighbour = fixture.nth_namespace(1);
+    neighbour.create_ready_lock("scheduler").await;
+    let pod = neighbour.pod("unused").locks("scheduler");
+    neighbour.create_job("busy", 3, pod).await;
+
+    let reader = Reader::open(&fixture).await;
+    let scheduler = r#"trap 'echo "end $RUN" >> ~/log; exit' TERM
+echo "start $RUN" >> ~/log
+while [ -d ~ ]; do sleep 0.05; done"#;
+    reader.install("python", scheduler);
+    let [create, schedule] = Recipe::on_page("docs/locks.md", ONE_REPLICA).commands();
+    reader.run(&create).await;
+    let kubeconfig = reader.claimer("shop").await;
+    let replica = async |name: &str| {
+        let script = format!(
+            "export KUBECONFIG='{kubeconfig}' RUN={name}\n{schedule} &\necho $! > ~/{name}; wait $!"
+        );
+        reader.exit_code(&script).await
+    };
+
+    let second = async {
+        reader.started("first").await;
+        replica("second").await
+    };
+    let third = async {
+        reader.wait_for_queued(1).await;
+        replica("third").await
+    };
+    let operate = async {
+        reader.wait_for_queued(2).await;
+        assert_eq!(reader.log().await, ["start first"]);
+        reader.run("kill $(cat ~/first)").await;
+        reader.started("second").await;
+
+        let holder = "kubectl get slock scheduler -o jsonpath='{.status.leases[0].name}'";
+        let delete = format!("kubectl delete slotclaim $({holder})");
+        reader.run(&delete).await;
+        reader.started("third").await;
+        reader.run("kill $(cat ~/third)").await;
+    };
+    let (_, lost, _, ()) = tokio::join!(replica("first"), second, third, operate);
+
+    assert_eq!(lost, 122);
+    let in_turn =
+        ["first", "second", "third"].map(|name| [format!("start {name}"), format!("end {name}")]);
+    assert_eq!(reader.log().await, in_turn.concat());
+    let lock = neighbour.get_lock("scheduler").await;
+    assert_eq!((lock.holders().len(), lock.number("waiting")), (1, 2));
     fixture.finish().await;
 }
 
