@@ -3,9 +3,10 @@
 use k8s_openapi::api::batch::v1::Job;
 use kube::ResourceExt as _;
 use kube::api::ListParams;
+use serde_json::json;
 
 use super::reader::{Reader, Recipe};
-use crate::support::{Fixture, PodFacts as _};
+use crate::support::{Fixture, PodFacts as _, TestNamespace};
 
 pub(super) const URGENT: &str = "Move an urgent Job ahead of other Jobs";
 pub(super) const CANCEL: &str = "Cancel waiting Jobs, but no running one";
@@ -37,27 +38,64 @@ async fn running_pods(fixture: &Fixture) -> Vec<String> {
         .collect()
 }
 
+/// Terminates the holder of `matlab` in either namespace, and returns the Job whose pod starts next.
+async fn next_job(fixture: &Fixture) -> String {
+    let running = async || {
+        let mut pods = fixture.list_pods().await;
+        pods.extend(fixture.nth_namespace(1).list_pods().await);
+        pods.into_iter().find(|pod| pod.phase() == "Running")
+    };
+    let holder = running().await.unwrap();
+    let is_ours = holder.namespace().unwrap() == fixture.namespace();
+    let team = fixture.nth_namespace(usize::from(!is_ours));
+    team.terminate_pod(&holder.name_any()).await;
+
+    let has_successor = async || running().await.is_some_and(|pod| pod.uid() != holder.uid());
+    fixture.wait_for("the next pod", has_successor).await;
+    running().await.unwrap().labels()["job-name"].clone()
+}
+
 #[tokio::test]
-async fn urgent_job_starts_before_older_jobs() {
-    let fixture = Fixture::with_limit("recipe-urgent", "matlab", 1).await;
+async fn urgent_jobs_go_first_and_demote_nobody() {
+    let builder = Fixture::builder("recipe-urgent").namespaces(2);
+    let fixture = builder.flag("--max-priority=10").start().await;
+    let spec = json!({"slots": 1, "allowedNamespaces": {"from": "All"}});
+    fixture.create_ready_limit_with("matlab", spec).await;
     let reader = Reader::open(&fixture).await;
-    create_jobs(&fixture, &[("first", 2), ("second", 2), ("urgent", 2)]).await;
+    let [create_class, annotate] = Recipe::named(URGENT).commands();
+    let (team, neighbour) = (fixture.nth_namespace(0), fixture.nth_namespace(1));
+    let key = format!("{}/matlab", fixture.namespace());
 
-    let [lower_others] = Recipe::named(URGENT).commands();
-    reader.run(&lower_others).await;
+    create_jobs(&fixture, &[("holder", 1)]).await;
+    let mut waiting = 0;
+    let mut enqueue = async |team: &TestNamespace, name: &str, class: Option<&str>| {
+        let mut pod = team.pod("unused").slots(&key);
+        if let Some(class) = class {
+            pod = pod.priority_class(class);
+        }
+        team.create_job(name, 1, pod).await;
+        waiting += 1;
+        fixture.wait_for_queue_length("matlab", waiting).await;
+        // Pods of the same second have no defined order.
+        let pods = team.list_pods().await;
+        let pod = pods.iter().find(|pod| pod.labels()["job-name"] == name);
+        team.wait_for_second_after(pod.unwrap()).await;
+    };
+    enqueue(neighbour, "neighbour", None).await;
+    enqueue(team, "routine", None).await;
+    enqueue(team, "urgent", None).await;
+    reader.run(&annotate).await;
+    reader.run(&create_class).await;
+    enqueue(team, "with-class", Some("urgent")).await;
+    enqueue(neighbour, "neighbour-later", None).await;
 
-    for _ in 0..2 {
-        let [holder] = running_pods(&fixture).await.try_into().unwrap();
-        fixture.terminate_pod(&holder).await;
-        let has_successor = async || {
-            let running = running_pods(&fixture).await;
-            running.len() == 1 && running[0] != holder
-        };
-        fixture.wait_for("the next pod", has_successor).await;
-
-        let running = running_pods(&fixture).await;
-        assert!(running[0].starts_with("urgent-"), "{running:?}");
+    assert_eq!(next_job(&fixture).await, "urgent");
+    // The command skips pods that have started.
+    reader.run(&annotate).await;
+    for expected in ["with-class", "neighbour", "routine", "neighbour-later"] {
+        assert_eq!(next_job(&fixture).await, expected);
     }
+    reader.run("kubectl delete priorityclass urgent").await;
     fixture.finish().await;
 }
 
@@ -71,8 +109,14 @@ async fn only_the_labelled_jobs_that_have_not_started_are_cancelled() {
     fixture.run_kubectl("label jobs work work-2 later run=nightly");
     let running = running_pods(&fixture).await;
 
-    let script = Recipe::named(CANCEL).lines().join("\n");
-    reader.run(&format!("set -e; cd\n{script}")).await;
+    let recipe = Recipe::named(CANCEL);
+    let [list, delete] = recipe.blocks("sh").try_into().unwrap();
+    let listed = reader.run(&format!("set -e; cd\n{list}")).await;
+    assert!(
+        listed.ends_with("\njob.batch/later\njob.batch/work-2\n"),
+        "{listed}"
+    );
+    reader.run(&format!("set -e; cd\n{delete}")).await;
 
     let jobs = fixture.api::<Job>().list(&ListParams::default()).await;
     let remaining: Vec<String> = jobs.unwrap().iter().map(|job| job.name_any()).collect();
