@@ -100,10 +100,14 @@ fn evaluate(text: &str, plugin: &str, path: &OsStr) -> Result<(), String> {
     for document in serde_yaml::Deserializer::from_str(text) {
         let preference =
             Option::<Preference>::deserialize(document).map_err(|error| error.to_string())?;
-        let Some(preference) = preference.filter(|preference| preference.kind == "Preference")
-        else {
+        let preference = preference.unwrap_or_default();
+        if preference.kind != "Preference" {
+            // Skipping this document would allow every plugin.
+            if !preference.credential_plugin_policy.is_empty() {
+                return Err("credentialPluginPolicy requires `kind: Preference`".to_owned());
+            }
             continue;
-        };
+        }
 
         return match preference.credential_plugin_policy.as_str() {
             "" | "AllowAll" => Ok(()),
@@ -177,6 +181,12 @@ mod tests {
             (policy("Some"), "sh", false),
             (
                 format!("kind: Other\n---\n{}", policy("DenyAll")),
+                "sh",
+                false,
+            ),
+            ("credentialPluginPolicy: DenyAll".to_owned(), "sh", false),
+            (
+                "kind: Preferences\ncredentialPluginPolicy: DenyAll".to_owned(),
                 "sh",
                 false,
             ),
