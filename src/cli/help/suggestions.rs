@@ -6,8 +6,8 @@
 use std::ffi::OsString;
 
 use clap::builder::StyledStr;
-use clap::error::{ContextKind, ContextValue};
-use clap::{Command, Error};
+use clap::error::{ContextKind, ContextValue, ErrorKind};
+use clap::{Arg, Command, Error};
 
 use super::limit_prefix;
 
@@ -50,6 +50,26 @@ const FLOCK_ALTERNATIVES: [(&[&str], &str); 2] = [
     (&["--nb", "--nonblock"], "use `--timeout 0` to try once"),
 ];
 
+/// Flags that users guess, each with a command and its alternative.
+const GUESSED_FLAGS: [(&[&str], &str, &str); 4] = [
+    (&["create"], "--limit", "use `--slots N` to set the size"),
+    (
+        &["create"],
+        "--rate",
+        "use `--decay N/TIME` for the refill rate, and `--slots N` for the burst",
+    ),
+    (
+        &["run", "acquire"],
+        "--limit",
+        "use `--slots KEY` to request a slot of a limit",
+    ),
+    (
+        &["run", "acquire"],
+        "--rate",
+        "run `sluice rate-limit KEY` first to wait for a rate limit",
+    ),
+];
+
 /// Corrects the suggestions of an error from parsing `words`, which start with the subcommands.
 pub(in crate::cli) fn revise(mut error: Error, root: &Command, words: &[OsString]) -> Error {
     let mut command = root;
@@ -62,6 +82,7 @@ pub(in crate::cli) fn revise(mut error: Error, root: &Command, words: &[OsString
 
     remove_hidden_commands(&mut error, command);
     remove_hidden_flag(&mut error, command);
+    remove_separator_tip(&mut error);
     add_alternative(&mut error, root, command, words);
     error
 }
@@ -104,7 +125,35 @@ fn remove_hidden_flag(error: &mut Error, command: &Command) {
     }
 }
 
-/// Replaces similar names with the alternative to a command or flag of kubectl or `flock`.
+/// Removes clap's tip to pass an unknown flag after `--`, where it would be a key or a program.
+fn remove_separator_tip(error: &mut Error) {
+    if error.kind() == ErrorKind::UnknownArgument {
+        error.remove(ContextKind::Suggested);
+    }
+}
+
+/// Returns the alternative to a guessed flag, or what an unexpected value needs before it.
+fn for_misplaced(unknown: &str, command: &Command) -> Option<&'static str> {
+    let name = command.get_name();
+    if unknown.starts_with('-') {
+        return GUESSED_FLAGS
+            .iter()
+            .find(|(commands, flag, _)| commands.contains(&name) && *flag == unknown)
+            .map(|(_, _, alternative)| *alternative);
+    }
+
+    let is_number = unknown.starts_with(|first: char| first.is_ascii_digit());
+    match name {
+        "create" if is_number => Some("use `--slots N` to set the size"),
+        "hold" if is_number => Some("use `--for TIME` or `--until TIME` to set the end"),
+        _ if command.get_arguments().any(Arg::is_last_set) => {
+            Some("put `--` before the command to run")
+        }
+        _ => None,
+    }
+}
+
+/// Replaces similar names with the alternative to a command or flag that Sluice does not have.
 fn add_alternative(error: &mut Error, root: &Command, command: &Command, words: &[OsString]) {
     let unknown = error.get(ContextKind::InvalidSubcommand);
     let Some(ContextValue::String(unknown)) = unknown.or(error.get(ContextKind::InvalidArg)) else {
@@ -123,7 +172,8 @@ fn add_alternative(error: &mut Error, root: &Command, command: &Command, words: 
         .chain(&KUBECTL_ALTERNATIVES)
         .find(|(names, _)| names.contains(&unknown.as_str()))
         .map(|(_, alternative)| (*alternative).to_owned())
-        .or_else(|| limit_prefix::after_unexpected(unknown, root, words));
+        .or_else(|| limit_prefix::after_unexpected(unknown, root, words))
+        .or_else(|| for_misplaced(unknown, command).map(str::to_owned));
     let Some(alternative) = alternative else {
         return;
     };
@@ -184,6 +234,25 @@ mod tests {
                 assert!(tips.contains(hint), "{command} {flag}: {tips}");
             }
         }
+    }
+
+    #[test]
+    fn misplaced_values_and_guessed_flags_suggest_the_right_form() {
+        for (line, hint) in [
+            ("lock a echo x", "put `--` before"),
+            ("run --slots a ls -l", "put `--` before"),
+            ("report a count-users", "put `--` before"),
+            ("create matlab 3", "`--slots N`"),
+            ("create matlab --limit 3", "`--slots N`"),
+            ("create api --rate 5/s", "`--decay N/TIME`"),
+            ("hold staging 4h", "`--for TIME`"),
+            ("run --limit a -- true", "`--slots KEY`"),
+            ("run --rate a -- true", "`sluice rate-limit KEY`"),
+        ] {
+            let tips = tips(&format!("sluice {line}"));
+            assert!(tips.contains(hint), "{line}: {tips}");
+        }
+        assert_eq!(tips("sluice get a --zzz"), "");
     }
 
     #[test]
