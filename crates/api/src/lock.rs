@@ -64,8 +64,9 @@ pub struct LockSpec {
     /// unconfirmed. Applies only to `releasePolicy: Presumed`.
     #[schemars(range(min = 0, max = MAX_SECONDS))]
     pub settle_seconds: i32,
-    /// Maximum number of seconds that a claim's grant lasts without a renewal. A claim can request
-    /// less. By default, a claim gets 60 and can request up to 3600.
+    /// Maximum and default number of seconds that a claim's grant lasts without a renewal. A dead
+    /// client blocks others for that long, unless it requested a shorter lease. If unset, a claim
+    /// gets 60 and can request up to 3600.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = MIN_LEASE_DURATION_SECONDS, max = MAX_SECONDS))]
     pub lease_duration_seconds: Option<i32>,

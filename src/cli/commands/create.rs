@@ -115,7 +115,8 @@ pub(in crate::cli) struct Arguments {
     /// Maximum number of slots that the pods and claims of one namespace may hold in total.
     #[arg(long, value_name = "N")]
     max_slots_per_namespace: Option<i32>,
-    /// Maximum number of seconds that a claim stays granted without a renewal.
+    /// Maximum and default number of seconds that a claim stays granted without a renewal. A dead
+    /// client blocks others for that long, unless it requested a shorter lease.
     #[arg(long, value_name = "TIME", value_parser = seconds::parse::<i32>)]
     lease: Option<i32>,
     /// Seconds that slots remain unavailable after a claim's lease expires.

@@ -35,6 +35,12 @@ const INTERVAL_MIN: Duration = Duration::from_secs(1);
 
 /// Arguments of `sluice report`.
 #[derive(Debug, clap::Args)]
+// Locks take no reports. Unlike `mut_arg`, this retains the order of the positional arguments.
+#[command(mut_args(|arg| match arg.get_id().as_str() {
+    "lock" => arg.hide(true),
+    "key" => arg.help("Limit, such as matlab, build:worker-1 or licences/ansys"),
+    _ => arg,
+}))]
 #[command(after_help = "\
 CMD must print one line per use: the consumer's host name or address, followed by a space and a
 count if it is more than one. Any other line is an error, and the last report remains in effect.

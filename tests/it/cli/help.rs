@@ -75,6 +75,7 @@ fn options_that_do_not_apply_are_hidden_but_accepted() {
         ("lock", "--worker", "a"),
         ("set slots", "--lock", ""),
         ("set names", "--lock", ""),
+        ("report", "--lock", ""),
     ] {
         let line = format!("{command} {option} {value} --help");
         assert!(

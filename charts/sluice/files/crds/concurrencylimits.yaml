@@ -130,7 +130,7 @@ spec:
                 - slots
                 type: object
               leaseDurationSeconds:
-                description: Maximum number of seconds that a claim's grant lasts without a renewal. A claim can request less. By default, a claim gets 60 and can request up to 3600.
+                description: Maximum and default number of seconds that a claim's grant lasts without a renewal. A dead client blocks others for that long, unless it requested a shorter lease. If unset, a claim gets 60 and can request up to 3600.
                 format: int32
                 maximum: 86400.0
                 minimum: 15.0
