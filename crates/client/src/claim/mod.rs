@@ -63,7 +63,7 @@ use futures::future::join_all;
 
 use crate::data::{AcquireError, ClaimRef, Plan, Pod, Stamp};
 use crate::engine::{
-    Admitted, Engine, NUMBERS_MAX, NameConflict, NameLock, Permit, TaskCountGuard,
+    Admitted, Engine, NUMBERS_MAX, NameConflict, NameLock, Permit, Registered, TaskCountGuard,
 };
 use crate::holder::{HolderState, Origin};
 use crate::store::InProcessId;
@@ -159,8 +159,10 @@ async fn run_admitted(
         wait_for_previous_command(name_lock.as_ref()).await;
         registered
     };
-    let Some((registration, previous)) =
-        wait_for_registration(&mut caller, &holder_state, ready).await
+    let Some(Registered {
+        registration,
+        stopped_claim_uid,
+    }) = wait_for_registration(&mut caller, &holder_state, ready).await
     else {
         return;
     };
@@ -170,7 +172,7 @@ async fn run_admitted(
         return holder_state.finish(Ok(()));
     }
 
-    let lifecycle = new_lifecycle(&engine, &holder_state, &caller, previous);
+    let lifecycle = new_lifecycle(&engine, &holder_state, &caller, stopped_claim_uid);
     let task = Task::new(
         lifecycle,
         caller,
@@ -290,7 +292,7 @@ async fn run_in_process(
 
     // The name is unique, and the watch reports the claim only once it is detached from its inline
     // guard below.
-    let (registration, _) = match task_guard
+    let Registered { registration, .. } = match task_guard
         .register(holder_state.name(), &holder_state, Some(&plan))
         .await
     {
@@ -351,7 +353,8 @@ pub(crate) async fn resume(
 
     // Pass no plan: a resumed claim has no request to compare with an earlier one.
     let ready = task_guard.register(holder_state.name(), &holder_state, None);
-    let Some((registration, _)) = wait_for_registration(&mut caller, &holder_state, ready).await
+    let Some(Registered { registration, .. }) =
+        wait_for_registration(&mut caller, &holder_state, ready).await
     else {
         return;
     };

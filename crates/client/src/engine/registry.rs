@@ -1,5 +1,8 @@
 //! Tracks a client's tasks, and assigns each claim name to one task at a time so that an ID is
 //! never held twice. Tested by `tests/it/sdk/ids.rs`.
+//!
+//! The entries also show whether this client blocks its own request. A timeout needs that evidence
+//! if no controller has reported on the request, so blocked claims are remembered after they end.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -44,6 +47,14 @@ pub(super) struct EndedBlock {
 }
 
 impl RegistryEntry {
+    /// Describes how `plan` differs from this task's request. A resumed claim has no request, and so
+    /// differs from none.
+    fn differs_from_own(&self, plan: &Plan, is_waiting: bool) -> Option<String> {
+        // A plan has no user: it is added when the claim is created.
+        let user = "";
+        plan.difference(&self.plan.as_ref()?.spec, user, is_waiting)
+    }
+
     /// Returns whether the claim was granted, and has not been given up.
     fn is_held(&self) -> bool {
         // In this order, because a concurrent release also ends the wait.
@@ -66,6 +77,14 @@ pub(crate) struct Registration {
     task: u64,
     name: String,
     pub(crate) updates: watch::Receiver<Option<ClaimUpdate>>,
+}
+
+/// The result of [`TaskCountGuard::register`].
+pub(crate) struct Registered {
+    pub(crate) registration: Registration,
+    /// The claim of an earlier acquisition by this client under the same name, whose holder is known
+    /// to have stopped. Its takeover need not wait for a lease.
+    pub(crate) stopped_claim_uid: Option<String>,
 }
 
 /// Keeps a task in the engine's task count until dropped.
@@ -99,19 +118,18 @@ impl TaskCountGuard {
     /// Registers this task as the owner of a claim name.
     ///
     /// If another acquisition by this client owns the name, waits until the application has given
-    /// up those slots and the other task has yielded. The UID of its claim is then returned as
-    /// well, because the previous holder is known to have stopped.
+    /// up those slots and the other task has yielded. `plan` is `None` to resume a detached claim.
     ///
-    /// Fails with the difference if the other acquisition has a different request, or if this
-    /// client has already resumed the detached claim (`plan` is `None`). The other acquisition then
-    /// keeps its claim.
+    /// Fails if the other acquisition has a different request, or if this client has already
+    /// resumed the claim. The other acquisition then keeps its claim.
     pub(crate) async fn register(
         &self,
         name: &str,
         holder_state: &Arc<HolderState>,
         plan: Option<&Arc<Plan>>,
-    ) -> Result<(Registration, Option<String>), NameConflict> {
-        let mut previous = None;
+    ) -> Result<Registered, NameConflict> {
+        let is_resuming = plan.is_none();
+        let mut stopped_claim_uid = None;
         // Held until the name is ours: the previous task yields its claim only while a successor is
         // waiting.
         let mut _successor = None;
@@ -137,16 +155,19 @@ impl TaskCountGuard {
                             name: name.to_owned(),
                             updates: receiver,
                         };
-                        return Ok((registration, previous));
+                        return Ok(Registered {
+                            registration,
+                            stopped_claim_uid,
+                        });
                     }
                     Some(entry) => {
-                        if let (Some(plan), Some(other)) = (plan, &entry.plan)
+                        if let Some(plan) = plan
                             && let Some(difference) =
-                                plan.difference(&other.spec, "", entry.holder_state.is_waiting())
+                                entry.differs_from_own(plan, entry.holder_state.is_waiting())
                         {
                             return Err(NameConflict::DifferentRequest(difference));
                         }
-                        if plan.is_none() && entry.holder_state.intent() == Intent::Keep {
+                        if is_resuming && entry.holder_state.intent() == Intent::Keep {
                             return Err(NameConflict::AlreadyResumed);
                         }
                         Arc::clone(&entry.holder_state)
@@ -154,7 +175,7 @@ impl TaskCountGuard {
                 }
             };
 
-            let successor = Successor::new(&other);
+            let successor = Successor::displace(&other);
             successor.wait_for_predecessor().await;
             _successor = Some(successor);
 
@@ -163,7 +184,7 @@ impl TaskCountGuard {
             let predecessor_may_hold = other.lease(|lease, now| lease.predecessor_may_hold(now));
             let uid = other.uid();
             if !uid.is_empty() && predecessor_may_hold != Some(true) {
-                previous = Some(uid);
+                stopped_claim_uid = Some(uid);
             }
 
             if changed.changed().await.is_err() {
@@ -179,9 +200,9 @@ impl Engine {
     pub(crate) fn is_held_for(&self, name: &str, plan: &Plan) -> bool {
         let inner = self.inner();
         inner.names.get(name).is_some_and(|entry| {
-            let other = entry.plan.as_ref();
-            entry.is_held()
-                && other.is_none_or(|other| plan.difference(&other.spec, "", false).is_none())
+            // A held claim is no longer waiting.
+            let is_waiting = false;
+            entry.is_held() && entry.differs_from_own(plan, is_waiting).is_none()
         })
     }
 

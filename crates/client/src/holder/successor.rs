@@ -18,7 +18,7 @@ pub(crate) struct Successor {
 
 impl Successor {
     /// Starts a takeover, and notifies the previous guard that its slots are lost.
-    pub(crate) fn new(previous: &Arc<HolderState>) -> Self {
+    pub(crate) fn displace(previous: &Arc<HolderState>) -> Self {
         {
             let successors = &mut previous.state().successors;
             *successors = successors.saturating_add(1);
