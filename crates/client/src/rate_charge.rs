@@ -76,7 +76,8 @@ struct Taken {
 enum Size {
     WithinBurst,
     /// The request exceeds the burst of a per-minute limit. Only the burst is taken, and
-    /// [`RateCharge::charge_remainder`] charges the rest.
+    /// [`RateCharge::charge_remainder`] charges the rest. This occurs only with an embedded client,
+    /// because no other store paces such requests ([`Client::pace`]).
     AboveBurst,
 }
 

@@ -85,6 +85,8 @@ impl Schedule {
         let Some(last) = &self.last_full else {
             return self.idle_since;
         };
+        // Without a policy, pods can start unlabelled. Once it is back, those from the gap must be
+        // found without waiting for a whole interval.
         if admission.is_unguarded != last.was_unguarded {
             return last.period.end;
         }
@@ -97,6 +99,8 @@ impl Schedule {
             let delay = duration.saturating_mul(SWEEP_DELAY_FACTOR);
             interval = delay.clamp(UNGUARDED_SWEEP_INTERVAL, SWEEP_INTERVAL);
         } else if admission.excluded_namespaces.is_some() {
+            // Partial sweeps cover the namespaces without admission, so `affordable` may space out
+            // the full sweeps, whose cost grows with the cluster.
             interval = interval.max(affordable);
         }
 

@@ -23,6 +23,7 @@ pub(super) fn request_tests(opening: &OpenGate) -> Vec<PatchOperation> {
     let annotations = annotations.map(|(key, value)| (annotation_path(key), value));
     let labels = opening.labels.iter().flat_map(|(key, value)| {
         let own = metadata_path("labels", key.as_str());
+        // A whole Job's own label overrides its template's, so the grant also depends on its absence.
         if opening.inherited_labels.contains(key) {
             vec![(format!("/spec/template{own}"), value), (own, &None)]
         } else {

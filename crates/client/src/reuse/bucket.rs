@@ -45,6 +45,10 @@ pub(super) struct Bucket {
 
 /// Returns the size in slots of an allotment that serves takes of this size, or `None` if there is
 /// no suitable size.
+///
+/// For example, a limit of 100 slots refills 10 per second, and a take has one slot. An allotment
+/// needs 5 slots to refill that in two seconds. Its refill of 0.5 per second would be rounded down to
+/// nothing, so it grows to 10 slots, which refill exactly 1.
 pub(super) fn allotment_size(limit_slots: u32, decay: Decay, take: u32) -> Option<u32> {
     let refill = u64::try_from(decay.slots).ok()?;
     let seconds = u64::try_from(decay.per_seconds).ok()?;

@@ -9,6 +9,15 @@
 //! take their slots. Each new lease gets a fencing token, which is higher than all earlier ones. The
 //! second `impl` block has the rare contents: holders that were found running without a lease, and
 //! the flags of a recount. Tested by the golden scenarios and in `write_outcome.rs`.
+//!
+//! `last_token` never decreases, and the API server does not let a limit that is over its capacity
+//! raise it. Otherwise:
+//!
+//! - A grant raises it to the newest token. That token is also above every lease and `tokens_from`,
+//!   because `last_token` can be behind, as after a restore.
+//! - An adoption raises it to the running holder's token, if the limit is within its capacity.
+//! - A recount raises it to the server's clock: in its first write if there are no leases, and in its
+//!   last write, which also covers the tokens of all entries.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
