@@ -15,8 +15,8 @@ use crate::cli::output::{self, Format, Output};
 use crate::cli::query::model::diagnosis::Diagnosis;
 use crate::cli::query::model::request::RequestInfo;
 use crate::cli::query::read::controller_health::is_controller_absent;
-use crate::cli::query::read::limits;
 use crate::cli::query::read::snapshot::Snapshot;
+use crate::cli::query::read::{limits, waiting};
 pub(in crate::cli) use crate::cli::query::report::explain::Explanation;
 use crate::cli::query::report::explain::advice::Advice;
 use crate::cli::query::report::explain::{State, describe_state, explain, holders, template};
@@ -114,7 +114,7 @@ pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
 }
 
 /// Explains a subject of the form NAMESPACE/NAME, whose prefix is no kind. Returns `invalid` unless
-/// that limit or lock may exist.
+/// that limit exists, or is unreadable in a namespace whose limits the user requests.
 async fn explain_shared_limit(arguments: &Arguments, invalid: CliError) -> Result<(), CliError> {
     let Ok(server) = arguments.scope.open().await else {
         return Err(invalid);
@@ -124,7 +124,14 @@ async fn explain_shared_limit(arguments: &Arguments, invalid: CliError) -> Resul
         return Err(invalid);
     };
 
-    if limits::namespace_is_missing(&server, key.namespace.as_str()).await {
+    // The subject may also be NAMESPACE/POD, or have a kind that this command does not know.
+    let is_meant = match limits::find(&server, &key).await {
+        Ok(found) => found.is_some(),
+        Err(_) => waiting::requested_namespaces(&server)
+            .await
+            .contains(&key.namespace),
+    };
+    if !is_meant {
         return Err(invalid);
     }
     limit::run(&server, &key, Vec::new(), &arguments.output).await

@@ -203,6 +203,11 @@ impl<'a> User<'a> {
             self.compare_harmless(&name, &output.stderr, found);
         }
 
+        let pod = format!("why {}/plain-1", self.cluster.team.namespace());
+        for line in [pod.as_str(), "why daemonset/agent"] {
+            found.equal(&self.name(line), &self.run(line).await.code, &Some(2));
+        }
+
         if self.reads_limits() {
             let wide = self.cluster.shared("wide");
             let (_, queue) = self.json(&format!("queue {wide}")).await;
