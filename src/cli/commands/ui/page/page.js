@@ -192,7 +192,7 @@ const who = namesNamespace => it => h("th", { scope: "row" }, h("a", { href: lin
 
 function past(it) {
   const [first, last] = [it.past[0], it.past.at(-1)];
-  if (first[0] === last[0]) return h("p", {}, `${used(it)} in use, ${it.blocked} waiting`);
+  if (first[0] === last[0]) return h("p", {}, `${used(it)}${it.kind === "lock" ? "" : " in use"}, ${it.blocked} waiting`);
   const most = (at, least) => Math.max(least, ...it.past.map(sample => sample[at]));
   const length = last[0] - first[0];
   return h("figure", {},
@@ -244,7 +244,7 @@ function family(limit, namesNamespace) {
 }
 
 function limit(it) {
-  if (it.inUse === undefined) return [path(it), h("h1", {}, named(it)), h("p", {}, it.message), waiters(it.queue, false)];
+  if (it.inUse === undefined) return [path(it), h("h1", {}, named(it)), h("p.note", {}, it.message), waiters(it.queue, false)];
   const shared = isShared(it.namespace, [...it.holders, ...it.queue]);
   const body = it.perWorker ? family(it, shared) : [past(it), slotNames(it), h("div.columns", { "data-key": "columns" }, holders("Holding", it.holders, shared), waiters(it.queue, shared))];
   return [it.lockName ?? path(it),
