@@ -25,6 +25,7 @@ use crate::engine::{UnfinishedTakeover, host_id};
 use crate::holder::Origin;
 use crate::store::{
     ClaimVersion, DENIAL_DELAY, DENIAL_WINDOW, RETRY_BACKOFF, RETRY_WINDOW, StoreError, Swap,
+    may_be_startup_denial,
 };
 use sluice_api::claim::{ClaimPhase, PodReference, SlotClaimSpec};
 
@@ -288,7 +289,7 @@ impl Claiming {
 
     /// Fails after a denial, unless the server may be starting and has yet to load its roles.
     fn on_denied(&mut self, why: String, cx: &EventContext) -> Step {
-        if !self.follows_outage {
+        if !self.follows_outage || !may_be_startup_denial(&why) {
             return Err(AcquireError::Forbidden(why));
         }
 

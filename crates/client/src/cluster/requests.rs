@@ -12,6 +12,7 @@ use serde::de::DeserializeOwned;
 
 use super::apiserver::{self, Outcome};
 use crate::data::CredentialsError;
+use crate::data::UNAUTHORIZED;
 use crate::store::{Retryable, StoreError};
 
 /// Sends one request, and maps a failure with [`store_error`].
@@ -52,10 +53,12 @@ pub(super) fn store_error(error: &kube::Error, creates: bool) -> StoreError {
         kube::Error::Api(status) => apiserver::retry_after(status),
         _ => None,
     };
+    let is_unauthorized = matches!(error, kube::Error::Api(status) if status.code == 401);
     let (outcome, message) = apiserver::classify(error);
     match outcome {
         Outcome::Exists => StoreError::Exists(message),
         Outcome::NotFound => StoreError::NotFound(message),
+        Outcome::Forbidden if is_unauthorized => StoreError::Forbidden(as_unauthorized(message)),
         Outcome::Forbidden => StoreError::Forbidden(message),
         Outcome::Invalid if !creates => StoreError::Refused(message),
         Outcome::Invalid | Outcome::Rejected => StoreError::Invalid(message),
@@ -71,6 +74,15 @@ pub(super) fn store_error(error: &kube::Error, creates: bool) -> StoreError {
             },
             None => StoreError::Unknown(message),
         },
+    }
+}
+
+/// Ends the message of a proxy's 401 like that of the API server. A [`StoreError`] has no status code.
+fn as_unauthorized(message: String) -> String {
+    if message.ends_with(UNAUTHORIZED) {
+        message
+    } else {
+        format!("{message}: {UNAUTHORIZED}")
     }
 }
 

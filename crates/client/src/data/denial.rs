@@ -1,9 +1,13 @@
 //! Classifies the API server's 401 and 403 responses.
 //!
 //! RBAC, quotas and admission all respond with the reason `Forbidden`, and differ only in their
-//! message. This is the only place that reads it. The result selects advice, never behaviour.
+//! message. This is the only place that reads it. The result selects advice. Its only other
+//! effect is that rejected credentials get none of the brief retries after an outage.
 
 use sluice_api::names;
+
+/// The end of the message of every 401.
+pub(crate) const UNAUTHORIZED: &str = "Unauthorized";
 
 /// The reason why the API server denied a request.
 ///
@@ -60,7 +64,7 @@ impl Denial {
             Self::QuotaPending
         } else if has("because it is being terminated") {
             Self::NamespaceTerminating
-        } else if message.ends_with("Unauthorized") || has(r#"User "system:anonymous" cannot"#) {
+        } else if message.ends_with(UNAUTHORIZED) || has(r#"User "system:anonymous" cannot"#) {
             Self::Unauthenticated
         } else {
             Self::permission(message).unwrap_or(Self::Other)

@@ -46,6 +46,8 @@ pub use clock::{Clock, Stamp, SystemClock};
 pub(crate) use clock::{finite, sleep};
 pub use connect_error::ConnectError;
 pub use denial::Denial;
+#[cfg(feature = "cluster")]
+pub(crate) use denial::UNAUTHORIZED;
 pub(crate) use error::seconds;
 pub use error::{AcquireError, ReleaseError, RunError, TryAcquireError, WouldDeadlock};
 pub use granted::{ClaimRef, Token};

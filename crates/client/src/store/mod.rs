@@ -47,7 +47,9 @@ pub use in_process as at_once;
 pub(crate) use in_process::{ClaimOutcome, Holder, InProcessId, InProcessStore, Pace, Take};
 pub use name_status::NameStatus;
 pub(crate) use probe_controller::ControllerProbe;
-pub(crate) use retry::{DENIAL_DELAY, DENIAL_WINDOW, RETRY_BACKOFF, RETRY_WINDOW, with_timeout};
+pub(crate) use retry::{
+    DENIAL_DELAY, DENIAL_WINDOW, RETRY_BACKOFF, RETRY_WINDOW, may_be_startup_denial, with_timeout,
+};
 pub use retry::{RESPONSE_TIMEOUT_MIN, Retry, Retryable};
 
 /// The age from which the transport may send a copy of a request. Either copy may be delivered late.

@@ -11,7 +11,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::{Store, StoreError};
-use crate::data::Backoff;
+use crate::data::{Backoff, Denial};
 
 /// How long a request is retried by default, which outlasts the restart of an API server.
 pub(crate) const RETRY_WINDOW: Duration = Duration::from_secs(30);
@@ -42,7 +42,7 @@ pub trait Retryable {
         false
     }
 
-    /// Returns whether the server rejected the caller's credentials or permissions.
+    /// Returns whether the server denied a request of an authenticated caller.
     fn is_denial(&self) -> bool {
         false
     }
@@ -66,8 +66,14 @@ impl Retryable for StoreError {
     }
 
     fn is_denial(&self) -> bool {
-        matches!(self, Self::Forbidden(_))
+        matches!(self, Self::Forbidden(why) if may_be_startup_denial(why))
     }
+}
+
+/// Returns whether a starting server may have caused this rejection. Rejected credentials have had
+/// their refresh, and a retry would run the credential plugin again.
+pub(crate) fn may_be_startup_denial(message: &str) -> bool {
+    Denial::of(message) != Denial::Unauthenticated
 }
 
 /// A retry policy: the time from the first attempt in which further ones may start.
