@@ -177,8 +177,9 @@ fn log_access(namespace: &Name, access: NamespaceAccess) {
         NamespaceAccess::Denied => warn!(
             %namespace,
             "permission denied reading a served namespace; the limits that serve it grant nothing. \
-             To restore its Role, reapply the release as `sluice check` describes. If the namespace \
-             was deleted, remove it from controller.namespaces"
+             To restore its Role, run `helm upgrade RELEASE CHART -n NAMESPACE \
+             --reset-then-reuse-values`, force a reconciliation if Flux manages the release, or \
+             apply the manifests again. If it was deleted, remove it from controller.namespaces"
         ),
     }
 }
