@@ -122,10 +122,11 @@ async fn tenant_gets_the_controllers_wait_reason() {
         serde_json::from_str(&printed).expect(&stderr)
     };
     let explanation = why_as_user(&name);
-    assert_eq!(
-        reason_and_message(&explanation),
-        (status.reason, status.message.clone())
+    let message = format!(
+        "{} (from the claim's status, whose figures may be outdated)",
+        status.message
     );
+    assert_eq!(reason_and_message(&explanation), (status.reason, message));
     // The output has no counts for a limit that the user does not have permission to read.
     assert_eq!(
         explanation["limits"][0]["inUse"],
