@@ -8,8 +8,8 @@
 //! - [`controller_health`]: whether a leader is elected, and which namespaces it serves.
 //!   [`controller_rollout`]: whether its replicas run the current pod template.
 //! - [`snapshot`]: everything that determines grant order, loaded into a dry-run ledger.
-//!   [`objects`] lists them, within the [`reach`] that a query needs. [`basis`] decides whether
-//!   that ledger or the controller explains a request.
+//!   [`snapshot_loader`] reads it: [`objects`] lists them, within the [`reach`] that a query needs.
+//!   [`basis`] decides whether that ledger or the controller explains a request.
 //! - [`unhealthy`], [`job_health`]: holders that are stuck. [`released`]: holders that are still
 //!   running after a forced release.
 
@@ -30,5 +30,6 @@ pub(in crate::cli) mod reach;
 pub(in crate::cli) mod released;
 pub(in crate::cli) mod requests;
 pub(in crate::cli) mod snapshot;
+mod snapshot_loader;
 pub(in crate::cli) mod unhealthy;
 pub(in crate::cli) mod waiting;

@@ -1,8 +1,8 @@
-//! A one-time read of everything that determines grant order, loaded into a dry-run ledger.
+//! Everything that determines grant order, loaded into a dry-run ledger.
 //!
 //! Queue order and wait reasons come from the same ledger code that the controller runs. The ledger
 //! is fed the objects and made leader, and its effects are discarded. A request that it would grant
-//! immediately is reported as being granted. [`objects`](super::objects) reads the objects.
+//! immediately is reported as being granted. [`snapshot_loader`](super::snapshot_loader) reads it.
 //!
 //! That ledger takes a limit that was not read for a missing one. Query a request's cause through
 //! [`basis`](super::basis), never from the ledger directly.
@@ -11,23 +11,18 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::controller_health::Controllers;
-use super::events::{self, Events};
+use super::events::Events;
 use super::loaded;
-use super::objects::{Labels, Objects, Query};
-use super::reach::{Reach, root};
-use crate::cli::args::Server;
-use crate::cli::error::CliError;
+use super::objects::Labels;
+use super::reach::root;
 use crate::cli::query::model::leases;
 use crate::cli::query::model::lock_names::LockNames;
 use crate::cli::query::model::request::RequestInfo;
 use crate::cli::query::model::visibility::{Coverage, HiddenRequests, Listing, Visibility};
 use crate::ledger::{
-    Admits, ClaimOptions, Command, HolderKind, Ledger, LimitKey, LimitKind, LimitObject,
-    MemoryBounds, Micros, Name, Now, Options, Reason, RequestState, RequestView, Span, Tick, Uid,
+    Admits, ClaimOptions, Command, Ledger, LimitKey, LimitKind, LimitObject, MemoryBounds, Micros,
+    Name, Now, Options, RequestState, RequestView, Tick, Uid,
 };
-
-/// The time within which a healthy controller grants free slots.
-const GRANTED_WITHIN: Span = Span::seconds(3);
 
 /// What a snapshot knows about one limit or lock.
 #[derive(Clone, Copy, Debug)]
@@ -83,161 +78,6 @@ pub(in crate::cli) struct Snapshot {
 }
 
 impl Snapshot {
-    /// Reads everything that explains one request. `related` is another that the caller has read.
-    pub(in crate::cli) async fn read_request(
-        server: &Server,
-        request: &RequestInfo,
-        related: Option<RequestInfo>,
-        priority_max: Option<i32>,
-    ) -> Result<Self, CliError> {
-        let query = Query {
-            server,
-            keys: &request.limit_keys().cloned().collect(),
-            priority_max,
-        };
-        let extra = [request.clone()].into_iter().chain(related).collect();
-        let mut snapshot = Self::read_with(query, Reach::Namespaces, extra).await?;
-
-        let subject = has_wait_events(&request.view).then(|| event_target(&request.view));
-        snapshot.events = events::of_requests(&server.client, subject).await;
-        Ok(snapshot)
-    }
-
-    /// Reads everything that explains the queue of one limit or lock.
-    pub(in crate::cli) async fn read_queue(
-        server: &Server,
-        key: &LimitKey,
-        priority_max: Option<i32>,
-    ) -> Result<Self, CliError> {
-        let query = Query {
-            server,
-            keys: &BTreeSet::from([key.clone()]),
-            priority_max,
-        };
-        let mut snapshot = Self::read_with(query, Reach::Namespaces, Vec::new()).await?;
-
-        let waiters = snapshot.ledger.waiters(key);
-        let waiters: BTreeSet<&Uid> = waiters.iter().map(|waiter| &waiter.uid).collect();
-        snapshot
-            .list_needed_events(server, |uid| waiters.contains(uid))
-            .await;
-        let overdue: Vec<(Uid, Name)> = snapshot
-            .pods_and_jobs_at_the_gate()
-            .filter(|view| waiters.contains(&view.uid) && snapshot.is_overdue(view))
-            .filter(|view| !snapshot.needs_statement(&view.uid))
-            .map(event_target)
-            .collect();
-        let of_overdue = events::of_requests(&server.client, overdue).await;
-        snapshot.events.extend(of_overdue);
-        Ok(snapshot)
-    }
-
-    /// Reads everything that explains the requests of all namespaces, or else of the current one.
-    pub(in crate::cli) async fn read_cluster(server: &Server) -> Result<Self, CliError> {
-        let query = Query {
-            server,
-            keys: &BTreeSet::new(),
-            priority_max: None,
-        };
-        let mut snapshot = Self::read_with(query, Reach::Cluster, Vec::new()).await?;
-
-        let listed = snapshot.list_needed_events(server, |_| true).await;
-        let others: BTreeMap<Uid, Name> = snapshot
-            .pods_and_jobs_at_the_gate()
-            .filter(|view| !listed.contains(&view.namespace))
-            .map(event_target)
-            .collect();
-        if !others.is_empty() {
-            let of_rejected = events::of_rejected(&server.client, &server.namespace, &others).await;
-            snapshot.events.extend(of_rejected);
-        }
-        Ok(snapshot)
-    }
-
-    /// Reads at least as far as `reach`.
-    pub(super) async fn read_with(
-        query: Query<'_>,
-        reach: Reach,
-        extra: Vec<RequestInfo>,
-    ) -> Result<Self, CliError> {
-        let server = query.server;
-        let controllers = Controllers::read(&server.client, &server.clock);
-        let (objects, controllers) = tokio::join!(query.read(reach), controllers);
-        let Objects {
-            limits,
-            lock_names,
-            labels,
-            mut requests,
-            mut visibility,
-        } = objects?;
-        requests.extend(extra);
-
-        let is_uncertain =
-            |request: &RequestInfo| request.raises_priority && !request.view.is_gate_open();
-        if requests.iter().any(is_uncertain) {
-            visibility.notes.push(
-                "some requests set a higher priority than their PriorityClass (or than 0, for a \
-                 claim); the order shown ignores this unless you pass the controller's \
-                 --max-priority"
-                    .to_owned(),
-            );
-        }
-
-        let now = Micros(server.clock.micros());
-        let views = requests
-            .iter()
-            .map(|request| request.view.clone())
-            .collect();
-        let requests = requests.into_iter().map(Arc::new);
-        let mut snapshot = Self::of(limits, views, labels, now);
-        snapshot.lock_names = lock_names;
-        snapshot.controllers = controllers;
-        snapshot.requests = requests
-            .map(|request| (request.view.uid.clone(), request))
-            .collect();
-        snapshot.set_visibility(visibility);
-        Ok(snapshot)
-    }
-
-    /// Lists the events of each namespace in which a selected request needs the controller's
-    /// statement. Returns those namespaces.
-    async fn list_needed_events(
-        &mut self,
-        server: &Server,
-        is_selected: impl Fn(&Uid) -> bool,
-    ) -> BTreeSet<Name> {
-        let namespaces: BTreeSet<Name> = self
-            .pods_and_jobs_at_the_gate()
-            .filter(|view| is_selected(&view.uid) && self.needs_statement(&view.uid))
-            .map(|view| view.namespace.clone())
-            .collect();
-        for namespace in &namespaces {
-            match events::of_namespace(&server.client, namespace).await {
-                Ok(events) => self.events.extend(events),
-                Err(error) => self.visibility.notes.push(error.to_string()),
-            }
-        }
-        namespaces
-    }
-
-    fn pods_and_jobs_at_the_gate(&self) -> impl Iterator<Item = &RequestView> {
-        self.requests
-            .values()
-            .map(|request| &request.view)
-            .filter(|view| has_wait_events(view))
-    }
-
-    /// Returns whether a request should have left the queue by now, because nothing visible blocks
-    /// it. Only the controller's events can then explain the delay.
-    fn is_overdue(&self, view: &RequestView) -> bool {
-        let is_blocked = match self.ledger.request_state(&view.uid) {
-            Some(RequestState::Waiting(Some(cause))) => cause.code() != Reason::LimitPending,
-            Some(RequestState::Waiting(None)) | None => true,
-            Some(RequestState::Granting | RequestState::Aborting | RequestState::Held) => false,
-        };
-        !is_blocked && self.now.since(view.arrival) >= GRANTED_WITHIN
-    }
-
     /// Records which objects were not read. Call it once `requests` is set.
     pub(in crate::cli) fn set_visibility(&mut self, visibility: Visibility) {
         self.visibility = visibility;
@@ -407,13 +247,4 @@ impl Snapshot {
             HiddenRequests::All => true,
         }
     }
-}
-
-/// Returns whether events explain why a request has not started. A claim has its status instead.
-fn has_wait_events(view: &RequestView) -> bool {
-    view.kind() != HolderKind::Claim && !view.is_gate_open()
-}
-
-fn event_target(view: &RequestView) -> (Uid, Name) {
-    (view.uid.clone(), view.namespace.clone())
 }
