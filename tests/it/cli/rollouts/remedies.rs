@@ -109,6 +109,9 @@ impl Row {
             team.wait_for(self.fact, is_reported).await;
             for change in self.changes {
                 shell.run(change).await;
+                if *change == RAISE_SERVICE {
+                    wait_for_pod_with_priority(team).await;
+                }
             }
             self.wait_for_rollout(&shell).await;
         });
@@ -119,6 +122,16 @@ impl Row {
             .run("kubectl delete deployments,statefulsets,jobs --all")
             .await;
     }
+}
+
+/// A priority helps only a pod that exists, and the Deployment creates that pod asynchronously.
+async fn wait_for_pod_with_priority(team: &TestNamespace) {
+    let exists = async || {
+        let pods = team.list_pods().await.into_iter();
+        let mut specs = pods.filter_map(|pod| pod.spec);
+        specs.any(|spec| spec.priority_class_name.is_some())
+    };
+    team.wait_for("a pod with the PriorityClass", exists).await;
 }
 
 /// Returns the fewest pods of `web` that were running at any time during `update`.
