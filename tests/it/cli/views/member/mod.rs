@@ -204,7 +204,7 @@ impl<'a> User<'a> {
         }
 
         let pod = format!("why {}/plain-1", self.cluster.team.namespace());
-        for line in [pod.as_str(), "why daemonset/agent"] {
+        for line in [pod.as_str(), "why service/agent"] {
             found.equal(&self.name(line), &self.run(line).await.code, &Some(2));
         }
 
