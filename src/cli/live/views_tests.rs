@@ -66,9 +66,13 @@ fn limit_counts_only_requests_it_blocks() {
         waiting("calm", 2, slots("still")),
     ];
     let all = all(&live_snapshot(&limits, &pods));
-    let line = |it: &LiveLimitRow| {
-        let (held, waiting) = (it.in_use.unwrap(), it.blocked);
-        format!("{} {held} {waiting} [{}] [{}]", it.key, it.state, it.tone)
+    let line = |row: &LiveLimitRow| {
+        let held = row.in_use.unwrap();
+        let waiting = row.blocked;
+        format!(
+            "{} {held} {waiting} [{}] [{}]",
+            row.key, row.state, row.tone
+        )
     };
     let lines: Vec<_> = all.limits.iter().map(line).collect();
     assert_eq!(
@@ -390,7 +394,8 @@ fn only_workers_are_merged_into_family_row() {
         limit("db--reports", json!({"slots": 1}), &[("report", 1)]),
     ];
     let snapshot = live_snapshot(&limits, &[]);
-    let line = |it: &LiveLimitRow| format!("{} {} of {:?}", it.key, it.in_use.unwrap(), it.slots);
+    let line =
+        |row: &LiveLimitRow| format!("{} {} of {:?}", row.key, row.in_use.unwrap(), row.slots);
     let lines: Vec<_> = all(&snapshot).limits.iter().map(line).collect();
     assert_eq!(
         lines,
