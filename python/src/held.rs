@@ -19,6 +19,17 @@ pub(crate) struct Held {
     /// The call site that acquired the slots, or `None` if it is unknown. Set when they are handed
     /// to the application.
     site: OnceLock<Option<Site>>,
+    /// Unset if the slots were resumed.
+    pub(crate) origin: OnceLock<Origin>,
+}
+
+/// The facts about an acquisition that the proof of a self-deadlock needs.
+#[derive(Clone, Copy)]
+pub(crate) struct Origin {
+    /// The ID of the client, because equal keys of two clients can be different limits.
+    pub(crate) client: u64,
+    pub(crate) has_max_hold: bool,
+    pub(crate) may_have_shared_lock: bool,
 }
 
 /// Formats a grant, as in `gpu=2` or `lock deploy`.
@@ -36,6 +47,7 @@ impl Held {
         Self {
             guard: Mutex::new(Some(ForkLocal::new(slots))),
             site: OnceLock::new(),
+            origin: OnceLock::new(),
         }
     }
 

@@ -180,6 +180,21 @@ fn enclosing(py: Python<'_>) -> Vec<u64> {
     ids
 }
 
+/// Maps every entry. `read` must not run Python code.
+pub(crate) fn map_all<T>(read: impl Fn(&Entry) -> T) -> Vec<T> {
+    locked(&REGISTRY).entries.values().map(read).collect()
+}
+
+/// Maps the entries of the `with` statements in the frame at this address. `read` must not run Python code.
+pub(crate) fn map_in_frame<T>(frame: usize, read: impl Fn(&Entry) -> T) -> Vec<T> {
+    let registry = locked(&REGISTRY);
+    registry
+        .ids(Key::Frame(frame))
+        .filter_map(|id| registry.entries.get(&id))
+        .map(read)
+        .collect()
+}
+
 /// Returns the grants of the `with` statements that enclose this call.
 pub(crate) fn enclosing_tokens(py: Python<'_>) -> Vec<Token> {
     let ids = enclosing(py);

@@ -40,6 +40,7 @@ pub(crate) async fn status(
             let status = lock.status.unwrap_or_default();
             Some(Found {
                 idle: idle(lock.spec.mode, &lock.metadata).to_owned(),
+                is_disabled: lock.spec.mode == Mode::Disabled,
                 ..found(None, &status, own_namespace)
             })
         })
@@ -61,6 +62,7 @@ pub(crate) async fn status(
             };
             Some(Found {
                 idle: idle.to_owned(),
+                is_disabled: limit.spec.mode == Mode::Disabled,
                 coming_back: used,
                 decay: limit.spec.decay,
                 ..found(slots, &status.ledger, own_namespace)
@@ -143,6 +145,7 @@ fn found<A>(slots: Option<i64>, status: &LedgerStatus<A>, own_namespace: &str) -
         decay: None,
         waiting: i64::from(status.waiting),
         idle: String::new(),
+        is_disabled: false,
         holders: holders.clone().take(HOLDERS_MAX).map(holder).collect(),
         tokens: holders.map(|lease| lease.token).collect(),
     }

@@ -92,6 +92,8 @@ pub struct Found {
     /// Why nothing is granted even if slots are free, such as `is paused`. Empty in normal
     /// operation.
     pub idle: String,
+    /// Whether its mode is `Disabled`, so that it blocks no request.
+    pub is_disabled: bool,
     /// The holders.
     pub holders: Vec<HeldBy>,
     /// Fencing tokens of the holders. A new grant always has a new token.

@@ -59,6 +59,7 @@ fn found(
 
     if let Some(spec) = limit.spec.read() {
         found.decay = spec.decay.map(api_decay);
+        found.is_disabled = spec.mode == Mode::Disabled;
         if spec.mode == Mode::Paused {
             found.idle = "is paused".to_owned();
         }
