@@ -1,18 +1,19 @@
 //! TCP listeners: dual-stack binding, and an accept loop with a connection limit.
 //!
-//! Clients are untrusted. At the limit the oldest connection is evicted, so a new client is always
-//! served. The accept loop is tested in `controller/http_server.rs`.
+//! Clients are untrusted. At the limit a connection is evicted, so a new client is always served.
+//! It belongs to the address with the most connections, so a flood evicts only its own. The accept
+//! loop is also tested in `controller/http_server.rs`.
 
-use std::collections::VecDeque;
+use std::collections::HashMap;
 use std::io::ErrorKind;
-use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::time::Duration;
 
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::{AbortHandle, JoinSet};
 use tracing::debug;
 
-/// Maximum number of open connections. Accepting another closes the oldest.
+/// Maximum number of open connections. Accepting another evicts one.
 pub(crate) const CONNECTIONS_MAX: usize = 64;
 /// Delay after a failed accept; the process may be out of file descriptors.
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
@@ -33,24 +34,46 @@ fn bind<T>(at: SocketAddr, bind: fn(SocketAddr) -> std::io::Result<T>) -> std::i
     }
 }
 
+struct OpenConnection {
+    /// `None` if the client disconnected before its address was read.
+    client: Option<IpAddr>,
+    task: AbortHandle,
+}
+
 /// Accepts connections until this future is dropped, which also closes all open connections.
-pub(crate) async fn accept<C>(listener: TcpListener, serve: impl Fn(TcpStream) -> C)
+pub(crate) async fn accept<C>(listener: TcpListener, mut serve: impl FnMut(TcpStream) -> C)
 where
     C: Future<Output = ()> + Send + 'static,
 {
     let mut connections = JoinSet::new();
-    let mut oldest_first: VecDeque<AbortHandle> = VecDeque::new();
+    let mut oldest_first: Vec<OpenConnection> = Vec::new();
     loop {
         let stream = next(&listener).await;
-        oldest_first.retain(|connection| !connection.is_finished());
-        if oldest_first.len() >= CONNECTIONS_MAX
-            && let Some(oldest) = oldest_first.pop_front()
+        oldest_first.retain(|connection| !connection.task.is_finished());
+        oldest_first.push(OpenConnection {
+            client: stream.peer_addr().ok().map(|address| address.ip()),
+            task: connections.spawn(serve(stream)),
+        });
+        if oldest_first.len() > CONNECTIONS_MAX
+            && let Some(index) = oldest_of_busiest_client(&oldest_first)
         {
-            oldest.abort();
+            oldest_first.remove(index).task.abort();
         }
-        oldest_first.push_back(connections.spawn(serve(stream)));
         while connections.try_join_next().is_some() {}
     }
+}
+
+/// Returns the index of the oldest connection of the clients that have the most.
+fn oldest_of_busiest_client(oldest_first: &[OpenConnection]) -> Option<usize> {
+    let mut counts = HashMap::<_, usize>::new();
+    for connection in oldest_first {
+        *counts.entry(connection.client).or_default() += 1;
+    }
+
+    let most = counts.values().max();
+    oldest_first
+        .iter()
+        .position(|connection| counts.get(&connection.client) == most)
 }
 
 /// Waits for the next connection, retrying failed accepts after a delay.
@@ -79,6 +102,33 @@ mod tests {
             _ if at.is_ipv6() => Err(ErrorKind::Unsupported.into()),
             _ => Ok(at),
         }
+    }
+
+    // Only Linux has several loopback addresses by default.
+    #[cfg(target_os = "linux")]
+    #[tokio::test]
+    async fn flood_evicts_only_its_own_connections() {
+        use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap();
+        tokio::spawn(accept(listener, |mut stream| async move {
+            if let Ok(byte) = stream.read_u8().await {
+                stream.write_u8(byte).await.unwrap();
+            }
+        }));
+        let socket = tokio::net::TcpSocket::new_v4().unwrap();
+        socket.bind("127.0.0.2:0".parse().unwrap()).unwrap();
+        let mut scraper = socket.connect(address).await.unwrap();
+
+        let mut flood = Vec::new();
+        for _ in 0..=CONNECTIONS_MAX {
+            flood.push(tokio::net::TcpStream::connect(address).await.unwrap());
+        }
+        let closed = tokio::time::timeout(Duration::from_secs(60), flood[0].read_u8());
+        closed.await.unwrap().unwrap_err();
+        scraper.write_u8(7).await.unwrap();
+        assert_eq!(scraper.read_u8().await.unwrap(), 7);
     }
 
     #[test]
