@@ -40,6 +40,8 @@ pub mod bridge {
 #[path = "../build.rs"]
 #[expect(dead_code, reason = "only Cargo calls its `main`")]
 mod build;
+#[cfg(feature = "controller")]
+mod certificate;
 #[cfg(feature = "cli")]
 pub mod cli;
 #[cfg(all(doctest, feature = "client", feature = "blocking"))]

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 
+use super::MetricsAccess;
 use crate::election::Timing;
 use crate::ledger::{ClaimOptions, MemoryBounds, Span};
 
@@ -15,6 +16,9 @@ pub struct Config {
     pub namespaces: Vec<String>,
     /// Listen address of the metrics endpoint. Port 0 selects any free port.
     pub metrics_address: Option<SocketAddr>,
+    /// Access control of the metrics endpoint, which then uses TLS. With `None`, every client can
+    /// read the metrics over plain HTTP.
+    pub metrics_access: Option<MetricsAccess>,
     /// Listen address of the health endpoints. Port 0 selects any free port.
     pub health_address: Option<SocketAddr>,
     /// Highest priority that an annotation can request above the pod's own.

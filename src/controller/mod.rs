@@ -11,7 +11,8 @@
 //! it, and `execute` runs its effects with bounded concurrency and returns the responses. Events
 //! and `history` lines use separate queues, and `sweep` labels pods that admission missed.
 //! `leader_election` provides the mandate that every write requires. All API access goes through
-//! the `transport::Transport` trait. Tested by `tests/it` on a real control plane.
+//! the `transport::Transport` trait, except the reviews of `metrics_access`. Tested by `tests/it` on
+//! a real control plane.
 
 mod checks;
 mod config;
@@ -26,6 +27,7 @@ mod leader_election;
 mod list_tests;
 pub(crate) mod lists;
 mod metrics;
+mod metrics_access;
 mod middleware;
 mod reconciler;
 mod run;
@@ -44,6 +46,7 @@ pub use history::HistoryLine;
 pub use kube_transport::KubeTransport;
 #[cfg(feature = "cli")]
 pub(crate) use metrics::reference as reference_of_metrics;
+pub use metrics_access::MetricsAccess;
 #[doc(hidden)]
 pub use run::run_with_history;
 pub use run::{RunError, run};

@@ -111,6 +111,7 @@ pub async fn run_with_history(
     let mut tasks = JoinSet::new();
     let endpoint_state = EndpointState {
         metrics: metrics.clone(),
+        metrics_access: config.metrics_access,
         ready: ready_rx,
         also_ready: config.also_ready,
         heartbeat: heartbeat.clone(),

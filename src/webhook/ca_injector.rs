@@ -17,9 +17,9 @@ use tracing::{info, warn};
 
 use super::Settings;
 use super::ca_bundle::{self, BundleEntry};
-use super::certificate::Certificate;
 use super::server::Identity;
 use crate::apiserver;
+use crate::certificate::{Certificate, RENEW_AFTER};
 use crate::client::ServerClock;
 
 /// Interval between checks that the certificate is still in `caBundle`.
@@ -29,8 +29,6 @@ const POLL_INTERVAL: Duration = Duration::from_secs(10);
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// Time allowed for a new certificate to propagate to all API servers.
 const PROPAGATION_DELAY: Duration = Duration::from_secs(10);
-/// Certificate rotation interval: a third of the lifetime.
-const RENEW_AFTER: Duration = Duration::from_secs(24 * 3_600);
 /// Timeout for a single request.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
 

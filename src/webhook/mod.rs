@@ -21,7 +21,6 @@
 mod apply;
 mod ca_bundle;
 mod ca_injector;
-mod certificate;
 mod mutate;
 mod mutate_job;
 mod patch;

@@ -67,7 +67,10 @@ const LAYERS: [(&str, &str); 9] = [
         "crates/client/src",
         "data rate_account convert store cluster embedded holder engine claim reuse client",
     ),
-    ("src", "listener election controller webhook cli"),
+    (
+        "src",
+        "certificate listener election controller webhook cli",
+    ),
     (
         "src/cli",
         "command_line exit api_error error objects output poll args query live process acquisition commands",

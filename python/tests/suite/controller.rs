@@ -22,6 +22,7 @@ pub(crate) async fn run_controller(
     let settings = controller::Config {
         namespaces: Vec::new(),
         metrics_address: None,
+        metrics_access: None,
         health_address: None,
         priority_max: None,
         events: true,

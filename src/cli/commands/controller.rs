@@ -18,7 +18,7 @@ use crate::cli::args::seconds;
 use crate::cli::args::{Namespace, ObjectName};
 use crate::cli::error::CliError;
 use crate::client;
-use crate::controller::{self, Config, Election, KubeTransport};
+use crate::controller::{self, Config, Election, KubeTransport, MetricsAccess};
 use crate::election::Timing;
 use crate::ledger::{ClaimOptions, Span};
 use crate::webhook::Webhook;
@@ -58,6 +58,10 @@ pub(in crate::cli) struct Arguments {
     /// default.
     #[arg(long)]
     metrics_addr: Option<SocketAddr>,
+    /// Whether to serve metrics over TLS, and only to bearer tokens with permission to get /metrics.
+    /// Defaults to true, except on a loopback address.
+    #[arg(long, env = "SLUICE_METRICS_SECURE", action = clap::ArgAction::Set)]
+    metrics_secure: Option<bool>,
     /// Listen address for /healthz and /readyz, such as [::]:8080. Disabled by default.
     #[arg(long)]
     health_addr: Option<SocketAddr>,
@@ -143,6 +147,13 @@ impl Arguments {
         deprecated
     }
 
+    fn has_secure_metrics(&self) -> bool {
+        self.metrics_addr.is_some_and(|address| {
+            let is_loopback = address.ip().to_canonical().is_loopback();
+            self.metrics_secure.unwrap_or(!is_loopback)
+        })
+    }
+
     fn timing(&self) -> Result<Timing, CliError> {
         let seconds = |flag: &str, seconds: f32| {
             Duration::try_from_secs_f32(seconds)
@@ -172,7 +183,14 @@ pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
     server.reset_reader_on_write = true;
     let agent = HeaderValue::from_static(USER_AGENT);
     server.headers.push((header::USER_AGENT, agent));
-    let (client, clock) = client::connect_with(server)?;
+    let (client, clock) = client::connect_with(server.clone())?;
+    let metrics_access = if arguments.has_secure_metrics() {
+        // Any pod can cause reviews, so they must not share a connection with the grants.
+        let (reviewer, _clock) = client::connect_with(server)?;
+        Some(MetricsAccess::new(reviewer))
+    } else {
+        None
+    };
 
     let host = std::env::var("HOSTNAME").ok();
     let webhook = arguments
@@ -197,6 +215,7 @@ pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
             .map(|namespace| namespace.to_string())
             .collect(),
         metrics_address: arguments.metrics_addr,
+        metrics_access,
         health_address: arguments.health_addr,
         priority_max: arguments.max_priority,
         events: arguments.events,
@@ -280,6 +299,23 @@ mod tests {
     struct Controller {
         #[command(flatten)]
         arguments: Arguments,
+    }
+
+    #[test]
+    fn metrics_are_secure_by_default_except_on_loopback() {
+        for (flags, is_secure) in [
+            ("--metrics-addr=[::]:9090", true),
+            ("--metrics-addr=0.0.0.0:9090", true),
+            ("--metrics-addr=192.0.2.1:9090", true),
+            ("--metrics-addr=127.0.0.1:9090", false),
+            ("--metrics-addr=[::1]:9090", false),
+            ("--metrics-addr=[::1]:9090 --metrics-secure=true", true),
+            ("--metrics-addr=[::]:9090 --metrics-secure=false", false),
+        ] {
+            let words = std::iter::once("controller").chain(flags.split(' '));
+            let arguments = Controller::try_parse_from(words).unwrap().arguments;
+            assert_eq!(arguments.has_secure_metrics(), is_secure, "{flags}");
+        }
     }
 
     #[test]

@@ -80,6 +80,7 @@ impl Process {
         let config = Config {
             namespaces: namespaces.to_vec(),
             metrics_address: None,
+            metrics_access: None,
             health_address: None,
             priority_max: None,
             events: true,

@@ -373,6 +373,7 @@ pub fn config(workload: &Workload, bug: Option<LedgerBug>) -> Config {
     Config {
         namespaces: Vec::new(),
         metrics_address: None,
+        metrics_access: None,
         health_address: None,
         priority_max: None,
         events: workload.events,

@@ -1,7 +1,7 @@
 //! Generates an in-memory key and self-signed certificate for one server.
 //!
-//! API servers trust the certificate because it is in `caBundle`. It cannot sign other
-//! certificates.
+//! API servers trust the webhook's certificate because it is in `caBundle`. Scrapers do not verify
+//! that of the metrics port. Neither can sign other certificates.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,12 +15,14 @@ use crate::client::crypto_provider;
 
 /// Certificate lifetime. Renewal happens well before expiry.
 const LIFETIME: Duration = Duration::from_secs(3 * 24 * 3_600);
+/// Certificate rotation interval: a third of the lifetime.
+pub(crate) const RENEW_AFTER: Duration = Duration::from_secs(24 * 3_600);
 /// How far `notBefore` is backdated, to tolerate API servers with slow clocks.
 const BACKDATE: Duration = Duration::from_secs(3_600);
 
 /// An error while creating a certificate. Not expected with a valid host name.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum CertificateError {
+pub(crate) enum CertificateError {
     /// Generating the key or certificate failed.
     #[error("{0}")]
     Generate(#[from] rcgen::Error),
@@ -33,15 +35,15 @@ pub(super) enum CertificateError {
 }
 
 /// A certificate and the TLS configuration that serves it.
-pub(super) struct Certificate {
-    pub(super) pem: String,
-    pub(super) until: Timestamp,
-    pub(super) server: Arc<ServerConfig>,
+pub(crate) struct Certificate {
+    pub(crate) pem: String,
+    pub(crate) until: Timestamp,
+    pub(crate) server: Arc<ServerConfig>,
 }
 
 impl Certificate {
     /// Generates a certificate for `host`.
-    pub(super) fn new(host: &str, now: Timestamp) -> Result<Self, CertificateError> {
+    pub(crate) fn new(host: &str, now: Timestamp) -> Result<Self, CertificateError> {
         let (from, until) = (
             now.checked_sub(BACKDATE)?,
             Timestamp::from_second(now.checked_add(LIFETIME)?.as_second())?,
@@ -53,9 +55,7 @@ impl Certificate {
         let mut params = CertificateParams::new([host.to_owned()])?;
         (params.not_before, params.not_after) = (date(from), date(until));
         params.distinguished_name = DistinguishedName::new();
-        params
-            .distinguished_name
-            .push(DnType::CommonName, "sluice-webhook");
+        params.distinguished_name.push(DnType::CommonName, "sluice");
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
         let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
         let certificate = params.self_signed(&key)?;
