@@ -212,7 +212,8 @@ async fn ensure_at_most(
 ) -> Result<(), CliError> {
     let jobs = jobs::waiting(jobs).await?;
     let of_jobs: usize = jobs.iter().map(|job| job.parallelism).sum();
-    let waiting = of_jobs + pods::gated(pods, Finalizers::Retain).await?.len();
+    let gated = pods::gated(pods, Finalizers::Retain).await?;
+    let waiting = of_jobs + gated.iter().filter(|pod| pod.would_start).count();
     if waiting <= at_most {
         return Ok(());
     }
@@ -220,9 +221,9 @@ async fn ensure_at_most(
     Err(CliError::Ended {
         code: exit::REFUSED,
         message: format!(
-            "too many waiting pods ({waiting}): at most {at_most} may be started at once, so nothing was changed. To \
-             start them all, beyond their limits, run ungate-all without --at-most. If this was `helm uninstall`, \
-             rerun it with --no-hooks to leave them waiting, or roll back to the current revision to keep Sluice"
+            "too many waiting pods ({waiting}): at most {at_most} may start without slots, so nothing was changed. To \
+             start them all, beyond their limits, run `sluice ungate-all` and retry. To leave them waiting, run \
+             `helm uninstall` with --no-hooks. To keep Sluice after a failed uninstall, roll back to the current revision"
         ),
     })
 }
@@ -236,7 +237,7 @@ mod tests {
 
     use super::*;
     use crate::api::names;
-    use crate::mock_api_server::slow_mock_client;
+    use crate::mock_api_server::{mock_client, slow_mock_client};
 
     /// Returns a mock server that lists the pods in `remaining` with Sluice's finalizer. A patch
     /// takes three seconds, and removes its pod from that set.
@@ -276,6 +277,23 @@ mod tests {
         let finished = tokio::time::timeout(Duration::from_secs(270), hook).await;
         finished.unwrap().unwrap();
         assert!(remaining.lock().unwrap().is_empty());
+    }
+
+    #[tokio::test]
+    async fn only_pods_that_would_start_block_an_uninstall() {
+        let deleted = json!("2026-01-01T00:00:00Z");
+        for (phase, deleted, blocks) in [
+            ("Pending", Value::Null, true),
+            ("Pending", deleted, false),
+            ("Failed", Value::Null, false),
+        ] {
+            let pod = json!({"metadata": {"name": "a", "deletionTimestamp": deleted},
+                "spec": {"schedulingGates": [{"name": names::GATE}]}, "status": {"phase": phase}});
+            let client = mock_client(move |_| (200, json!({"metadata": {}, "items": [pod]})));
+
+            let result = ensure_at_most(0, &apis(&client, &[]), &[]).await;
+            assert_eq!(result.is_err(), blocks, "{phase} {deleted}: {result:?}");
+        }
     }
 
     #[test]

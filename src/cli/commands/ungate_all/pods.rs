@@ -10,7 +10,8 @@ use crate::api::names;
 use crate::cli::args::is_namespace_absent;
 use crate::cli::error::CliError;
 use crate::cli::objects::{list_as, patch_json};
-use crate::controller::translate::PodWire;
+use crate::controller::translate::{self, PodWire};
+use crate::ledger::PodPhase;
 
 /// The fields that the patch of a pod needs.
 pub(super) struct GatedPod {
@@ -18,6 +19,9 @@ pub(super) struct GatedPod {
     pub(super) name: String,
     uid: String,
     gate_index: Option<usize>,
+    /// Whether removing the gate lets the pod run. A pod that timed out or is being deleted retains
+    /// its gate, but cannot start.
+    pub(super) would_start: bool,
     /// All finalizers, if Sluice's is to be removed.
     finalizers: Option<Vec<String>>,
 }
@@ -30,6 +34,7 @@ pub(super) async fn gated(
     let mut found = Vec::new();
     let mut visit = |pod: PodWire| {
         let gate_index = pod.gate_index();
+        let would_start = gate_index.is_some() && can_start(&pod);
         let metadata = pod.metadata;
         let removes_finalizer = finalizers == Finalizers::Remove
             && metadata
@@ -42,6 +47,7 @@ pub(super) async fn gated(
                 name: metadata.name,
                 uid: metadata.uid,
                 gate_index,
+                would_start,
                 finalizers: removes_finalizer.then_some(metadata.finalizers),
             });
         }
@@ -61,6 +67,11 @@ pub(super) async fn gated(
         return Err(error);
     }
     Ok(found)
+}
+
+fn can_start(pod: &PodWire) -> bool {
+    let view = translate::pod(pod.clone(), None);
+    view.progress.phase == PodPhase::Live && !view.deleting
 }
 
 /// Removes the gate and the finalizer, unless the pod has changed since it was listed.
