@@ -2151,6 +2151,27 @@ rules:
   - mutatingadmissionpolicies
   - mutatingadmissionpolicybindings
   verbs: [list, watch]
+# Authenticates and authorises scrapers. Neither review is stored.
+- apiGroups: [authentication.k8s.io]
+  resources: [tokenreviews]
+  verbs: [create]
+- apiGroups: [authorization.k8s.io]
+  resources: [subjectaccessreviews]
+  verbs: [create]
+---
+# For scrapers. It needs a ClusterRoleBinding; a RoleBinding has no effect.
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: sluice-metrics-reader
+  labels:
+    app.kubernetes.io/name: sluice
+    app.kubernetes.io/instance: sluice
+    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/part-of: sluice
+rules:
+- nonResourceURLs: [/metrics]
+  verbs: [get]
 ---
 # Roles for users. None of them includes */status: only the controller writes it.
 apiVersion: rbac.authorization.k8s.io/v1
@@ -2169,9 +2190,9 @@ rules:
   resources: [concurrencylimits, locks, slotclaims]
   verbs: [get, list, watch]
 ---
-# For applications that acquire slots directly: bind it to their ServiceAccount in the namespace of their claims. No
-# other role includes it. The "claim-guard" policy restricts users to changing their own claims. Read access to limits
-# and locks is optional; without it, messages do not name the holders.
+# For applications that acquire slots directly: bind it to their ServiceAccount in the namespace of their claims. The
+# "claim-guard" policy restricts users to changing their own claims. Read access to limits and locks is optional; without
+# it, messages do not name the holders.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -2181,6 +2202,9 @@ metadata:
     app.kubernetes.io/instance: sluice
     app.kubernetes.io/version: "0.1.0"
     app.kubernetes.io/part-of: sluice
+    # A user can bind only a role whose permissions they have. edit is omitted, because a claim can suspend a shared rate
+    # limit for every tenant.
+    rbac.authorization.k8s.io/aggregate-to-admin: "true"
 rules:
 - apiGroups: [sluice.dev]
   resources: [slotclaims]
@@ -2423,6 +2447,8 @@ spec:
           value: sluice-request,sluice-template,sluice-guard,sluice-binding,sluice-status,sluice-claim,sluice-claim-guard,sluice-cage,sluice-limit-cage,sluice-claim-cage,sluice-job-request,sluice-job-guard,sluice-job-cage
         - name: SLUICE_LOG
           value: info
+        - name: SLUICE_METRICS_SECURE
+          value: "true"
         resources:
           limits:
             memory: 256Mi

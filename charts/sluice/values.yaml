@@ -41,6 +41,7 @@ crds:
   # -- Install the CustomResourceDefinitions and upgrade them with the chart.
   install: true
   # -- Keep the CustomResourceDefinitions, and therefore all limits, locks and claims, on uninstall and when Argo CD prunes.
+  # The ClusterRole `<fullname>-claimer` stays with them, so that running commands can renew their claims.
   keep: true
 
 # -- Controller log level: `off`, `error`, `warn`, `info`, `debug` or `trace`, or per-module levels such as
@@ -124,12 +125,13 @@ rbac:
   # -- Create the controller's roles and bindings.
   create: true
   # -- Aggregate permissions into the built-in roles: `view` and `edit` can read limits, locks and claims, and `admin`
-  # can change limits and locks. To let an application acquire slots, bind the ClusterRole `<fullname>-claimer` to its
+  # can change limits and locks, create claims, and bind the ClusterRole `<fullname>-claimer` to an application's
   # ServiceAccount.
   aggregate: true
   # -- Allow the controller to read cluster-scoped objects: nodes (limits with `releasePolicy: Confirmed` release slots
   # when a node is gone), PriorityClasses (without them, whole Jobs have priority 0) and this chart's admission policies
   # (the `Unguarded` condition). Installing the chart requires permission to create ClusterRoles even if this is false.
+  # If false, you must also set `metrics.secure`.
   clusterScopedReads: true
   # -- RoleBinding subjects that can read the leader election Lease. With this permission, `sluice why`, `sluice limits`
   # and the other commands report immediately when no leader is elected; without it, they may wrongly display a limit as
@@ -175,9 +177,13 @@ webhook:
 metrics:
   # -- Port on which the controller serves metrics.
   port: 9090
+  # -- Serve metrics over TLS, and only to tokens with the ClusterRole `<fullname>-metrics-reader` or its permission. The
+  # controller can then create TokenReviews and SubjectAccessReviews. If false, every pod can read the names of all
+  # namespaces' limits and locks. null means true, but is rejected with `rbac.clusterScopedReads: false`.
+  secure: null
   # -- Create a Service for the metrics: port 9090, path `/metrics`.
   service: true
-  # -- Create a ServiceMonitor for that Service. Needs the Prometheus operator.
+  # -- Create a ServiceMonitor for that Service, and a Secret with its token. Needs the Prometheus operator.
   serviceMonitor: false
   # -- The ServiceMonitor's `metricRelabelings`, for example to drop series:
   # `[{action: drop, sourceLabels: [__name__], regex: sluice_slots_kept}]`.
@@ -210,13 +216,13 @@ flowSchema:
   matchingPrecedence: 1000
 
 cleanup:
-  # -- On `helm uninstall`, stop gating new pods, let all waiting pods start, and remove Sluice's finalizers. Argo CD
-  # omits this hook. Pass `--no-hooks` to `helm template` and `helm diff`, because applying the hook switches Sluice
+  # -- On `helm uninstall`, stop gating new pods, and remove Sluice's gates and finalizers. Argo CD omits this hook.
+  # Pass `--no-hooks` to `helm template` and `helm diff`, because applying the hook switches Sluice
   # off. With false, waiting pods keep waiting until you run `sluice ungate-all` or install Sluice again.
   ungateOnUninstall: true
-  # -- Maximum number of waiting pods that an uninstall can start. If more are waiting, `helm uninstall` fails without
-  # changing anything. To start them all, run `sluice ungate-all` and then `helm uninstall` again. To keep using Sluice,
-  # run `helm rollback` first: Helm cannot upgrade a release whose uninstall has failed.
-  maxWaitingPods: 50
+  # -- Maximum number of waiting pods that an uninstall can start without slots. If more are waiting, `helm uninstall`
+  # fails without changing anything. Run `sluice ungate-all` to start them, or add `--no-hooks` to leave them waiting. To
+  # keep using Sluice, run `helm rollback`: Helm cannot upgrade a release whose uninstall has failed.
+  maxWaitingPods: 0
   # -- Timeout of the uninstall hook in seconds. Helm has a separate `--timeout`, which defaults to 300 seconds.
   deadlineSeconds: 270

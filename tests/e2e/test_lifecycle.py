@@ -1,5 +1,7 @@
 """Upgrade, rollback and uninstall while pods are queued."""
 
+import json
+
 from installation import NAMESPACE
 from kube import run, wait_for
 from workload import Load, is_gated
@@ -34,7 +36,15 @@ def test_uninstall(installation, namespace):
     installation.ensure()
     with Load(namespace) as load:
         load.wait_for_progress()
+        refusal = run(f"helm uninstall sluice -n {NAMESPACE}", check=False)
+        assert refusal.returncode != 0, refusal.stdout
+        assert "sluice ungate-all" in run(f"kubectl logs job/sluice-cleanup -n {NAMESPACE}").stdout
+        load.wait_for_progress()
         load.assert_limit_held()
+
+        revision = json.loads(run(f"helm history sluice -n {NAMESPACE} -o json").stdout)[-1]["revision"]
+        run(f"helm rollback sluice {revision} -n {NAMESPACE} --wait")
+        installation.upgrade(f"--set cleanup.maxWaitingPods={Load.PODS}")
         installation.uninstall()
         load.wait_for_progress()
     assert load.rejections == []

@@ -184,3 +184,5 @@ def test_uninstall_leaves_nothing_waiting(argo, namespace, tmp_path):
     wait_for_pods(namespace, admitted=6, gated=0)
     assert not namespace.kubectl("get", "mutatingadmissionpolicybindings,validatingadmissionpolicybindings", "-oname")
     assert field(namespace, "climit/gpu", ".spec.slots") == "2"
+    roles = namespace.kubectl("get", "clusterroles", "-lapp.kubernetes.io/part-of=sluice", "-oname").split()
+    assert [role.rpartition("-")[2] for role in roles] == ["claimer"]

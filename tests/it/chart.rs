@@ -11,8 +11,9 @@
 //! | [`served_namespaces`] | a listed namespace is deleted and recreated |
 //! | [`parentheses`] | no CEL expression mixes `&&` and `\|\|` without parentheses |
 //! | [`keys`] | the generated annotation key lists |
-//! | [`release`], [`uninstall`] | install, uninstall and reinstall, without a controller |
+//! | [`release`], [`uninstall`] | install, uninstall and reinstall |
 //! | [`end_to_end`] | [`scenarios`], [`claims`], [`pod_clients`], [`third_party`], [`user_charts`] with the release's RBAC; upgrade, uninstall |
+//! | [`metrics_access`] | a real Prometheus gets metrics only with a reader's token |
 //! | [`controller_state`] | `sluice check` and `sluice version` after a failed upgrade, and with no replicas |
 //! | [`read_only`] | `sluice ui` and `sluice top` make no writes |
 //! | [`upgrade`] | upgrade from an earlier version and rollback, with every feature in use |
@@ -34,6 +35,7 @@ pub(crate) mod helm_cluster;
 mod holds;
 mod install;
 mod keys;
+mod metrics_access;
 mod notes;
 mod parentheses;
 mod platforms;

@@ -57,6 +57,21 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" }}
 {{- include "sluice.fullname" . -}}-cleanup
 {{- end -}}
 
+{{/* The ClusterRole for scrapers, and the ServiceMonitor's ServiceAccount and Secret. */}}
+{{- define "sluice.metricsReader" -}}
+{{- include "sluice.fullname" . -}}-metrics-reader
+{{- end -}}
+
+{{/* Non-empty if metrics require TLS and a token. An absent value means true, also after `helm upgrade --reuse-values`. */}}
+{{- define "sluice.secureMetrics" -}}
+{{- if ne (toJson .Values.metrics.secure) "false" }}true{{ end -}}
+{{- end -}}
+
+{{/* Non-empty if the CRDs remain after an uninstall. */}}
+{{- define "sluice.keepsCrds" -}}
+{{- if or .Values.crds.keep (not .Values.crds.install) }}true{{ end -}}
+{{- end -}}
+
 {{/* User names as the API server sees them. */}}
 {{- define "sluice.controllerUser" -}}
 system:serviceaccount:{{ .Release.Namespace }}:{{ include "sluice.serviceAccountName" . }}

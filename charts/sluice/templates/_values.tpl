@@ -36,6 +36,9 @@ in a way that tolerates its absence. A new value must tolerate it, because `helm
 {{- if eq (toJson .Values.enabled) "false" -}}
 {{- fail (printf "enabled is false, but only a parent chart can act on it: add `condition: %s.enabled` to the dependency in its Chart.yaml" .Chart.Name) -}}
 {{- end -}}
+{{- if and (not .Values.rbac.clusterScopedReads) (kindIs "invalid" .Values.metrics.secure) -}}
+{{- fail "metrics.secure: a value is required, because rbac.clusterScopedReads is false. Set it to true to let the controller create TokenReviews and SubjectAccessReviews, which are cluster-scoped, or to false to let every pod read the metrics" -}}
+{{- end -}}
 {{- include "sluice.rules.validate" . -}}
 {{- $selector := include "sluice.selectorLabels" . | fromYaml -}}
 {{- $maps := dict "commonLabels" .Values.commonLabels "controller.podLabels" .Values.controller.podLabels "controller.podAnnotations" .Values.controller.podAnnotations -}}

@@ -2,6 +2,8 @@
 {{- $pod := dict "root" . "component" "controller" "container" "controller" -}}
 {{- /* SLUICE_ADMISSION_POLICIES: the policies whose absence the controller reports (condition Unguarded). */ -}}
 {{- $env := list (dict "name" "SLUICE_ADMISSION_POLICIES" "value" (include "sluice.policies" .)) (dict "name" "SLUICE_LOG" "value" (include "sluice.logLevel" .)) -}}
+{{- /* A variable instead of the flag, which would stop an older image from starting. */ -}}
+{{- $env = append $env (dict "name" "SLUICE_METRICS_SECURE" "value" (include "sluice.secureMetrics" . | default "false")) -}}
 {{- if .Values.admission.podRules -}}
 {{- /* The webhook applies these rules, and `sluice check` reads them with either mechanism. */ -}}
 {{- $env = append $env (dict "name" "SLUICE_POD_RULES" "value" (include "sluice.rules.variable" .)) -}}

@@ -1,5 +1,5 @@
 {{- if .Values.networkPolicy.enabled }}
-# For clusters that deny traffic by default. Metrics can be scraped from anywhere in the cluster, and probes come from
+# For clusters that deny traffic by default. Scrapers can connect from anywhere in the cluster, and probes come from
 # the node. The controller and the uninstall hook connect only to the API server and to DNS. A NetworkPolicy cannot
 # select the API server, so egress is restricted by port.
 apiVersion: networking.k8s.io/v1

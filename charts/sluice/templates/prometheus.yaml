@@ -15,6 +15,14 @@ spec:
   # The "namespace" metric label is the limit's namespace, not the controller's.
   - port: metrics
     honorLabels: true
+    {{- if include "sluice.secureMetrics" . }}
+    scheme: https
+    # Each replica generates a self-signed certificate in memory.
+    tlsConfig: {insecureSkipVerify: true}
+    authorization:
+      type: Bearer
+      credentials: {name: {{ include "sluice.metricsReader" . }}, key: token}
+    {{- end }}
     {{- with .Values.metrics.metricRelabelings }}
     metricRelabelings: {{- toYaml . | nindent 4 }}
     {{- end }}

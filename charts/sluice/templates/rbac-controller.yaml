@@ -25,7 +25,7 @@ subjects:
 ---
 {{- end }}
 {{- end }}
-{{- if or (not .Values.controller.namespaces) .Values.rbac.clusterScopedReads }}
+{{- if or (not .Values.controller.namespaces) .Values.rbac.clusterScopedReads (include "sluice.secureMetrics" .) }}
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -58,6 +58,15 @@ rules:
   - mutatingadmissionpolicies
   - mutatingadmissionpolicybindings
   verbs: [list, watch]
+{{- end }}
+{{- if include "sluice.secureMetrics" . }}
+# Authenticates and authorises scrapers. Neither review is stored.
+- apiGroups: [authentication.k8s.io]
+  resources: [tokenreviews]
+  verbs: [create]
+- apiGroups: [authorization.k8s.io]
+  resources: [subjectaccessreviews]
+  verbs: [create]
 {{- end }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1

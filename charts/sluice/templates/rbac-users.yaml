@@ -14,14 +14,26 @@ rules:
   resources: [concurrencylimits, locks, slotclaims]
   verbs: [get, list, watch]
 ---
-# For applications that acquire slots directly: bind it to their ServiceAccount in the namespace of their claims. No
-# other role includes it. The "claim-guard" policy restricts users to changing their own claims. Read access to limits
-# and locks is optional; without it, messages do not name the holders.
+# For applications that acquire slots directly: bind it to their ServiceAccount in the namespace of their claims. The
+# "claim-guard" policy restricts users to changing their own claims. Read access to limits and locks is optional; without
+# it, messages do not name the holders.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
   name: {{ include "sluice.fullname" . }}-claimer
-  labels: {{- include "sluice.labels" . | nindent 4 }}
+  labels:
+    {{- include "sluice.labels" . | nindent 4 }}
+    {{- if .Values.rbac.aggregate }}
+    # A user can bind only a role whose permissions they have. edit is omitted, because a claim can suspend a shared rate
+    # limit for every tenant.
+    rbac.authorization.k8s.io/aggregate-to-admin: "true"
+    {{- end }}
+  {{- if include "sluice.keepsCrds" . }}
+  # Claims outlive an uninstall, and a running command is stopped if it cannot renew its claim.
+  annotations:
+    helm.sh/resource-policy: keep
+    argocd.argoproj.io/sync-options: Prune=false,Delete=false
+  {{- end }}
 rules:
 - apiGroups: [sluice.dev]
   resources: [slotclaims]

@@ -59,7 +59,7 @@ async fn gating_mechanism_follows_cluster_and_values() {
                  --remove-admission-binding sluice-request --remove-admission-binding sluice-job-request"
             }
         };
-        let line = format!("ungate-all --at-most=50 {removes}");
+        let line = format!("ungate-all --at-most=0 {removes}");
         assert_eq!(*arguments, json!(words(&line)), "{value}");
     }
     let group = "admissionregistration.k8s.io";

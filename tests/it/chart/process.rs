@@ -195,6 +195,11 @@ impl Process {
         self.controller.addresses().webhook
     }
 
+    /// Returns the address of the metrics.
+    pub(super) fn metrics_address(&self) -> SocketAddr {
+        self.controller.addresses().metrics
+    }
+
     /// Returns the contents of the log.
     pub(super) fn log(&self) -> String {
         String::from_utf8_lossy(&std::fs::read(self.controller.log()).unwrap()).into_owned()

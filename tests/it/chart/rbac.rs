@@ -3,9 +3,9 @@
 
 use std::collections::BTreeSet;
 
-use serde_json::Value;
+use serde_json::{Value, json};
 
-use super::helm::{NAMESPACE, rendered, rendered_with_hook};
+use super::helm::{Helm, NAMESPACE, rendered, rendered_with_hook};
 use super::render::find;
 
 const VERSION: &str = "1.37.1";
@@ -43,6 +43,11 @@ pub(super) const CLUSTER_SCOPED: [&str; 6] = [
     "admissionregistration.k8s.io/mutatingadmissionpolicies list watch",
     "admissionregistration.k8s.io/mutatingadmissionpolicybindings list watch",
 ];
+/// The controller's permissions to authenticate and authorise scrapers.
+const REVIEWS: [&str; 2] = [
+    "authentication.k8s.io/tokenreviews create",
+    "authorization.k8s.io/subjectaccessreviews create",
+];
 /// The controller's permissions in the release namespace, for leader election.
 pub(super) const LEADER_ELECTION: [&str; 3] = [
     "coordination.k8s.io/leases create",
@@ -67,7 +72,7 @@ async fn cluster_wide_permissions_are_exact() {
     assert_permissions(
         &objects,
         "sluice",
-        &[&SERVED, &CLUSTER_WIDE, &CLUSTER_SCOPED],
+        &[&SERVED, &CLUSTER_WIDE, &CLUSTER_SCOPED, &REVIEWS],
     );
     assert_permissions(
         &objects,
@@ -112,7 +117,13 @@ fn security_md_lists_every_permission() {
     }
     assert_eq!(
         documented,
-        set(&[&SERVED, &CLUSTER_WIDE, &CLUSTER_SCOPED, &LEADER_ELECTION])
+        set(&[
+            &SERVED,
+            &CLUSTER_WIDE,
+            &CLUSTER_SCOPED,
+            &REVIEWS,
+            &LEADER_ELECTION
+        ])
     );
 }
 
@@ -123,7 +134,7 @@ async fn webhook_role_covers_only_its_configuration() {
     assert_permissions(
         &objects,
         "sluice",
-        &[&SERVED, &CLUSTER_WIDE, &CLUSTER_SCOPED],
+        &[&SERVED, &CLUSTER_WIDE, &CLUSTER_SCOPED, &REVIEWS],
     );
 }
 
@@ -144,7 +155,7 @@ async fn permissions_are_limited_to_listed_namespaces() {
         }
     }
     let listed = ["/namespaces[a,b] get"];
-    assert_permissions(&objects, "sluice", &[&CLUSTER_SCOPED, &listed]);
+    assert_permissions(&objects, "sluice", &[&CLUSTER_SCOPED, &REVIEWS, &listed]);
     assert_permissions(
         &objects,
         "sluice-cleanup",
@@ -153,6 +164,7 @@ async fn permissions_are_limited_to_listed_namespaces() {
     let least = [
         r#"controller.namespaces=["a"]"#,
         "rbac.clusterScopedReads=false",
+        "metrics.secure=false",
         r#"admission.policy="disabled""#,
     ];
     let objects = rendered_with_hook(VERSION, &least).await;
@@ -180,10 +192,13 @@ async fn roles_have_no_wildcards_or_user_status_writes() {
             );
         }
     }
-    assert_eq!(names, BTreeSet::from(["sluice-admin", "sluice-viewer"]));
+    assert_eq!(
+        names,
+        BTreeSet::from(["sluice-admin", "sluice-claimer", "sluice-viewer"])
+    );
 }
 
-/// The role for clients that acquire slots. Users bind it explicitly; it is not aggregated into another role.
+/// The role for clients that acquire slots.
 #[tokio::test]
 async fn claimer_role_permissions_are_exact() {
     let objects = rendered(VERSION, &[]).await;
@@ -199,6 +214,57 @@ async fn claimer_role_permissions_are_exact() {
             && permissions(object).contains("sluice.dev/slotclaims create")
     });
     assert_eq!(writers.count(), 1);
+}
+
+#[tokio::test]
+async fn claimer_role_stays_with_the_crds_and_follows_rbac_aggregate() {
+    for (values, is_kept, is_aggregated) in [
+        (&[][..], true, true),
+        (&["crds.keep=false", "rbac.aggregate=false"], false, false),
+        (&["crds.keep=false", "crds.install=false"], true, true),
+    ] {
+        let objects = rendered(VERSION, values).await;
+        let metadata = &find(&objects, "ClusterRole", "sluice-claimer")["metadata"];
+        let policy = &metadata["annotations"]["helm.sh/resource-policy"];
+        assert_eq!(policy == "keep", is_kept, "{values:?}");
+        let label = &metadata["labels"]["rbac.authorization.k8s.io/aggregate-to-admin"];
+        assert_eq!(label == "true", is_aggregated, "{values:?}");
+    }
+}
+
+#[tokio::test]
+async fn metrics_need_an_explicit_value_without_cluster_scoped_reads() {
+    let with = |secure| {
+        [
+            r#"controller.namespaces=["a"]"#,
+            "rbac.clusterScopedReads=false",
+            "metrics.serviceMonitor=true",
+            secure,
+        ]
+    };
+    let helm = Helm::offline().await;
+    let unset = helm.template(VERSION, &with("metrics.secure=null")).await;
+    assert!(
+        unset
+            .unwrap_err()
+            .contains("metrics.secure: a value is required")
+    );
+
+    let objects = rendered(VERSION, &with("metrics.secure=true")).await;
+    assert_permissions(&objects, "sluice", &[&REVIEWS]);
+    let reader = find(&objects, "ClusterRole", "sluice-metrics-reader");
+    assert_eq!(
+        reader["rules"],
+        json!([{"nonResourceURLs": ["/metrics"], "verbs": ["get"]}])
+    );
+
+    let objects = rendered(VERSION, &with("metrics.secure=false")).await;
+    assert!(!json!(objects).to_string().contains("metrics-reader"));
+    let monitor = find(&objects, "ServiceMonitor", "sluice");
+    assert_eq!(monitor["spec"]["endpoints"][0]["scheme"], Value::Null);
+    let pod = &find(&objects, "Deployment", "sluice")["spec"]["template"]["spec"];
+    let variables = pod["containers"][0]["env"].as_array().unwrap();
+    assert!(variables.contains(&json!({"name": "SLUICE_METRICS_SECURE", "value": "false"})));
 }
 
 /// Asserts that a ClusterRole has exactly these permissions.

@@ -100,10 +100,11 @@ impl HelmCluster {
             .await;
         }
         wait_for("the admin role to be aggregated", async || {
-            let creates = can("admin", "create", "locks").await;
+            let creates =
+                can("admin", "create", "locks").await && can("admin", "create", "slotclaims").await;
             creates
                 .then_some(())
-                .ok_or("admin cannot create locks".to_owned())
+                .ok_or("admin cannot create locks and claims".to_owned())
         })
         .await;
         for what in ["concurrencylimits", "locks"] {
@@ -126,14 +127,11 @@ impl HelmCluster {
         }
         for role in ["view", "edit", "admin"] {
             assert!(can(role, "list", "slotclaims").await, "{role} lists claims");
-            for (verb, what) in [
-                ("create", "slotclaims"),
-                ("patch", "slotclaims"),
-                ("delete", "slotclaims"),
-                ("patch", "slotclaims/status"),
-            ] {
-                assert!(!can(role, verb, what).await, "{role} {verb} {what}");
+            for verb in ["create", "patch", "delete"] {
+                let writes = can(role, verb, "slotclaims").await;
+                assert_eq!(writes, role == "admin", "{role} {verb} slotclaims");
             }
+            assert!(!can(role, "patch", "slotclaims/status").await, "{role}");
         }
         assert!(can("admin", "update", "concurrencylimits/scale").await);
     }
@@ -223,7 +221,7 @@ mod long {
         cluster.grants_use_a_dedicated_flow_schema().await;
         cluster.uninstall_fails_with_too_many_waiting_pods().await;
         cluster.uninstall_ungates_every_pod().await;
-        cluster.only_crds_and_limits_remain().await;
+        cluster.only_data_and_claimer_role_remain().await;
         cluster.reinstall_for_one_namespace().await;
         cluster.everything_can_be_deleted().await;
     }

@@ -5,6 +5,8 @@
 //! which a fake node only simulates, determines how the process is started and when it is stopped
 //! or restarted.
 
+use std::net::SocketAddr;
+
 use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::api::core::v1::{Node, Pod};
 use kube::api::{Api, DeleteParams, ListParams, Patch, PatchParams, PostParams};
@@ -36,8 +38,8 @@ pub(crate) struct RunningRelease {
     controller: Option<(Process, String)>,
 }
 
-/// Raises the uninstall limit, because the tests create more waiting pods during an uninstall than the default allows.
-pub(super) const HIGH_UNGATE_LIMIT: &str = "cleanup.maxWaitingPods=10000";
+/// Lets an uninstall start the waiting pods.
+pub(crate) const HIGH_UNGATE_LIMIT: &str = "cleanup.maxWaitingPods=10000";
 
 impl RunningRelease {
     /// Installs a release that serves all namespaces.
@@ -173,6 +175,11 @@ impl RunningRelease {
     /// Returns the log of the running controller.
     pub(super) fn controller_log(&self) -> String {
         self.controller.as_ref().unwrap().0.log()
+    }
+
+    /// Returns the address of the running controller's metrics.
+    pub(super) fn metrics_address(&self) -> SocketAddr {
+        self.controller.as_ref().unwrap().0.metrics_address()
     }
 
     /// Upgrades the release to values that change the Deployment, and simulates the rollout: stops the controller, runs

@@ -1,5 +1,5 @@
-//! Uninstall tests: no pod stays gated forever, limits are retained, and the release can be
-//! reinstalled.
+//! Uninstall tests: no pod starts or stays gated unless the administrator chooses that, commands
+//! keep running, limits are retained, and the release can be reinstalled.
 
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::{Api, DeleteParams, ListParams, Patch, PatchParams, PostParams};
@@ -8,21 +8,25 @@ use serde_json::json;
 use super::helm::{NAMESPACE, RELEASE, wait_for};
 use super::helm_cluster::{HelmCluster, requesting_pod};
 use super::render::PLATFORM;
-use super::running_release::{run_failing_hook, run_hook, wait_for_hook_pod};
-use crate::support::{PodFacts as _, Shell, commands, dry_run};
+use super::running_release::{RunningRelease, run_failing_hook, run_hook, wait_for_hook_pod};
+use crate::support::{PodFacts as _, Shell, dry_run, read_page};
 
 impl HelmCluster {
-    /// With one waiting pod and a limit of zero, the uninstall fails without changes, and the release can be restored.
+    /// With one waiting pod, the uninstall fails without changes, and the release can be restored.
     pub(super) async fn uninstall_fails_with_too_many_waiting_pods(&self) {
-        let none = "cleanup.maxWaitingPods=0";
-        self.helm.upgrade(&[none]).await.unwrap();
         let flags = ["-n", NAMESPACE, "--timeout", "120s"];
         let mut uninstall = self
             .helm
             .start(&[&["uninstall", RELEASE][..], &flags].concat());
         let message =
             run_failing_hook(&self.plane, &wait_for_hook_pod(&self.plane.client()).await).await;
-        assert!(message.contains("too many waiting pods (1):"), "{message}");
+        for part in [
+            "too many waiting pods (1):",
+            "sluice ungate-all",
+            "--no-hooks",
+        ] {
+            assert!(message.contains(part), "{message}");
+        }
         assert!(!uninstall.wait().await.unwrap().success());
         assert!(self.pods().get("first").await.unwrap().is_gated());
         let binding = "mutatingadmissionpolicybinding/sluice-gate";
@@ -33,11 +37,12 @@ impl HelmCluster {
         let last = revisions.last().unwrap()["revision"].to_string();
         let rollback = ["rollback", RELEASE, &last, "-n", NAMESPACE];
         self.helm.run(&rollback).await.unwrap();
-        self.helm.upgrade(&[]).await.unwrap();
     }
 
     /// `helm uninstall` waits for the hook's Job.
     pub(super) async fn uninstall_ungates_every_pod(&self) {
+        let one = "cleanup.maxWaitingPods=1";
+        self.helm.upgrade(&[one]).await.unwrap();
         let file = tempfile::NamedTempFile::new().unwrap();
         let limit = "{apiVersion: sluice.dev/v1alpha1, kind: ConcurrencyLimit, metadata: {name: gpu}, spec: {slots: 3}}";
         std::fs::write(file.path(), limit).unwrap();
@@ -84,19 +89,20 @@ impl HelmCluster {
         );
     }
 
-    pub(super) async fn only_crds_and_limits_remain(&self) {
+    pub(super) async fn only_data_and_claimer_role_remain(&self) {
         let left = self.release_objects().await;
-        let crds = [
+        let kept = [
+            "ClusterRole sluice-claimer",
             "CustomResourceDefinition concurrencylimits.sluice.dev",
             "CustomResourceDefinition locks.sluice.dev",
             "CustomResourceDefinition slotclaims.sluice.dev",
         ];
         assert!(
-            left.len() == crds.len()
+            left.len() == kept.len()
                 && left
                     .iter()
-                    .zip(crds)
-                    .all(|(line, crd)| line.starts_with(crd)),
+                    .zip(kept)
+                    .all(|(line, object)| line.starts_with(object)),
             "{left:?}"
         );
         self.kubectl("get climit/gpu");
@@ -151,12 +157,73 @@ impl HelmCluster {
         let uninstall = ["uninstall", RELEASE, "-n", NAMESPACE, "--no-hooks"];
         self.helm.run(&uninstall).await.unwrap();
         let shell = Shell::open(&self.plane, &self.team).await;
-        let mut lines = commands("docs/install.md");
-        lines.retain(|it| it.starts_with("kubectl delete crd") || it.contains("delete namespace"));
-        assert_eq!(lines.len(), 2, "{lines:?}");
-        for line in lines {
-            shell.run(&line).await;
+        let section = read_page("docs/install.md").section("Delete the data");
+        for line in section.blocks("sh").flat_map(str::lines) {
+            shell.run(line).await;
         }
         assert!(self.release_objects().await.is_empty());
+    }
+}
+
+mod long {
+    use std::process::Stdio;
+
+    use super::*;
+    use crate::support::run_async;
+
+    /// The namespace's administrator binds the role, as docs/claims.md describes.
+    #[tokio::test]
+    async fn command_keeps_its_lock_through_an_uninstall_and_a_reinstall() {
+        let mut release = RunningRelease::cluster_wide(1, &[]).await;
+        let fixture = &release.fixture;
+        fixture.create_lock("schema", json!({})).await;
+        fixture.run_kubectl("create rolebinding lead --clusterrole=admin --user=lead");
+        let shell = Shell::open(fixture.plane(), fixture.namespace()).await;
+        let bind = "kubectl --as=lead create rolebinding ci --clusterrole=sluice-claimer --user=ci";
+        wait_for("the administrator to bind the role", async || {
+            let output = shell.run(&format!("{bind} 2>&1; true")).await;
+            output.contains("ci created").then_some(()).ok_or(output)
+        })
+        .await;
+
+        let kubeconfig = fixture.plane().kubeconfig_as("ci", &[]).unwrap();
+        let as_ci = |release: &RunningRelease, line| {
+            let mut command = tokio::process::Command::from(release.fixture.sluice_command(line));
+            command.env("KUBECONFIG", &kubeconfig).kill_on_drop(true);
+            command
+        };
+        let mut migration = as_ci(&release, "lock schema --lease 15s -- sh -c 'echo; cat'")
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .spawn()
+            .unwrap();
+        let started = migration.stdout.as_mut().unwrap();
+        tokio::io::AsyncReadExt::read_u8(started).await.unwrap();
+        let role = "get clusterrole sluice-claimer -o jsonpath={.metadata.uid}";
+        let role_before = fixture.run_kubectl(role);
+
+        release.uninstall(true).await;
+        let renewals = || {
+            let line = "get slotclaims -o jsonpath={.items[0].spec.renew.seq}";
+            release.fixture.run_kubectl(line).parse().unwrap_or(0_u32)
+        };
+        let before = renewals();
+        let proceed = "lock schema --if-unavailable proceed --timeout 1s -- true";
+        run_async(as_ci(&release, proceed))
+            .await
+            .expect_success(proceed);
+        wait_for("more renewals than one lease has", async || {
+            assert_eq!(migration.try_wait().unwrap(), None);
+            let count = renewals() - before;
+            (count > 3).then_some(()).ok_or(count.to_string())
+        })
+        .await;
+
+        release.reinstall(&[]).await;
+        assert_eq!(release.fixture.run_kubectl(role), role_before);
+        // Waiting closes the command's input, so `cat` exits.
+        assert_eq!(migration.wait().await.unwrap().code(), Some(0));
+        let next = "lock schema --timeout 60s -- true";
+        run_async(as_ci(&release, next)).await.expect_success(next);
     }
 }

@@ -15,7 +15,7 @@ use self::table::Table;
 use super::cluster::{OLDEST, annotation, create_dry, is_gated, pod, workload};
 use super::replicas::Replicas;
 use crate::chart::helm::{Helm, wait_for};
-use crate::chart::running_release::RunningRelease;
+use crate::chart::running_release::{HIGH_UNGATE_LIMIT, RunningRelease};
 use crate::support::{Fixture, Output, SLUICE, run_to_exit, words};
 
 #[tokio::test]
@@ -32,7 +32,9 @@ async fn by_policy() {
         let slots = "get pod second -n tenant -o jsonpath={.metadata.annotations}";
         assert!(kubectl(fixture.plane(), slots).contains("shared/batch"));
     };
-    release.upgrade(&[&moved], without_controller).await;
+    release
+        .upgrade(&[&moved, HIGH_UNGATE_LIMIT], without_controller)
+        .await;
 
     // The hook's pod runs in a namespace that a rule selects.
     release.uninstall(true).await;

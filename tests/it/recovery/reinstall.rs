@@ -1,14 +1,14 @@
 //! Uninstalls the release while pods are holding and waiting, and reinstalls it while they are
 //! running.
 
-use crate::chart::running_release::RunningRelease;
+use crate::chart::running_release::{HIGH_UNGATE_LIMIT, RunningRelease};
 
 mod long {
     use super::*;
 
     #[tokio::test]
     async fn reinstall_counts_pods_ungated_by_uninstall() {
-        let mut release = RunningRelease::cluster_wide(1, &[]).await;
+        let mut release = RunningRelease::cluster_wide(1, &[HIGH_UNGATE_LIMIT]).await;
         release.fixture.create_ready_limit("gpu", 1).await;
         let create_pod = async |release: &RunningRelease, name: &str| {
             release
