@@ -9,6 +9,7 @@ use crate::data::whole_seconds;
 use sluice_api::key::{BadKey, Key};
 use sluice_api::limit::{ConcurrencyLimitSpec, Decay, PerWorker};
 use sluice_api::lock::LockSpec;
+use sluice_api::rate::burst_of_quota;
 use sluice_api::slot_names::{BadSlotNames, check_key};
 use sluice_api::spec::MAX_SLOTS;
 use sluice_core::{LimitKey, LimitKind, LimitSpec};
@@ -153,7 +154,7 @@ impl<K: Into<String>> FromIterator<(K, u32)> for Limits {
 /// as the burst, and the rest as an even refill.
 #[doc(hidden)]
 pub fn by_minute(spec: ConcurrencyLimitSpec, most: u32) -> ConcurrencyLimitSpec {
-    let burst = (most / 10).max(1);
+    let burst = burst_of_quota(most);
     let (slots, per_seconds) = match most.saturating_sub(burst) {
         // A single slot must refill just after the window, not within it.
         0 => (1, 61),
