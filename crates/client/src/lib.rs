@@ -129,6 +129,8 @@ pub use drain::DrainGuard;
 pub use embedded::by_minute;
 pub use embedded::{Embedded, EmbeddedError, Limits};
 pub use engine::{DrainReport, LockedName};
+#[doc(hidden)]
+pub use holder::Retention;
 pub use holder::{Event, EventKind};
 pub use locks::{LockError, LockManager, Locks};
 #[doc(hidden)]

@@ -110,6 +110,7 @@ async fn run_dedicated(
     let mut caller = Caller::new(&engine, &holder_state, submission, reply);
     let plan = Arc::clone(caller.plan());
 
+    engine.release_expired_for(&plan);
     let permit = enqueue(&engine, &plan);
     let admitted = match &permit {
         Some(permit) => {
@@ -268,7 +269,7 @@ async fn wait_for_previous_command(name_lock: Option<&NameLock>) {
 async fn wait_for_own_releases(engine: &Engine, caller: &mut Caller) -> Option<()> {
     let releases = engine.releases_for(caller.plan());
     if !releases.is_empty() {
-        let released = join_all(releases.iter().map(|release| release.finished()));
+        let released = join_all(releases);
         // The request proceeds whether or not the releases finish in time.
         let _ = caller
             .wait_for(tokio::time::timeout(RELEASES_TIMEOUT, released))

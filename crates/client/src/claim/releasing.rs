@@ -114,6 +114,7 @@ impl Releasing {
             self.budget.restart(cx.now);
         }
 
+        let last_renewal = self.sequence.observed();
         let message = match (self.rejection.take(), response) {
             (None, Ok(_) | Err(StoreError::NotFound(_)))
             | (Some(_), Ok(StoreResponse::Missing)) => {
@@ -125,6 +126,12 @@ impl Releasing {
                     || !self.sequence.observe(claim.spec.renew.seq) =>
             {
                 return Some(Ok(()));
+            }
+            // A renewal whose response never arrived made the release's precondition fail.
+            (Some(_), Ok(StoreResponse::Found { claim, .. }))
+                if claim.spec.renew.seq > last_renewal =>
+            {
+                return None;
             }
             (
                 None,

@@ -12,7 +12,7 @@ use crate::data::{
     Wanted,
 };
 use crate::engine::Engine;
-use crate::holder::{HolderState, Intent};
+use crate::holder::{HolderState, Intent, Retention};
 use sluice_api::worker::with_segments;
 
 /// How long the end of a block waits for its release, which continues in the background.
@@ -22,7 +22,8 @@ const RELEASE_WAIT_MAX: Duration = Duration::from_secs(3);
 ///
 /// The slots are held until the guard is released or dropped, or until they are lost, for example
 /// because the lease could not be renewed. Use [`check`](Slots::check) or [`lost`](Slots::lost) to
-/// detect a loss.
+/// detect a loss. Until the guard has reported an expired lease, the client still tries to renew the
+/// claim, which keeps other holders out if the controller has not freed the slots yet.
 ///
 /// Dropping the guard never blocks: the client's I/O thread releases the slots in the background.
 /// Call [`release`](Slots::release) to wait for the acknowledgement.
@@ -252,9 +253,34 @@ impl Slots {
 
     /// Returns the current state of the lease.
     pub fn state(&self) -> LeaseState {
+        let state = self.unreported_state();
+        if let (LeaseState::Lost, Some(holder_state)) = (state, self.holder_state()) {
+            holder_state.mark_loss_reported();
+        }
+        state
+    }
+
+    /// Like [`Slots::state`], for a reader that will not stop the work.
+    fn unreported_state(&self) -> LeaseState {
         match &self.held {
             None => LeaseState::Held,
             Some(held) => held.holder_state.lease_state().unwrap_or(LeaseState::Lost),
+        }
+    }
+
+    /// Sets how long the claim is renewed after its lease has expired.
+    #[doc(hidden)]
+    pub fn set_retention(&self, retention: Retention) {
+        if let Some(holder_state) = self.holder_state() {
+            holder_state.set_retention(retention);
+        }
+    }
+
+    /// Releases the claim if the slots are lost, so that the holder can acquire them again.
+    #[doc(hidden)]
+    pub fn release_if_lost(&self) {
+        if let (LeaseState::Lost, Some(holder_state)) = (self.state(), self.holder_state()) {
+            holder_state.set_intent(Intent::Release);
         }
     }
 
@@ -316,12 +342,19 @@ impl Slots {
     /// # }
     /// ```
     pub fn lost(&self) -> impl Future<Output = Loss> + Send + Sync + 'static + use<> {
-        let losses = self.held.as_ref().map(|held| held.holder_state.losses());
+        let watched = self
+            .holder_state()
+            .map(|holder_state| (holder_state.losses(), Arc::downgrade(holder_state)));
         async move {
-            if let Some(mut losses) = losses
-                && let Ok(loss) = losses.wait_for(Option::is_some).await
-                && let Some(loss) = loss.clone()
+            if let Some((mut losses, holder_state)) = watched
+                && let Ok(Some(loss)) = losses
+                    .wait_for(Option::is_some)
+                    .await
+                    .map(|loss| loss.clone())
             {
+                if let Some(holder_state) = holder_state.upgrade() {
+                    holder_state.mark_loss_reported();
+                }
                 return loss;
             }
             std::future::pending().await
@@ -460,7 +493,7 @@ impl fmt::Debug for Slots {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Slots")
             .field("claim", &self.claim())
-            .field("state", &self.state())
+            .field("state", &self.unreported_state())
             .finish_non_exhaustive()
     }
 }

@@ -130,7 +130,11 @@ impl Task {
         let mut event = LifecycleEvent::Timer;
         loop {
             let cx = event_context(&self.engine);
+            let needs_protection = self.holder_state.needs_protection();
             let (actions, next_wakeup) = self.holder_state.with_lease(|lease| {
+                if let Some(lease) = lease {
+                    lease.set_needs_protection(needs_protection);
+                }
                 let actions = self.lifecycle.handle(event, lease, &cx);
                 (actions, self.lifecycle.next_wakeup(lease.as_ref(), &cx))
             });

@@ -11,7 +11,7 @@ use tokio::sync::watch;
 
 use super::Engine;
 use super::claim_update::ClaimUpdate;
-use crate::data::{Plan, ReleaseError, Stamp};
+use crate::data::{Plan, ReleaseError, Stamp, Wanted};
 use crate::holder::{HolderState, Intent, Successor};
 
 /// Maximum number of different blocked requests to remember after their claims have ended.
@@ -59,6 +59,14 @@ impl RegistryEntry {
     fn is_held(&self) -> bool {
         // In this order, because a concurrent release also ends the wait.
         !self.holder_state.is_waiting() && self.holder_state.intent() == Intent::Keep
+    }
+
+    /// Returns whether the claim may be on one of these limits and locks. A resumed claim has no
+    /// plan, and may hold anything.
+    fn competes_for(&self, wanted: &[Wanted]) -> bool {
+        self.plan
+            .as_ref()
+            .is_none_or(|plan| plan.wanted().iter().any(|limit| wanted.contains(limit)))
     }
 
     /// Returns whether this claim proves that a request for `plan` cannot be granted now.
@@ -238,31 +246,52 @@ impl Engine {
         })
     }
 
-    /// Returns this client's claims on the limits and locks of `plan` that are being released.
-    pub(crate) fn releases_for(&self, plan: &Plan) -> Vec<Arc<HolderState>> {
-        let wanted = plan.wanted();
-        let competes =
-            |other: &Arc<Plan>| other.wanted().iter().any(|limit| wanted.contains(limit));
-
+    /// Releases this client's expired claims on the limits and locks of `plan`, if the application
+    /// knows of their loss. It may be acquiring again while it still has the old guard.
+    pub(crate) fn release_expired_for(&self, plan: &Plan) {
         let inner = self.inner();
-        let releasing = inner
+        let expired: Vec<Arc<HolderState>> = inner
+            .expired
+            .iter()
+            .filter_map(|name| inner.names.get(name))
+            .filter(|entry| entry.competes_for(&plan.wanted()))
+            .map(|entry| Arc::clone(&entry.holder_state))
+            .collect();
+        // The release of a pooled claim's guard takes this lock.
+        drop(inner);
+
+        for holder_state in expired {
+            holder_state.release_known_losses(self.events.has_listener());
+        }
+    }
+
+    /// Returns a future for each release by this client on the limits and locks of `plan`. It
+    /// completes when the claim's task has exited; a lost guard has its result before that.
+    pub(crate) fn releases_for(&self, plan: &Plan) -> Vec<impl Future<Output = ()> + use<>> {
+        let wanted = plan.wanted();
+        let inner = self.inner();
+        let mut competing: Vec<&RegistryEntry> = inner
             .names
             .values()
-            .filter(|entry| entry.holder_state.intent() == Intent::Release);
-        // A resumed claim has no plan, and may hold anything.
-        let mut competing: Vec<&RegistryEntry> = releasing
-            .filter(|entry| entry.plan.as_ref().is_none_or(competes))
+            .filter(|entry| entry.holder_state.intent() == Intent::Release)
+            .filter(|entry| entry.competes_for(&wanted))
             .collect();
         // Sort to keep simulations deterministic.
         competing.sort_by_key(|entry| entry.task);
         competing
             .iter()
-            .map(|entry| Arc::clone(&entry.holder_state))
+            .map(|entry| Arc::clone(&entry.updates))
+            .map(|updates| async move { updates.closed().await })
             .collect()
     }
 }
 
 impl Registration {
+    /// Records that the claim's lease has expired, although the claim may still hold its slots.
+    pub(crate) fn mark_expired(&self) {
+        self.engine.inner().expired.insert(self.name.clone());
+    }
+
     /// Records whether the claim is reported as blocked.
     pub(crate) fn set_blocked(&self, is_blocked: bool) {
         if let Some(entry) = self.engine.inner().names.get_mut(&self.name) {
@@ -275,6 +304,7 @@ impl Drop for Registration {
     fn drop(&mut self) {
         let at = self.engine.now().monotonic;
         let mut inner = self.engine.inner();
+        inner.expired.remove(&self.name);
         let own = inner.names.get(&self.name).map(|entry| entry.task);
         if own == Some(self.task)
             && let Some(entry) = inner.names.remove(&self.name)

@@ -123,6 +123,11 @@ impl EventSink {
         tracing::enabled!(target: "sluice::client", Level::INFO)
     }
 
+    /// Returns whether the application has a callback for events.
+    pub(crate) fn has_listener(&self) -> bool {
+        self.sender.is_some()
+    }
+
     /// Emits an event other than a loss and returns its ID. `kind` is evaluated only if there is a
     /// callback or logging is enabled.
     pub(crate) fn emit(

@@ -18,6 +18,8 @@
 //!   it did not send, and loses the claim ([`RenewalSequence`]).
 //! - A loss is permanent. A lease that [outlives its expiry](ClaimLease::outlive_expiry) is not lost
 //!   by time alone: it is suspect until a renewal is acknowledged or the claim has ended.
+//! - A claim may be [retained](ClaimLease::is_retained) after its lease has expired. Its renewals
+//!   keep other holders out, but do not undo the loss.
 //!
 //! This module never reads a clock or performs I/O. `lease_tests.rs` checks it exhaustively over
 //! all short histories.
@@ -107,6 +109,11 @@ pub(crate) struct ClaimLease {
     /// Whether the loss is due to missed renewals, rather than to a decision by someone else.
     is_lost_by_expiry: bool,
     outlives_expiry: bool,
+    /// Whether work may be using the slots that would not have stopped for a loss.
+    needs_protection: bool,
+    /// Whether the claim was revoked, released, deleted or taken over, even after an earlier loss.
+    has_claim_ended: bool,
+    is_renewed_after_loss: bool,
     /// Whether the lease had expired when it was last checked.
     is_overdue: bool,
     /// The number of concurrent uses that the controller allows. Other requests are waiting for the
@@ -158,6 +165,9 @@ impl ClaimLease {
             lost: None,
             is_lost_by_expiry: false,
             outlives_expiry: false,
+            needs_protection: false,
+            has_claim_ended: false,
+            is_renewed_after_loss: false,
             is_overdue: false,
             allowed: u32::MAX,
             copies: None,
@@ -179,8 +189,10 @@ impl ClaimLease {
             self.elapsed(now) >= self.validity()
         };
         self.is_overdue = expired;
-        if expired && !self.outlives_expiry {
+        if expired && !self.outlives_expiry && self.lost.is_none() {
             self.lose_by_expiry(Loss::Expired, true);
+            // A holder that is waiting for the loss observes it first, so its claim is not retained.
+            self.next = (now, renewal_backoff(self.duration));
         }
 
         if self.lost.is_some() {
@@ -204,6 +216,21 @@ impl ClaimLease {
     /// is granted, so the lease is then valid again.
     pub(crate) fn outlive_expiry(&mut self) {
         self.outlives_expiry = true;
+    }
+
+    /// Records whether work may be using the slots that would not have stopped for a loss.
+    pub(crate) fn set_needs_protection(&mut self, needs_protection: bool) {
+        self.needs_protection = needs_protection;
+    }
+
+    /// Returns whether the lease has expired, but the claim may still exist and must be renewed.
+    pub(crate) fn is_retained(&self) -> bool {
+        self.lost.is_some() && self.needs_protection && self.was_valid() && !self.has_claim_ended
+    }
+
+    /// Returns whether a renewal of the retained claim has been acknowledged.
+    pub(crate) fn is_renewed_after_loss(&self) -> bool {
+        self.is_renewed_after_loss
     }
 
     /// Returns whether the lease had expired when its state was last checked.
@@ -292,6 +319,7 @@ impl ClaimLease {
 
     /// Marks the claim as lost. The first cause wins.
     pub(crate) fn lose(&mut self, loss: Loss) {
+        self.has_claim_ended |= loss != Loss::Expired;
         self.lost.get_or_insert(loss);
     }
 
@@ -423,9 +451,8 @@ impl ClaimLease {
     }
 
     fn acknowledge(&mut self, seq: i64, now: Stamp, jitter: f64) {
-        // A late response must not revive an expired lease.
         self.state(now);
-        if self.lost.is_some() || seq <= self.acknowledged {
+        if seq <= self.acknowledged {
             return;
         }
         let Some(sent) = self.sequence.sent_at(seq) else {
@@ -433,11 +460,17 @@ impl ClaimLease {
         };
 
         self.acknowledged = seq;
+        self.next = (sent, self.interval(jitter));
+        // A late response must not revive an expired lease.
+        if self.lost.is_some() {
+            self.is_renewed_after_loss = true;
+            return;
+        }
+
         self.since = sent;
         self.misses = 0;
         self.last_error = None;
         self.unconfirmed = false;
-        self.next = (sent, self.interval(jitter));
     }
 
     fn elapsed(&self, now: Stamp) -> Duration {

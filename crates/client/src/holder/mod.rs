@@ -8,6 +8,7 @@
 //! |---|---|
 //! | `lease` | pure state machine that decides whether the lease is valid |
 //! | `continuation` | guards whose work continues after their lease has expired |
+//! | `retention` | whether a claim is still renewed after its lease has expired |
 //! | `inline_guard` | guards with no background task |
 //! | `successor` | takeover of a claim by another acquisition of the same client |
 //! | `scope_tracker` | the acquisitions made in a scope |
@@ -17,6 +18,7 @@ mod continuation;
 mod events;
 mod inline_guard;
 mod lease;
+mod retention;
 mod scope_tracker;
 mod successor;
 
@@ -41,6 +43,7 @@ pub(crate) use lease::{
     ClaimLease, Origin, RenewalSequence, lease_validity, renewal_backoff, renewal_interval,
     renewal_timeout,
 };
+pub use retention::Retention;
 pub(crate) use scope_tracker::ScopeTracker;
 pub(crate) use successor::Successor;
 
@@ -126,6 +129,9 @@ struct MutableState {
     /// Set once the work has started, if it continues after the lease has expired.
     continuation: Option<Continuation>,
     lost: LazyWatch<Option<Loss>>,
+    /// Whether the guard has returned the loss to the application.
+    is_loss_reported: bool,
+    retention: Retention,
     finished: Option<Result<(), ReleaseError>>,
 }
 

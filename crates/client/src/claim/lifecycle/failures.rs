@@ -122,6 +122,12 @@ impl ClaimLifecycle {
             return self.finish(TaskOutcome::Finished);
         }
 
+        // The claim has a new lease, for which the next holder must not wait.
+        if lease.is_some_and(ClaimLease::is_renewed_after_loss) {
+            return self.release(ReleaseCause::Lost, lease, cx);
+        }
+
+        self.abandon_request();
         let claim = self.claim.at();
         let sequence = self.sequence(lease);
         // The controller never expires a pod-bound claim, so only this release frees its slots.

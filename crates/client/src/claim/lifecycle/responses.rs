@@ -82,7 +82,7 @@ impl ClaimLifecycle {
                 // The next poll retries the read.
                 Err(_) => None,
             },
-            LifecycleState::Confirming | LifecycleState::Held { .. } => {
+            LifecycleState::Confirming | LifecycleState::Held { .. } | LifecycleState::Lost(_) => {
                 let session = &self.params.session;
                 self.needs_read |=
                     holding::on_response(request, response, &self.claim, session, lease?, cx);
@@ -110,7 +110,7 @@ impl ClaimLifecycle {
             }
             // If the deletion failed, the controller deletes the claim later.
             LifecycleState::Rejected => Some(self.finish(TaskOutcome::Finished)),
-            LifecycleState::Lost(_) | LifecycleState::Finished => None,
+            LifecycleState::Finished => None,
         }
     }
 

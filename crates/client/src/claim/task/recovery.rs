@@ -50,6 +50,9 @@ impl Task {
     /// Reports a loss to the guard, or to the caller if it is still waiting for the slots.
     pub(super) fn on_lost(&mut self, loss: Loss) {
         self.holder_state.lose(loss.clone());
+        if let (Loss::Expired, Some(registration)) = (&loss, &self.registration) {
+            registration.mark_expired();
+        }
         if let Some(error) = self.holder_state.renewal_error() {
             warn!(target: "sluice::client", claim = self.holder_state.name(), error, "failed to renew the lease; the slots are lost");
         }
