@@ -68,7 +68,7 @@ enum LifecycleState {
         /// to the caller.
         allowed: u32,
     },
-    /// The slots are lost, and the guard has not been dropped yet.
+    /// The slots are lost, and the guard has not been dropped yet. A retained claim is still renewed.
     Lost(Loss),
     /// The claim was denied or timed out. It is deleted once the caller has its error, whose
     /// explanation reads the claim.
@@ -223,9 +223,11 @@ impl ClaimLifecycle {
                 until_send(lease.due_in(cx.now)).map_or(until_check, |left| left.min(until_check))
             }
             LifecycleState::Releasing(releasing, _) => until_send(releasing.due_in(cx.now))?,
-            LifecycleState::Lost(_) | LifecycleState::Rejected | LifecycleState::Finished => {
-                return None;
+            LifecycleState::Lost(_) => {
+                let lease = lease.filter(|lease| lease.is_retained())?;
+                until_send(TICK.min(lease.due_in(cx.now)))?
             }
+            LifecycleState::Rejected | LifecycleState::Finished => return None,
         };
 
         // Add a millisecond, because a timer may fire slightly early.
@@ -304,11 +306,16 @@ impl ClaimLifecycle {
                 let loss = loss.clone();
                 Some(self.release_lost(&loss, lease.as_ref(), cx))
             }
+            LifecycleState::Lost(_) => {
+                let lease = lease.as_mut().filter(|lease| lease.is_retained())?;
+                self.renew_if_due(lease, cx);
+                None
+            }
             LifecycleState::Rejected => {
                 self.delete_rejected();
                 None
             }
-            LifecycleState::Lost(_) | LifecycleState::Finished => None,
+            LifecycleState::Finished => None,
         }
     }
 
