@@ -27,10 +27,6 @@ def loop_waker() -> LoopWaker:
     return found
 
 
-def raise_async_exceptions() -> None:
-    """Does nothing, which lets the interpreter raise an exception that another thread has injected into this one."""
-
-
 async def resolved(value: T) -> T:
     """Returns `value` without yielding to the event loop."""
     return value

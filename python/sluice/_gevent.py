@@ -8,6 +8,8 @@ from __future__ import annotations
 
 import os
 import weakref
+from collections.abc import Callable
+from types import FrameType
 from typing import Any
 
 import gevent
@@ -56,6 +58,35 @@ class GeventWaker:
     def stop(self) -> None:
         """Stops watching the socket, even if greenlets are waiting."""
         self._watcher.stop()
+
+
+class Interruptible:
+    """Lets another thread raise an exception in the current greenlet."""
+
+    def __init__(self) -> None:
+        self._greenlet = weakref.ref(gevent.getcurrent())
+        self._loop = gevent.get_hub().loop
+        self._is_scheduled = False
+
+    def interrupt_soon(self, attempt: Callable[[FrameType], type[BaseException] | None]) -> None:
+        """Makes the hub call `attempt` with the greenlet's innermost frame, and throw the result into the greenlet."""
+        if not self._is_scheduled:
+            self._is_scheduled = True
+            self._loop.run_callback_threadsafe(self._throw, attempt)
+
+    def _throw(self, attempt: Callable[[FrameType], type[BaseException] | None]) -> None:
+        self._is_scheduled = False
+        greenlet = self._greenlet()
+        if greenlet and greenlet.gr_frame and (exception := attempt(greenlet.gr_frame)):
+            greenlet.throw(exception)
+
+
+def current_greenlet() -> tuple[int, Interruptible] | None:
+    """Returns the ID of the current greenlet and its `Interruptible`, or `None` if gevent does not schedule it."""
+    current = gevent.getcurrent()
+    if isinstance(current, gevent.Greenlet) or monkey.is_module_patched("threading"):
+        return id(current), Interruptible()
+    return None
 
 
 # One waker per hub, and so per thread.

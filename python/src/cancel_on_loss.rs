@@ -26,7 +26,8 @@ use crate::loop_waker::{LoopWaker, WatchedBlock};
 use crate::site::in_destructor;
 use crate::util::{locked, push_pruning};
 
-type LossFuture = Pin<Box<dyn Future<Output = Loss> + Send>>;
+/// A future that completes when slots are lost.
+pub(crate) type LossFuture = Pin<Box<dyn Future<Output = Loss> + Send>>;
 
 /// Watches one block for the loss of its slots.
 pub(crate) struct Watch {

@@ -9,6 +9,7 @@ use sluice_client as client;
 
 use crate::fork_local::ForkLocal;
 use crate::logs;
+use crate::stop_on_loss;
 use crate::util::locked;
 use crate::wait::{on_exit, wait};
 
@@ -143,6 +144,7 @@ pub(crate) fn _close_all(py: Python<'_>, within: f64) -> PyResult<()> {
         let _ = wait(py, Box::pin(closing))?;
     }
 
+    stop_on_loss::join(py);
     logs::stop(py);
     Ok(())
 }

@@ -11,16 +11,17 @@
 //! release. Tested by `tests/test_blocks.py` and `tests/test_model.py`.
 
 use std::cell::Cell;
-use std::sync::atomic::{AtomicU64, Ordering};
 
 use pyo3::exceptions::PyRuntimeError;
 use pyo3::prelude::*;
 use pyo3::types::PyTuple;
 
 use crate::cancel_on_loss;
+use crate::own_blocks;
 use crate::ready::{done, resolved};
 use crate::site::{Site, code_of, frame, in_destructor, is_in_contextlib, line_of, warn};
 use crate::slots::Slots;
+use crate::stop_on_loss::{self, Block, next_id};
 use crate::thread_holds;
 use crate::wait::os_thread;
 use crate::with_blocks::{self, Entry};
@@ -45,11 +46,6 @@ enum LookupBy {
 
 thread_local! {
     static LOOKUP: Cell<Option<Lookup>> = const { Cell::new(None) };
-}
-
-fn next_id() -> u64 {
-    static NEXT: AtomicU64 = AtomicU64::new(0);
-    NEXT.fetch_add(1, Ordering::Relaxed)
 }
 
 impl LookupBy {
@@ -106,10 +102,10 @@ pub(crate) struct ExitDescriptor {
 #[pymethods]
 impl ExitDescriptor {
     fn __get__(&self, instance: &Bound<'_, PyAny>, _class: &Bound<'_, PyAny>) -> Exit {
-        let id = next_id();
+        let block = Block::new();
         let owner = Some(instance).filter(|instance| !instance.is_none());
         LOOKUP.set(frame(instance.py()).map(|frame| Lookup {
-            id,
+            id: block.id(),
             frame: frame.as_ptr().addr(),
             by: match owner {
                 Some(owner) => LookupBy::Instance {
@@ -121,7 +117,7 @@ impl ExitDescriptor {
         }));
 
         Exit {
-            id,
+            block,
             owner: owner.map(|owner| owner.clone().unbind()),
             kind: self.kind,
             is_async: self.is_async,
@@ -132,7 +128,7 @@ impl ExitDescriptor {
 /// The `__exit__` or `__aexit__` method of one block.
 #[pyclass(frozen, module = "sluice._sluice")]
 pub(crate) struct Exit {
-    id: u64,
+    block: Block,
     /// `None` after a lookup on the class: the first argument is then the owner.
     owner: Option<Py<PyAny>>,
     kind: OwnerKind,
@@ -166,10 +162,12 @@ impl Exit {
             }
             None => Err(not_acquired(&owner, self.kind)),
         };
-        match with_blocks::remove_if(self.id, |entry| entry.owner.is(&owner)) {
-            Some(entry) => end(Some(entry))?,
-            None => with_blocks::release_any(&owner, end)?,
-        }
+        let is_ours = |entry: &Entry| entry.owner.is(&owner);
+        let release = || match with_blocks::remove_if(self.block.id(), is_ours) {
+            Some(entry) => end(Some(entry)),
+            None => with_blocks::release_any(&owner, end),
+        };
+        self.block.end(&error, release)?;
 
         if !self.is_async {
             return Ok(py.None());
@@ -184,10 +182,11 @@ impl Exit {
 
 impl Drop for Exit {
     fn drop(&mut self) {
-        if LOOKUP.get().is_some_and(|lookup| lookup.id == self.id) {
+        let id = self.block.id();
+        if LOOKUP.get().is_some_and(|lookup| lookup.id == id) {
             LOOKUP.set(None);
         }
-        let Some(mut entry) = with_blocks::remove_if(self.id, |_| true) else {
+        let Some(mut entry) = with_blocks::remove_if(id, |_| true) else {
             return;
         };
 
@@ -197,7 +196,7 @@ impl Drop for Exit {
         } else {
             // The stack was discarded, as after `pop_all()`. The application calls `__exit__` directly.
             entry.is_reserved = false;
-            with_blocks::insert(self.id, entry);
+            with_blocks::insert(id, entry);
         }
     }
 }
@@ -320,6 +319,7 @@ impl Entering {
         let is_private = self.is_reserved && self.frame.is_some();
         let caller = (!is_private).then(|| with_blocks::caller(py)).transpose()?;
         let watch = if self.is_async {
+            own_blocks::open(py, held)?;
             cancel_on_loss::register(py, held)?
         } else {
             None
@@ -348,8 +348,11 @@ impl Entering {
 
     /// Like [`Entering::register`], for `__enter__`.
     pub(crate) fn register_blocking(&self, slots: &Bound<'_, Slots>) -> PyResult<()> {
-        if self.frame.is_none() {
-            thread_holds::record(slots.py(), slots.get())?;
+        let (py, held) = (slots.py(), slots.get().held());
+        own_blocks::open(py, held)?;
+        match self.frame.and_then(|_| frame(py)) {
+            Some(statement) => stop_on_loss::watch(self.id, &statement, held)?,
+            None => thread_holds::record(py, slots.get())?,
         }
         self.register(slots)
     }

@@ -19,8 +19,8 @@ use crate::exception::exception;
 use crate::fork_local::ForkLocal;
 use crate::loop_waker::LoopWaker;
 
-/// Returns this thread's `sluice._gevent.GeventWaker`, or `None` if gevent is not in use.
-pub(crate) fn gevent_waker(py: Python<'_>) -> PyResult<Option<Bound<'_, PyAny>>> {
+/// Calls a function of `sluice._gevent`. Returns `None` if it does, or if gevent is not imported.
+fn call<'py>(py: Python<'py>, function: &str) -> PyResult<Option<Bound<'py, PyAny>>> {
     static MODULES: PyOnceLock<Py<PyDict>> = PyOnceLock::new();
     let modules = MODULES.import(py, "sys", "modules")?;
     // Check without importing gevent, because most applications do not use it.
@@ -28,8 +28,20 @@ pub(crate) fn gevent_waker(py: Python<'_>) -> PyResult<Option<Bound<'_, PyAny>>>
         return Ok(None);
     }
 
-    let gevent_waker = py.import("sluice._gevent")?.call_method0("gevent_waker")?;
-    Ok((!gevent_waker.is_none()).then_some(gevent_waker))
+    let result = py.import("sluice._gevent")?.call_method0(function)?;
+    Ok((!result.is_none()).then_some(result))
+}
+
+/// Returns this thread's `sluice._gevent.GeventWaker`, or `None` if gevent is not in use.
+pub(crate) fn gevent_waker(py: Python<'_>) -> PyResult<Option<Bound<'_, PyAny>>> {
+    call(py, "gevent_waker")
+}
+
+/// Returns the address of this greenlet and a `sluice._gevent.Interruptible` for it, or `None` if gevent is not in use.
+pub(crate) fn current_greenlet(py: Python<'_>) -> PyResult<Option<(u64, Py<PyAny>)>> {
+    call(py, "current_greenlet")?
+        .map(|found| found.extract())
+        .transpose()
 }
 
 /// Blocks this greenlet until the future is ready. An exception raised in the greenlet, such as

@@ -5,7 +5,7 @@
 use std::sync::{Mutex, OnceLock, Weak};
 
 use pyo3::prelude::*;
-use sluice_client::{self as client, LeaseState, Loss, Token};
+use sluice_client::{self as client, LeaseState, Loss, Retention, Token};
 
 use crate::fork_local::ForkLocal;
 use crate::site::{Site, warn};
@@ -41,9 +41,16 @@ pub(crate) fn describe(token: &Token) -> String {
     }
 }
 
+/// Checks the slots. The error describes their loss, and the last failure of their renewals.
+pub(crate) fn check(slots: &client::Slots) -> Result<(), String> {
+    slots.check().map_err(|loss| slots.describe_loss(loss))
+}
+
 impl Held {
     /// Wraps the SDK's guard.
     pub(crate) fn new(slots: client::Slots) -> Self {
+        // Outside a block, nothing ensures that the application ever releases slots that it has lost.
+        slots.set_retention(Retention::Never);
         Self {
             guard: Mutex::new(Some(ForkLocal::new(slots))),
             site: OnceLock::new(),
@@ -70,6 +77,11 @@ impl Held {
         let valid =
             |slots: &client::Slots| (slots.state() != LeaseState::Lost).then(|| slots.tokens());
         self.read(valid).flatten().unwrap_or_default()
+    }
+
+    /// Describes the loss of the slots. Returns `None` while they are held, and after the release.
+    pub(crate) fn loss(&self) -> Option<String> {
+        self.read(check)?.err()
     }
 
     /// Formats a loss of the slots, with the error of their last renewal unless they have been released.

@@ -6,6 +6,7 @@
 //! | module | purpose |
 //! |---|---|
 //! | `client_methods` | the Python methods of `Client` |
+//! | `limit_terms` | reads the settings of a limit for `sluice.prefect` |
 //! | `lock` | the native part of `sluice.Lock` |
 //! | `request` | a request, used in `with` or `async with`, as a decorator, or with `acquire()` |
 //! | `default_client` | the client of the module-level functions |
@@ -17,6 +18,8 @@
 //! | `with_blocks` | registry of open blocks and acquired locks |
 //! | `thread_holds` | slots that a thread holds outside a block |
 //! | `slots` | the `Slots` class |
+//! | `own_blocks` | the caller's open blocks, whose expired claims are renewed |
+//! | `stop_on_loss` | stops a `with` block when its slots are lost |
 //! | `cancel_on_loss` | cancels an `async with` block when its slots are lost |
 //! | `held` | held slots, and their release on garbage collection |
 //! | `pending` | an operation in progress, for threads and asyncio |
@@ -27,6 +30,7 @@
 //! | `loop_waker`, `pending_state` | polls SDK futures from an event loop |
 //! | `request_args`, `spec`, `time` | parsing of request options, limit specs and durations |
 //! | `errors`, `limit_status` | conversion of SDK errors and limit snapshots |
+//! | `interrupt` | raises an exception in another thread |
 //! | `site` | the application's call site, for warnings |
 //! | `exception` | creates Python exceptions |
 //! | `fork_local` | values that a forked child never touches |
@@ -50,12 +54,15 @@ mod fork_local;
 mod gevent;
 mod guard;
 mod held;
+mod interrupt;
 mod limit_status;
+mod limit_terms;
 mod lock;
 mod locks;
 mod logs;
 mod loop_waker;
 mod options;
+mod own_blocks;
 mod pending;
 mod pending_state;
 mod ready;
@@ -64,6 +71,7 @@ mod request_args;
 mod site;
 mod slots;
 mod spec;
+mod stop_on_loss;
 mod thread_holds;
 mod time;
 mod util;
@@ -142,10 +150,12 @@ fn _sluice(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_class::<pending::Pending>()?;
     module.add_class::<loop_waker::LoopWaker>()?;
     module.add_class::<locks::Locks>()?;
+    module.add_class::<limit_terms::TermsRead>()?;
 
     module.add_function(wrap_pyfunction!(concurrency, module)?)?;
     module.add_function(wrap_pyfunction!(_key_like, module)?)?;
     module.add_function(wrap_pyfunction!(_rate, module)?)?;
+    module.add_function(wrap_pyfunction!(limit_terms::_has_lease, module)?)?;
     module.add_function(wrap_pyfunction!(site::warn, module)?)?;
     module.add_function(wrap_pyfunction!(default_client::_use, module)?)?;
     module.add_function(wrap_pyfunction!(default_client::_current, module)?)?;

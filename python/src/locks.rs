@@ -9,6 +9,7 @@ use sluice_client::{self as client, LockError, LockManager as _};
 use crate::errors::lock_error;
 use crate::exception::exception;
 use crate::fork_local::ForkLocal;
+use crate::own_blocks;
 use crate::pending::{Pending, pending};
 use crate::time::limit;
 
@@ -72,6 +73,7 @@ impl Locks {
         timeout: Option<&Bound<'_, PyAny>>,
         hold: Option<&Bound<'_, PyAny>>,
     ) -> PyResult<Pending> {
+        own_blocks::release_lost(py, |slots| slots.token(&key).is_some())?;
         let timeout = time("timeout", timeout)?;
         let hold = time("hold", hold)?;
         let acquire =

@@ -20,6 +20,7 @@ use tracing::span::{Attributes, Id, Record as Values};
 use tracing::subscriber::Interest;
 use tracing::{Event, Level, Metadata, Subscriber};
 
+use crate::interrupt;
 use crate::util::locked;
 use crate::wait::is_exiting;
 
@@ -155,7 +156,11 @@ fn drain(py: Python<'_>) {
             return;
         };
         if let Err(error) = emit(py, record) {
-            error.write_unraisable(py, None);
+            match interrupt::postpone(py, error) {
+                // The next record would be interrupted too. The background thread drains the rest.
+                Ok(()) => return,
+                Err(error) => error.write_unraisable(py, None),
+            }
         }
     }
 }

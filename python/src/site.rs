@@ -14,7 +14,7 @@ use pyo3::types::{PyDict, PyString};
 /// Packages whose frames are skipped in the search for the application's line.
 const SKIPPED: [&str; 2] = ["sluice", "contextlib"];
 /// `inspect.CO_ASYNC_GENERATOR`.
-const ASYNC_GENERATOR: u32 = 0x200;
+pub(crate) const ASYNC_GENERATOR: u32 = 0x200;
 
 /// A line of Python code. Holds no frame, so it keeps no local variables alive.
 pub(crate) struct Site {
@@ -53,7 +53,8 @@ pub(crate) fn is_in_contextlib(frame: &Bound<'_, PyAny>) -> bool {
     is_in_any(frame, &["contextlib"]).unwrap_or(false)
 }
 
-fn is_in_any(frame: &Bound<'_, PyAny>, packages: &[&str]) -> PyResult<bool> {
+/// Returns whether the frame runs code of one of these packages.
+pub(crate) fn is_in_any(frame: &Bound<'_, PyAny>, packages: &[&str]) -> PyResult<bool> {
     let py = frame.py();
     let module = frame
         .getattr(intern!(py, "f_globals"))?

@@ -11,11 +11,13 @@ use sluice_client::{self as client, LeaseState, Token};
 use crate::cancel_on_loss::{Watch, register};
 use crate::errors::{lost, no_name, not_released};
 use crate::exception::{exception, invalid};
-use crate::held::{Held, describe};
+use crate::held::{Held, check, describe};
 use crate::logs;
+use crate::own_blocks;
 use crate::pending::{Pending, pending, settled};
 use crate::ready::{Done, done, resolved};
-use crate::site::{Site, in_destructor};
+use crate::site::{Site, frame, in_destructor};
+use crate::stop_on_loss::{self, Block};
 use crate::util::locked;
 use crate::wait::wait;
 
@@ -25,6 +27,8 @@ pub(crate) struct Slots {
     held: Arc<Held>,
     /// Set while this object is used in an `async with` block.
     watch: Mutex<Option<Arc<Watch>>>,
+    /// The synchronous blocks that have entered this object, each with the address of its frame.
+    blocks: Mutex<Vec<(usize, Block)>>,
 }
 
 impl Drop for Slots {
@@ -41,6 +45,7 @@ impl Slots {
         Self {
             held: Arc::new(Held::new(slots)),
             watch: Mutex::default(),
+            blocks: Mutex::default(),
         }
     }
 
@@ -54,6 +59,19 @@ impl Slots {
     /// Returns the state that observers share with this object.
     pub(crate) fn held(&self) -> &Arc<Held> {
         &self.held
+    }
+
+    /// Returns whether a synchronous block has entered this object.
+    pub(crate) fn is_entered(&self) -> bool {
+        !locked(&self.blocks).is_empty()
+    }
+
+    /// Removes the innermost block that the calling frame has entered.
+    fn leave_block(&self, py: Python<'_>) -> Option<Block> {
+        let frame = frame(py)?.as_ptr().addr();
+        let mut blocks = locked(&self.blocks);
+        let index = blocks.iter().rposition(|(other, _)| *other == frame)?;
+        Some(blocks.remove(index).1)
     }
 
     /// Releases the slots. Returns the loss if they had been lost.
@@ -153,11 +171,6 @@ impl Slots {
             Ok(lost(py, &loss).into_value(py).into_any())
         }))
     }
-}
-
-/// Checks the slots. The error describes their loss, and the last failure of their renewals.
-fn check(slots: &client::Slots) -> Result<(), String> {
-    slots.check().map_err(|loss| slots.describe_loss(loss))
 }
 
 #[pymethods]
@@ -293,8 +306,21 @@ impl Slots {
         self.held.abandon(py, cause)
     }
 
+    /// Treats the slots as those of an open block, which a loss does not stop.
+    fn _open(&self, py: Python<'_>) -> PyResult<()> {
+        own_blocks::open(py, &self.held)
+    }
+
     fn __enter__(slf: Bound<'_, Self>) -> PyResult<Bound<'_, Self>> {
-        slf.get().check(slf.py())?;
+        let (py, this) = (slf.py(), slf.get());
+        this.check(py)?;
+        own_blocks::open(py, &this.held)?;
+
+        if let Some(frame) = frame(py) {
+            let block = Block::new();
+            stop_on_loss::watch(block.id(), &frame, &this.held)?;
+            locked(&this.blocks).push((frame.as_ptr().addr(), block));
+        }
         Ok(slf)
     }
 
@@ -306,11 +332,16 @@ impl Slots {
         _traceback: &Bound<'_, PyAny>,
     ) -> PyResult<()> {
         let watch = locked(&self.watch).take();
-        self.end_block(watch.as_deref(), error, false)
+        let release = || self.end_block(watch.as_deref(), error, false);
+        match self.leave_block(error.py()) {
+            Some(block) => block.end(error, release),
+            None => release(),
+        }
     }
 
     fn __aenter__<'py>(slf: &Bound<'py, Self>) -> PyResult<Bound<'py, PyAny>> {
         slf.get().check(slf.py())?;
+        own_blocks::open(slf.py(), &slf.get().held)?;
         let watch = register(slf.py(), &slf.get().held)?;
         *locked(&slf.get().watch) = watch;
         resolved(slf.py(), slf)

@@ -19,6 +19,7 @@ use pyo3::sync::PyOnceLock;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
 use crate::gevent;
+use crate::interrupt::raise_pending;
 
 /// How often a waiting thread checks for interruption. A signal wakes the main thread immediately,
 /// unless it arrives just before the wait. Asynchronous exceptions from other threads, such as
@@ -96,11 +97,7 @@ where
         }
 
         py.check_signals()?;
-        // Python delivers asynchronous exceptions only while a Python function is running.
-        static RAISE_PENDING: PyOnceLock<Py<PyAny>> = PyOnceLock::new();
-        RAISE_PENDING
-            .import(py, "sluice._aio", "raise_async_exceptions")?
-            .call0()?;
+        raise_pending(py)?;
     }
 }
 

@@ -30,8 +30,10 @@ const WITHOUT_PREFECT: [&str; 3] = [
     "--ignore=tests/test_causes.py",
 ];
 
-/// This test needs a back-off to reach the controller within 1.5 s, which a saturated machine can miss.
-const TIMED: &str = "test_back_offs_stop_queued_calls_and_overlap";
+/// These tests need a back-off to reach the controller within 1.5 s, or a renewal within 4.5 s, which a saturated
+/// machine can miss.
+const TIMED: &str =
+    "(test_back_offs_stop_queued_calls_and_overlap or test_open_block_retains_its_expired_claim)";
 
 /// The supported versions of CPython, oldest first.
 const VERSIONS: [&str; 5] = ["3.11", "3.12", "3.13", "3.14", "3.15"];
@@ -94,6 +96,7 @@ fn embedded() {
 fn check_blocks_on(version: &str) {
     show(&run(pytest_in(&minimal_environment(version))
         .args(["tests/test_blocks.py", "tests/test_collection.py"])
+        .arg("tests/test_loss.py")
         .args(["-k", "not cluster"])));
 }
 
@@ -239,7 +242,7 @@ mod timed {
     use super::*;
 
     #[tokio::test(flavor = "multi_thread")]
-    async fn back_off_on_control_plane() {
+    async fn deadlines_on_control_plane() {
         run_on_control_plane(&format!("cluster and {TIMED}")).await;
     }
 

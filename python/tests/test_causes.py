@@ -61,7 +61,6 @@ def kubeconfig(setup: str, folder: Path) -> Path:
 def calls(row: dict[str, Any]) -> dict[str, Callable[[], object]]:
     """Returns the calls that can meet a cause, by name."""
     key, slots, timeout = row.get("key", "db"), row.get("slots", 1), row.get("timeout", TIMEOUT)
-    strict = row["cause"] == "missing limit"
     manager = SluiceLockManager()
 
     def hold(block: Any) -> None:
@@ -86,9 +85,9 @@ def calls(row: dict[str, Any]) -> dict[str, Callable[[], object]]:
             "spent": spend,
         },
         "prefect": {
-            "prefect concurrency": lambda: hold(sync.concurrency(key, slots, timeout, strict=strict)),
-            "prefect async": lambda: asyncio.run(ahold(prefect_async.concurrency(key, slots, timeout, strict=strict))),
-            "prefect rate_limit": lambda: sync.rate_limit(key, slots, timeout, strict=strict),
+            "prefect concurrency": lambda: hold(sync.concurrency(key, slots, timeout)),
+            "prefect async": lambda: asyncio.run(ahold(prefect_async.concurrency(key, slots, timeout))),
+            "prefect rate_limit": lambda: sync.rate_limit(key, slots, timeout),
         },
         "prefect with creation": {
             "creating concurrency": lambda: hold(sync.concurrency(key, slots, timeout, create_if_missing=True)),

@@ -15,7 +15,7 @@ PROGRAM = Path(__file__).parent / "programs/greenlets.py"
 
 
 @pytest.mark.parametrize(
-    "case", ["blocks", "locks", "handoffs", "rates", "cancellation", "threads", "forks", "c_forks"]
+    "case", ["blocks", "locks", "handoffs", "rates", "cancellation", "threads", "forks", "c_forks", "losses"]
 )
 def test_other_greenlets_run_while_one_waits(backend: Backend, case: str) -> None:
     namespace = []

@@ -56,8 +56,10 @@ def test_long_wait_logs_its_reason(backend: Backend, client: sluice.Client, capl
 
 
 def test_loss_is_logged_as_a_warning(caplog: pytest.LogCaptureFixture) -> None:
-    with sluice.embedded({"gpu": 1}), pytest.raises(sluice.SlotsLost), sluice.concurrency("gpu", max_hold=1):
+    with sluice.embedded({"gpu": 1}):
+        slots = sluice.concurrency("gpu", max_hold=1).acquire()
         assert wait_for(caplog, "^lost gpu=1").levelname == "WARNING"
+        assert slots.state == "lost"
 
 
 def test_forked_child_logs_too() -> None:

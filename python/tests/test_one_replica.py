@@ -2,55 +2,25 @@
 
 from __future__ import annotations
 
-import json
 import os
-import select
-import socket
-import socketserver
 import subprocess
 import sys
-import threading
 import time
 from collections.abc import Callable, Iterator
-from contextlib import ExitStack, suppress
+from contextlib import ExitStack
 from pathlib import Path
-from urllib.parse import urlsplit
 
 import pytest
 
 import sluice
 from conftest import TIMEOUT, Backend, Cluster, wait_for_usage
+from link import Link, linked
 
 LEASE = 15
 """The replicas' lease, in seconds."""
 RETRIES = 30
 """How long the SDK retries a new request before it raises `Unavailable`, in seconds."""
 RETRY_LOG = "will request the lock again"
-
-
-class Link(socketserver.ThreadingTCPServer):
-    """One replica's TCP connection to the API server. While `is_up` is false, it closes every connection."""
-
-    daemon_threads = True
-
-    def __init__(self, server: str, is_up: bool) -> None:
-        super().__init__(("127.0.0.1", 0), _Relay)
-        url = urlsplit(server)
-        self.upstream = (url.hostname, url.port or 443)
-        self.is_up = is_up
-
-
-class _Relay(socketserver.BaseRequestHandler):
-    server: Link
-
-    def handle(self) -> None:
-        with suppress(OSError), socket.create_connection(self.server.upstream) as upstream:
-            peers = {self.request: upstream, upstream: self.request}
-            while self.server.is_up:
-                for readable in select.select(list(peers), [], [], 0.1)[0]:
-                    if not (data := readable.recv(65536)):
-                        return
-                    peers[readable].sendall(data)
 
 
 class Deployment:
@@ -64,15 +34,8 @@ class Deployment:
         self._journal.touch()
 
     def start(self, name: str, *, is_connected: bool = True) -> None:
-        view = [os.environ["SLUICE_KUBECTL"], "config", "view", "--raw", "--flatten", "--minify", "-o", "json"]
-        config = json.loads(subprocess.check_output(view))
-        cluster = config["clusters"][0]["cluster"]
-        link = self.links[name] = self._cleanup.enter_context(Link(cluster["server"], is_connected))
-        threading.Thread(target=link.serve_forever, daemon=True).start()
-        self._cleanup.callback(link.shutdown)
-        cluster["server"] = f"https://127.0.0.1:{link.server_address[1]}"
         kubeconfig = self._folder / f"{name}.json"
-        kubeconfig.write_text(json.dumps(config))
+        self.links[name] = self._cleanup.enter_context(linked(kubeconfig, is_up=is_connected))
 
         program = Path(__file__).parent / "programs/replica.py"
         command = [sys.executable, str(program), name, self._namespace, str(self._journal)]

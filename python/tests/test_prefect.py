@@ -6,17 +6,20 @@ import asyncio
 import copy
 import importlib
 import inspect
+import logging
 import math
 import os
 import pickle
+import random
 import re
 import signal
+import threading
 import time
 import uuid
 import warnings
-from collections.abc import Generator, Iterator
+from collections.abc import Callable, Generator, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack, nullcontext
+from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
 
@@ -34,7 +37,8 @@ from prefect.testing.utilities import prefect_test_harness
 from prefect.transactions import IsolationLevel, transaction
 
 import sluice
-from conftest import TRIPWIRE, Interrupted, wait_for_usage
+from conftest import TIMEOUT, TRIPWIRE, Interrupted, wait_for_usage
+from losing import CONTINUES, LEASE, NAP, RAISES_AT_ITS_END, STOPPED, Outcome, Work, outcomes
 from sluice.prefect import SluiceLockManager, _common, limit_id, sync
 from sluice.prefect import asyncio as drop_in_async
 from sluice.prefect.v1 import asyncio as v1_async
@@ -65,7 +69,8 @@ def test_signatures_match_prefect(module: str) -> None:
             [(it.name, it.kind, it.default) for it in inspect.signature(getattr(where, name)).parameters.values()]
             for where in (ours, theirs)
         ]
-        assert shapes[0] == shapes[1]
+        # Only the default of `strict` differs.
+        assert shapes[0] == [(it, kind, None if it == "strict" else default) for it, kind, default in shapes[1]]
 
 
 def test_create_if_missing_creates_a_limit_that_is_not_enforced(sluice_limits: SetLimits) -> None:
@@ -76,7 +81,7 @@ def test_create_if_missing_creates_a_limit_that_is_not_enforced(sluice_limits: S
         assert limit.slots == 1
     asyncio.run(drop_in_async.rate_limit("fresh-rate", strict=True, create_if_missing=True))
     assert client.look("fresh-rate")
-    sync.rate_limit("absent", create_if_missing=False)
+    sync.rate_limit("absent", strict=False, create_if_missing=False)
     assert client.look("absent") is None
     with sync.concurrency("cpu:new", create_if_missing=True), pytest.raises(sluice.NotFree):
         client.concurrency("cpu:new", wait=False).acquire()
@@ -98,15 +103,76 @@ def test_create_if_missing_warns_without_permission(
         assert "['denied'] do not exist" in caplog.text
 
 
-def test_mapping_that_selects_another_worker_warns_once(
-    sluice_limits: SetLimits, caplog: pytest.LogCaptureFixture
-) -> None:
-    sluice_limits({"tpu:*": 1, "team:my-tag": 1})
-    for name in ["tpu:TPU_small", "tpu:TPU_small", "tpu:large", "team:My_Tag"]:
-        with sync.concurrency(name):
+def test_worker_name_is_passed_unchanged(sluice_limits: SetLimits, caplog: pytest.LogCaptureFixture) -> None:
+    client = sluice_limits({"tpu:*": 1, "team": 1, "team:my-tag": 1})
+
+    async def hold_lowercase() -> None:
+        async with drop_in_async.concurrency("tpu:tpu-small", timeout_seconds=0):
             pass
-    [warning] = [message for message in caplog.messages if "different worker" in message]
-    assert "'tpu:TPU_small' is mapped to 'tpu:tpu-small'" in warning
+
+    with sync.concurrency(["tpu:TPU_small", "team:My_Tag"]):
+        for request in (
+            client.worker("TPU_small").concurrency("tpu", wait=False),
+            client.concurrency("team:my-tag", wait=False),
+        ):
+            with pytest.raises(sluice.NotFree):
+                request.acquire()
+        asyncio.run(hold_lowercase())
+    assert not [record for record in caplog.records if record.levelno >= logging.WARNING]
+
+
+def test_missing_limit_raises_by_default(sluice_limits: SetLimits) -> None:
+    client = sluice_limits({"gpu": 1})
+
+    async def hold() -> None:
+        async with drop_in_async.concurrency("Not_here"):
+            pytest.fail("the block ran")
+
+    calls: list[Callable[[], object]] = [
+        sync.concurrency(["gpu", "Not_here"])(lambda: pytest.fail("the block ran")),
+        lambda: sync.rate_limit("Not_here"),
+        lambda: asyncio.run(hold()),
+        lambda: asyncio.run(drop_in_async.rate_limit("Not_here")),
+    ]
+    for call in calls:
+        with pytest.raises(ConcurrencySlotAcquisitionError, match=f"{client._namespace}/not-here does not") as raised:
+            call()
+        [page] = re.findall(r"https://\S+/blob/main/(\S+)", str(raised.value))
+        assert (Path(__file__).parents[2] / page).read_text().startswith("# From Prefect")
+    client.define({"not-here": 1})
+    with sync.concurrency("Not_here") as slots:
+        assert slots
+        assert slots.token("not-here")
+
+
+@pytest.mark.parametrize(
+    ("name", "options", "lease"),
+    [
+        ("plain", {}, 300),
+        ("plain", {"lease_duration": 20}, 20),
+        ("short", {}, None),
+        (["plain", "long"], {}, None),
+        ("family:new", {}, None),
+    ],
+)
+def test_lease_is_the_limits_or_else_prefects(
+    sluice_limits: SetLimits, monkeypatch: pytest.MonkeyPatch, name: Any, options: Any, lease: int | None
+) -> None:
+    short, long = ({"slots": 1, "leaseDurationSeconds": seconds} for seconds in (30, 900))
+    client = sluice_limits({"plain": 1, "short": short, "long": long, "family:*": short})
+    requested, concurrency = [], sluice.concurrency
+
+    def record(*args: Any, **kwargs: Any) -> sluice.Request:
+        requested.append(kwargs["lease"])
+        return concurrency(*args, **kwargs)
+
+    monkeypatch.setattr(sluice, "concurrency", record)
+    with sync.concurrency(name, **options):
+        pass
+    # A request without a lease gets that of its client, or else of its limits.
+    with sluice.Client(_embedded=client, lease=45), sync.concurrency("plain"):
+        pass
+    assert requested == [lease, None]
 
 
 def test_flows_and_tasks_take_slots(sluice_limits: SetLimits, events: list[tuple[str, dict[str, str]]]) -> None:
@@ -153,10 +219,10 @@ def test_errors_are_prefects_own(sluice_limits: SetLimits, caplog: pytest.LogCap
         sync.rate_limit("none", strict=True)
     with pytest.raises(ConcurrencySlotAcquisitionError, match="rename one"):
         sync.rate_limit(["some_api", "some-api"])
-    with sync.concurrency(["gpu", "none"]) as slots:
+    with sync.concurrency(["gpu", "none"], strict=False) as slots:
         assert slots
         assert slots.missing == ("none",)
-    sync.rate_limit("none")
+    sync.rate_limit("none", strict=False)
     assert caplog.text.count("['none'] do not exist - skipping acquisition") == 2
 
 
@@ -183,7 +249,7 @@ def test_advice_names_prefects_parameters(sluice_limits: SetLimits) -> None:
         ):
             with pytest.raises((TimeoutError, ConcurrencySlotAcquisitionError), match=advice) as raised, block:
                 pass
-            assert not re.search("timeout=|if_missing|wait=|sluice.dev/", str(raised.value))
+            assert not re.search(r"timeout=|if_missing|wait=|sluice\.dev/", str(raised.value))
 
 
 @pytest.mark.parametrize("kind", ["sync", "asyncio", "rate"])
@@ -226,15 +292,74 @@ def test_run_log_records_the_wait_and_the_grant(
     assert re.fullmatch(rf"Acquired concurrency slots on \['{name}'\] after \d+ s.", granted)
 
 
-def test_strict_block_raises_when_its_slots_are_lost() -> None:
-    async def hold(strict: bool) -> None:
-        async with drop_in_async.concurrency("gpu", strict=strict):
-            await asyncio.to_thread(sluice.client().close, 0)
-            await asyncio.sleep(30 if strict else 0.1)
+def test_each_holder_behaves_as_documented(sluice_limits: SetLimits, caplog: pytest.LogCaptureFixture) -> None:
+    def block(**options: Any) -> Callable[[Work], None]:
+        def hold(work: Work) -> None:
+            with sync.concurrency(work.key, **options):
+                work.run()
 
-    for strict in (True, False):
-        with sluice.embedded({"gpu": 1}), pytest.raises(sluice.SlotsLost) if strict else nullcontext():
-            asyncio.run(hold(strict))
+        return hold
+
+    def async_block(**options: Any) -> Callable[[Work], None]:
+        async def hold(work: Work) -> None:
+            async with drop_in_async.concurrency(work.key, **options):
+                await work.arun()
+
+        return lambda work: asyncio.run(hold(work))
+
+    async def awaiting_block(work: Work) -> None:
+        with sync.concurrency(work.key):
+            await work.arun()
+
+    def stack(work: Work) -> None:
+        with ExitStack() as entered:
+            entered.enter_context(sync.concurrency(work.key))
+            work.run()
+
+    def tagged(work: Work) -> None:
+        with v1_sync.concurrency("v1", uuid.uuid4()):
+            work.run()
+
+    table: dict[str, tuple[Callable[[Work], object], Outcome]] = {
+        "with": (block(), STOPPED),
+        "decorator": (lambda work: sync.concurrency(work.key)(work.run)(), STOPPED),
+        "in-a-task": (lambda work: task(lambda: block()(work))(), STOPPED),
+        "async-with": (async_block(), STOPPED),
+        "with-that-awaits": (lambda work: asyncio.run(awaiting_block(work)), STOPPED),
+        "raising": (block(strict=False, raise_on_lease_renewal_failure=True), STOPPED),
+        "exit-stack": (stack, RAISES_AT_ITS_END),
+        "not-strict": (block(strict=False), CONTINUES),
+        "async-not-strict": (async_block(strict=False), CONTINUES),
+        "not-raising": (block(raise_on_lease_renewal_failure=False), CONTINUES),
+        "tag:v1": (tagged, CONTINUES),
+    }
+    second = sluice_limits(dict.fromkeys(table, 1))
+    with sluice.Client(_embedded=second, lease=LEASE) as first:
+        found = outcomes(
+            {key: holder for key, (holder, _) in table.items()},
+            lambda: first.close(0),
+            lambda key: second.concurrency(key, timeout=2 * TIMEOUT),
+        )
+    assert found == {key: outcome for key, (_, outcome) in table.items()}
+    assert caplog.text.count("The slots were lost while they were in use") == 4
+
+
+@pytest.mark.usefixtures("events")
+def test_block_that_ends_at_the_loss_leaves_no_exception(sluice_limits: SetLimits) -> None:
+    limits, lost = sluice_limits({"gpu": 300}), 0
+    for seed in range(300):
+        seconds = 10 ** random.Random(seed).uniform(-5, -2)
+        with sluice.Client(_embedded=limits) as client:
+            closing = threading.Thread(target=client.close, args=(0,))
+            try:
+                with sync.concurrency("gpu"):
+                    closing.start()
+                    _ = seconds in NAP
+            except sluice.SlotsLost:
+                lost += 1
+            time.sleep(0.001)
+            closing.join()
+    assert lost
 
 
 def test_task_run_holds_a_slot_of_each_tag(sluice_limits: SetLimits) -> None:

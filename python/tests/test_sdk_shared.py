@@ -242,7 +242,9 @@ def test_block_raises_when_its_slots_are_lost(backend: Backend, client: sluice.C
     with pytest.raises(sluice.SlotsLost), request as slots:
         while slots.state != "lost":
             time.sleep(0.01)
-    with pytest.raises(ZeroDivisionError), request as slots:
+    # An exit stack is not interrupted, so its body reaches the error.
+    with pytest.raises(ZeroDivisionError), ExitStack() as stack:
+        slots = stack.enter_context(request)
         while slots.state != "lost":
             time.sleep(0.01)
         1 / 0  # noqa: B018

@@ -66,6 +66,12 @@ impl Client {
         with_warnings(self.look_up(LookupKind::LockKey, keys.keys()).await)
     }
 
+    /// Waits on the client's clock, so that a caller without a runtime can bound a read.
+    #[doc(hidden)]
+    pub async fn sleep(&self, duration: Duration) {
+        self.engine().sleep(duration).await;
+    }
+
     /// Like [`Client::look`], but returns each error instead of logging it.
     #[doc(hidden)]
     pub async fn look_up(&self, kind: LookupKind, keys: Vec<String>) -> Vec<Lookup> {

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import functools
+import sys
 import traceback as tracebacks
 from collections.abc import Callable, Generator
 from types import TracebackType
@@ -31,7 +32,10 @@ class Block(Guard, Generic[T]):
         self._manager = contextlib.contextmanager(lambda: generator)()
 
     def __enter__(self) -> T:
-        return self._manager.__enter__()
+        entered = self._manager.__enter__()
+        if isinstance(entered, Slots):
+            self._stop_on_loss(entered, sys._getframe(1))
+        return entered
 
     def _exit(
         self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None

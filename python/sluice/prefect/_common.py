@@ -20,8 +20,10 @@ from prefect.logging.loggers import get_run_logger
 
 import sluice
 from sluice._limits import uid
-from sluice._sluice import _key_like
+from sluice._sluice import _has_lease, _key_like
 from sluice._waiting import reporting
+
+from ._terms import Terms, terms_of
 
 if TYPE_CHECKING:
     from logging import Logger, LoggerAdapter
@@ -29,6 +31,7 @@ if TYPE_CHECKING:
 
     from prefect.client.schemas.objects import ConcurrencyLeaseHolder
 
+GUIDE = "https://github.com/sluice-dev/sluice/blob/main/docs/from-prefect.md"
 PREFECT_LEASE = 300
 HOLDER_MAX = 256
 """The maximum length of a claim's holder description."""
@@ -37,7 +40,7 @@ SIZE_TTL = 60.0
 
 ADVICE = {
     "timeout": "allow more time with timeout_seconds=, or try again later",
-    "missing": "create it, or run without it by passing strict=False",
+    "missing": f"create it with Sluice, not Prefect, or run without it by passing strict=False; see {GUIDE}",
     "is_lock": "use sluice.lock(KEY)",
     "worker": 'include a worker in the name, such as "gpu:worker-1"',
 }
@@ -45,12 +48,13 @@ ADVICE = {
 
 LONG_TIMEOUT = 5.0
 """A shorter timeout has another result without a controller, so no deduction goes below this."""
+SHORT_READ_TIMEOUT = 1.0
+"""The least time, in seconds, that a call with a short timeout waits for the lease of a limit."""
 NOT_ENFORCED = {"slots": 1, "mode": "Disabled"}
 """The spec for `create_if_missing`. Prefect creates an inactive limit of one slot."""
 WORKER_NAME = re.compile(r"[A-Za-z0-9]([A-Za-z0-9._-]{0,61}[A-Za-z0-9])?")
 
 _names: dict[str, str] = {}
-_checked_workers: set[str] = set()
 _creation_attempts: WeakKeyDictionary[sluice.Client, dict[str, float]] = WeakKeyDictionary()
 _sizes: WeakKeyDictionary[sluice.Client, dict[str, tuple[float, str | None]]] = WeakKeyDictionary()
 
@@ -65,11 +69,8 @@ def with_current_signature(function: F) -> F:
     return function
 
 
-def key_of(name: str) -> str:
-    """Returns the key for a Prefect limit name: `My DB_writes` becomes `my-db-writes`.
-
-    Raises if two names map to the same key, rather than merging their limits.
-    """
+def mapped(name: str) -> str:
+    """Returns the closest key to a Prefect limit name: `My DB_writes` becomes `my-db-writes`."""
     namespace, slash, plain = name.rpartition("/")
     like = _key_like(plain)
     if like is None:
@@ -77,7 +78,11 @@ def key_of(name: str) -> str:
             f"invalid limit name {name!r}: it must have at most 253 characters, "
             "and an ASCII letter or digit in each part between colons"
         )
-    key = namespace + slash + like
+    return namespace + slash + like
+
+
+def unique(key: str, name: str) -> str:
+    """Returns the key of a name. Raises if another name has the same key, rather than merging their limits."""
     known = _names.setdefault(key, name)
     if known != name:
         raise ConcurrencySlotAcquisitionError(f"limits {known!r} and {name!r} both map to the key {key!r}; rename one")
@@ -86,7 +91,7 @@ def key_of(name: str) -> str:
 
 def limit_id(name: str) -> UUID:
     """Returns the ID of a limit in Prefect's events, for automations to match on."""
-    return uid(key_of(name))
+    return uid(mapped(name))
 
 
 def holder_of(holder: ConcurrencyLeaseHolder | None) -> str | None:
@@ -99,14 +104,29 @@ def holder_of(holder: ConcurrencyLeaseHolder | None) -> str | None:
     return f"flow run {flow.flow_run.name}"[:HOLDER_MAX] if flow and flow.flow_run else None
 
 
-def if_missing(strict: bool) -> Literal["deny", "ignore"]:
-    """Maps Prefect's `strict` to `if_missing`."""
-    return "deny" if strict else "ignore"
+def if_missing(strict: bool | None, create_if_missing: bool | None) -> Literal["deny", "ignore"]:
+    """Maps `strict` to `if_missing`. A caller that would create a disabled limit accepts running without one."""
+    is_required = not create_if_missing if strict is None else strict
+    return "deny" if is_required else "ignore"
 
 
-def lease_of(seconds: float) -> float | None:
-    """Treats Prefect's default of 300 s as unset, so that the limits' lease applies, or else one minute."""
-    return None if seconds == PREFECT_LEASE else seconds
+def stops_on_loss(strict: bool | None, raise_on_lease_renewal_failure: bool | None) -> bool:
+    """Returns whether a block stops when it loses its slots."""
+    if raise_on_lease_renewal_failure is not None:
+        return raise_on_lease_renewal_failure
+    return strict is None or strict
+
+
+def family_of(name: str) -> str | None:
+    """Returns the key of the family in which the end of `name` could be a worker."""
+    return mapped(name).rpartition(":")[0] if ":" in name.rpartition("/")[2] else None
+
+
+def changed_worker(name: str) -> str | None:
+    """Returns the end of `name` if it is a valid worker name that `mapped` changes."""
+    worker = name.rpartition(":")[2]
+    is_changed = family_of(name) and worker != mapped(name).rpartition(":")[2]
+    return worker if is_changed and WORKER_NAME.fullmatch(worker) else None
 
 
 def logger() -> Logger | LoggerAdapter[Any]:
@@ -138,10 +158,11 @@ class Call:
         timeout: float | None,
         labels: Mapping[str, str],
         kind: ApiVersion = V2,
-        prefix: str = "",
     ) -> None:
-        listed = [names] if isinstance(names, str) else names
-        self.keys = {key_of(prefix + name): name for name in listed}
+        self._names = [names] if isinstance(names, str) else list(names)
+        self.keys: dict[str, str] = {}
+        """The name of each key. Set by `resolve_keys` or `map_keys`."""
+        self._has_read_failed = False
         self._timeout = timeout
         self.remaining = timeout
         """The timeout of the acquisition."""
@@ -149,14 +170,88 @@ class Call:
         self._kind = kind
         self._client = sluice.client()
 
+    def map_keys(self, prefix: str) -> None:
+        """Maps every name to its closest key, after adding a prefix."""
+        self.keys = {unique(mapped(prefix + name), prefix + name): name for name in self._names}
+
+    def resolve_keys(self) -> None:
+        """Maps every name to its closest key, except for the name of a worker. Needs the cached terms."""
+        with self.converting_errors():
+            self.keys = {unique(self._key_of(name), name): name for name in self._names}
+
+    def _key_of(self, name: str) -> str:
+        family, worker = family_of(name), changed_worker(name)
+        # If the read has failed, a missing limit is safer than a second worker for the same name.
+        if family and worker and terms_of(self._client, family).is_family is not False:
+            return f"{family}:{self._client._worker(worker)[1]}"
+        return mapped(name)
+
+    def _terms_key(self, name: str) -> str:
+        """Returns the key of the limit or family whose settings apply to a name."""
+        family = family_of(name)
+        return family if family and terms_of(self._client, family).is_family else mapped(name)
+
+    def lease(self, lease_duration: float) -> float | None:
+        """Returns the lease to request. Prefect's default yields to that of the client or a limit."""
+        if lease_duration != PREFECT_LEASE:
+            return lease_duration
+        has_lease = any(terms_of(self._client, self._terms_key(name)).has_lease for name in self._names)
+        return None if has_lease or _has_lease(self._client) else PREFECT_LEASE
+
+    def stale_terms(self, lease_duration: float | None) -> Iterator[tuple[str, float]]:
+        """Yields each limit that must be read, with the timeout of that read. Read it before continuing."""
+        needs_lease = lease_duration == PREFECT_LEASE and not _has_lease(self._client)
+        for name in self._names:
+            family = family_of(name)
+            if family and (needs_lease or changed_worker(name)) and self._must_read(family):
+                yield family, LONG_TIMEOUT if changed_worker(name) else self._lease_read_timeout()
+            if needs_lease and self._must_read(self._terms_key(name)):
+                yield self._terms_key(name), self._lease_read_timeout()
+
+    def _must_read(self, key: str) -> bool:
+        if self._has_read_failed or terms_of(self._client, key).is_current():
+            return False
+        with self.converting_errors():
+            return self._client.health != "server unreachable"
+
+    def _lease_read_timeout(self) -> float:
+        timeout = self.remaining if isinstance(self.remaining, int | float) else LONG_TIMEOUT
+        return min(max(timeout, SHORT_READ_TIMEOUT), LONG_TIMEOUT)
+
     @contextmanager
-    def logging_in(self) -> Iterator[None]:
-        """Converts the errors of the body's login, and deducts its duration from the timeout."""
-        started = time.monotonic()
+    def caching_terms(self, key: str) -> Iterator[Terms]:
+        """Yields the cache entry that the body reads. If that fails, the acquisition reports the cause."""
+        terms = terms_of(self._client, key)
+        try:
+            yield terms
+        except (sluice.Unavailable, sluice.ClientClosed):
+            self._has_read_failed = True
+            terms.expire()
+        except sluice.AcquireError:
+            terms.record(is_family=False, has_lease=False)
+
+    @contextmanager
+    def converting_errors(self) -> Iterator[None]:
+        """Converts the body's errors to Prefect's."""
         try:
             yield
         except sluice.AcquireError as error:
+            if isinstance(error, sluice.LimitMissing):
+                self._expire_terms()
             raise self._translated(error) from error
+
+    def _expire_terms(self) -> None:
+        """Prepares for a retry after the user has created the limits."""
+        for name in self._names:
+            for key in filter(None, [family_of(name), mapped(name)]):
+                terms_of(self._client, key).expire()
+
+    @contextmanager
+    def preparing(self) -> Iterator[None]:
+        """Converts the errors of the body's login or read, and deducts its duration from the timeout."""
+        started = time.monotonic()
+        with self.converting_errors():
+            yield
         if isinstance(self.remaining, int | float) and self.remaining > LONG_TIMEOUT:
             self.remaining = max(self.remaining - (time.monotonic() - started), LONG_TIMEOUT)
 
@@ -170,11 +265,8 @@ class Call:
             has_waited = True
             logger().info(f"Waiting for concurrency slots on {names!r}: {reason}")
 
-        try:
-            with reporting(list(self.keys), log_wait):
-                yield
-        except sluice.AcquireError as error:
-            raise self._translated(error) from error
+        with self.converting_errors(), reporting(list(self.keys), log_wait):
+            yield
         if has_waited:
             logger().info(f"Acquired concurrency slots on {names!r} after {time.monotonic() - started:.0f} s.")
 
@@ -185,7 +277,7 @@ class Call:
         if isinstance(error, TimeoutError) and self.remaining is not None and error.waited >= self.remaining:
             message = f"Attempt to acquire concurrency slots timed out after {self._timeout} second(s): {cause}"
             return self._kind.timeout_error(message)
-        return self._kind.acquire_error(f"Unable to acquire concurrency slots on {list(self.keys.values())!r}: {cause}")
+        return self._kind.acquire_error(f"Unable to acquire concurrency slots on {self._names!r}: {cause}")
 
     def log_missing(self, missing: Iterable[str]) -> None:
         """Logs the limits that are skipped because they do not exist."""
@@ -203,29 +295,7 @@ class Call:
     def uncached(self) -> list[str]:
         """Returns the limits whose size is not cached or is stale."""
         known = _sizes.setdefault(self._client, {})
-        keys = [*self.keys, *self._remapped_workers().values()]
-        return [key for key in keys if key not in known or known[key][0] < time.monotonic() - SIZE_TTL]
-
-    def _remapped_workers(self) -> dict[str, str]:
-        """Returns the unchecked keys whose mapping changes what may be a worker's name, each with its family."""
-        families = {}
-        for key, name in self.keys.items():
-            family, _, segment = key.rpartition(":")
-            worker = name.rpartition(":")[2]
-            if ":" in name and family and worker != segment and WORKER_NAME.fullmatch(worker):
-                families[key] = family
-        return {key: family for key, family in families.items() if key not in _checked_workers}
-
-    def warn_about_remapped_workers(self) -> None:
-        """Warns once per name that selects another worker than the pod label would. Needs the cached sizes."""
-        for key, family in self._remapped_workers().items():
-            _checked_workers.add(key)
-            if _sizes[self._client][family][1] is not None:
-                name = self.keys[key]
-                logger().warning(
-                    f"Concurrency limit {name!r} is mapped to {key!r}. If {family!r} has perWorker, that is a "
-                    f"different worker; to share its slots and overrides, use sluice.concurrency({name!r})."
-                )
+        return [key for key in self.keys if key not in known or known[key][0] < time.monotonic() - SIZE_TTL]
 
     def to_create(self) -> list[str]:
         """Returns the missing limits whose creation has not failed recently. Needs the cached sizes."""

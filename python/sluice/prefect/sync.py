@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 import sluice
 
 from ._block import guarded, warn_if_collected
-from ._common import Call, holder_of, if_missing, lease_of, with_current_signature
+from ._common import Call, holder_of, if_missing, stops_on_loss, with_current_signature
 
 if TYPE_CHECKING:
     from prefect.client.schemas.objects import ConcurrencyLeaseHolder
@@ -26,17 +26,21 @@ def concurrency(
     timeout_seconds: float | None = None,
     max_retries: int | None = None,
     lease_duration: float = 300,
-    strict: bool = False,
+    strict: bool | None = None,
     holder: ConcurrencyLeaseHolder | None = None,
     raise_on_lease_renewal_failure: bool | None = None,
     *,
     create_if_missing: bool | None = None,
 ) -> Generator[sluice.Slots | None, None, None]:
-    """Holds slots of the named limits while the body runs."""
+    """Holds slots of the named limits while the body runs.
+
+    A missing limit raises, and lost slots stop the body. `strict=False` only logs both, as Prefect does by default.
+    """
     if not names:
         yield None
         return
     call = Call(names, timeout_seconds, {"slots-acquired": str(occupy)})
+    resolve(call, lease_duration)
     if create_if_missing:
         create_missing(call, occupy, is_rate=False)
     request = sluice.concurrency(
@@ -44,24 +48,25 @@ def concurrency(
         occupy,
         timeout=call.remaining,
         max_retries=max_retries,
-        lease=lease_of(lease_duration),
-        if_missing=if_missing(strict),
+        lease=call.lease(lease_duration),
+        if_missing=if_missing(strict, create_if_missing),
         holder=holder_of(holder),
     )
-    fails = strict if raise_on_lease_renewal_failure is None else raise_on_lease_renewal_failure
+    fails = stops_on_loss(strict, raise_on_lease_renewal_failure)
     with held(call, request, fails=fails) as slots:
         yield slots
 
 
 @guarded
 def held(call: Call, request: sluice.Request, *, fails: bool) -> Generator[sluice.Slots, None, None]:
-    """Holds slots while the body runs. Losing them raises on exit if `fails` is set, or else logs a warning."""
+    """Holds slots while the body runs. Losing them raises if `fails` is set, or else logs a warning."""
     slots: sluice.Slots | None = None
     keys: list[str] = []
     events: dict[str, Event | None] = {}
     try:
         with call.acquiring():
             slots = request.acquire()
+        slots._open()
         call.log_missing(slots.missing)
         load_sizes(call)
         keys = [key for key in call.keys if key not in slots.missing]
@@ -83,7 +88,7 @@ def rate_limit(
     names: str | list[str],
     occupy: int = 1,
     timeout_seconds: float | None = None,
-    strict: bool = False,
+    strict: bool | None = None,
     *,
     create_if_missing: bool | None = None,
 ) -> None:
@@ -91,11 +96,16 @@ def rate_limit(
     if not names:
         return
     call = Call(names, timeout_seconds, {"slots-acquired": str(occupy)})
+    resolve(call, None)
     if create_if_missing:
         create_missing(call, occupy, is_rate=True)
     with call.acquiring():
         sluice.rate_limit(
-            list(call.keys), occupy, timeout=call.remaining, if_missing=if_missing(strict), holder=holder_of(None)
+            list(call.keys),
+            occupy,
+            timeout=call.remaining,
+            if_missing=if_missing(strict, create_if_missing),
+            holder=holder_of(None),
         )
     load_sizes(call)
     existing = call.existing()
@@ -103,17 +113,27 @@ def rate_limit(
     call.emit("acquired", existing)
 
 
+def resolve(call: Call, lease_duration: float | None) -> None:
+    """Determines the keys, after reading the limits on which they or the lease depend."""
+    client = sluice.client()
+    for key, within in call.stale_terms(lease_duration):
+        with call.preparing():
+            client._log_in(call.remaining).wait()
+            with call.caching_terms(key) as terms:
+                terms.record(*terms.read(client, key, within).wait())
+    call.resolve_keys()
+
+
 def load_sizes(call: Call) -> None:
     """Loads the limit sizes that events include."""
     for key in call.uncached():
         with call.caching_size(key) as found:
             found.append(sluice.client()._look([key], False).wait()[0])
-    call.warn_about_remapped_workers()
 
 
 def create_missing(call: Call, occupy: int, *, is_rate: bool) -> None:
     """Implements Prefect 3.0's `create_if_missing`."""
-    with call.logging_in():
+    with call.preparing():
         sluice.client()._log_in(call.remaining).wait()
     load_sizes(call)
     for key in call.to_create():

@@ -191,6 +191,35 @@ def c_forks() -> None:
     assert _gevent.gevent_waker() is parents
 
 
+def losses() -> None:
+    """A block stops when a second holder takes over its ID, whether it is suspended or running. No other does."""
+
+    def lose(name: str, work: Callable[[], object]) -> None:
+        request = sluice.concurrency("gpu", id=name)
+        second = None
+        try:
+            with request:
+                second = gevent.get_hub().threadpool.spawn(request.acquire)
+                while True:
+                    with suppress(Exception):
+                        work()
+        except sluice.SlotsLost:
+            assert second is not None
+            second.get().release()
+
+    def bystander() -> None:
+        while True:
+            gevent.sleep(0.001)
+
+    other = gevent.spawn(GPU(bystander))
+    gevent.spawn(lose, "suspended", threading.Event().wait).get()
+    gevent.spawn(lose, "running", lambda: None).get()
+    gevent.spawn(lose, "alternating", lambda: gevent.sleep(0)).get()
+    lose("main", threading.Event().wait)
+    assert not other.dead
+    other.kill()
+
+
 def main(case: str, namespace: str = "") -> None:
     """Runs the case named `case`."""
     limits: dict[str, Spec] = {"gpu": 2, "api": "2/s"}

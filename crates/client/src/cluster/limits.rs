@@ -65,6 +65,8 @@ pub(crate) async fn status(
                 is_disabled: limit.spec.mode == Mode::Disabled,
                 coming_back: used,
                 decay: limit.spec.decay,
+                has_lease: limit.spec.lease_duration_seconds.is_some(),
+                is_family: limit.spec.per_worker.is_some(),
                 ..found(slots, &status.ledger, own_namespace)
             })
         })
@@ -141,12 +143,9 @@ fn found<A>(slots: Option<i64>, status: &LedgerStatus<A>, own_namespace: &str) -
     Found {
         slots,
         held: i64::from(status.in_use),
-        coming_back: 0,
-        decay: None,
         waiting: i64::from(status.waiting),
-        idle: String::new(),
-        is_disabled: false,
         holders: holders.clone().take(HOLDERS_MAX).map(holder).collect(),
         tokens: holders.map(|lease| lease.token).collect(),
+        ..Found::default()
     }
 }

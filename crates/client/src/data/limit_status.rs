@@ -98,6 +98,12 @@ pub struct Found {
     pub holders: Vec<HeldBy>,
     /// Fencing tokens of the holders. A new grant always has a new token.
     pub tokens: Vec<i64>,
+    /// Whether a limit has `leaseDurationSeconds`.
+    #[doc(hidden)]
+    pub has_lease: bool,
+    /// Whether a limit has `perWorker`.
+    #[doc(hidden)]
+    pub is_family: bool,
 }
 
 /// A holder, displayed as `claim build-7 (nightly run on host-a)`.

@@ -60,6 +60,8 @@ fn found(
     if let Some(spec) = limit.spec.read() {
         found.decay = spec.decay.map(api_decay);
         found.is_disabled = spec.mode == Mode::Disabled;
+        found.has_lease = spec.lease.is_some();
+        found.is_family = spec.family.is_some();
         if spec.mode == Mode::Paused {
             found.idle = "is paused".to_owned();
         }

@@ -1,0 +1,305 @@
+"""Tests that a synchronous block stops when it loses its slots, and that no other code is interrupted."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import random
+import subprocess
+import sys
+import threading
+import time
+import uuid
+from collections import Counter
+from collections.abc import Callable, Coroutine, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from typing import Any
+
+import pytest
+import uvloop
+
+import sluice
+from conftest import TIMEOUT
+from losing import NAP, STEP
+
+SETTLE = 0.3
+"""How long a test waits for an exception that must not come, in seconds. Sluice retries several times in it."""
+
+
+class Losable:
+    """A request whose slots are lost on demand, to a second holder that takes over its ID."""
+
+    def __init__(self, client: sluice.Client, threads: ThreadPoolExecutor) -> None:
+        self.request = client.concurrency("gpu", id=uuid.uuid4().hex, timeout=TIMEOUT)
+        self._threads = threads
+
+    def lose(self) -> None:
+        self._threads.submit(self._take_over)
+
+    def _take_over(self) -> None:
+        self.request.acquire().release()
+
+    def lose_now(self, slots: sluice.Slots) -> None:
+        self.lose()
+        spin_until(lambda: slots.state == "lost")
+
+
+NewLosable = Callable[[], Losable]
+
+
+@pytest.fixture
+def new() -> Iterator[NewLosable]:
+    with sluice.embedded({"gpu": 100}) as client, ThreadPoolExecutor(8) as threads:
+        yield lambda: Losable(client, threads)
+
+
+def spin_until(is_done: Callable[[], bool] = lambda: False) -> None:
+    """Runs bytecode, and swallows every `Exception`."""
+    deadline = time.monotonic() + TIMEOUT
+    while not is_done():
+        if time.monotonic() > deadline:
+            pytest.fail("timed out")
+        with suppress(Exception):
+            time.sleep(0.001)
+
+
+def spin_for(seconds: float) -> None:
+    end = time.monotonic() + seconds
+    spin_until(lambda: time.monotonic() > end)
+
+
+@pytest.mark.parametrize("form", ["request", "slots", "decorator", "coroutine", "generator"])
+@pytest.mark.parametrize("where", ["main thread", "pool"])
+def test_block_is_interrupted_once(new: NewLosable, form: str, where: str) -> None:
+    first, steps = new(), []
+
+    def work() -> None:
+        try:
+            first.lose()
+            spin_until()
+        finally:
+            spin_for(SETTLE)
+            steps.append("cleaned up")
+
+    def block() -> None:
+        with first.request.acquire() if form == "slots" else first.request:
+            work()
+
+    async def coroutine() -> None:
+        await asyncio.sleep(0)
+        with first.request:
+            work()
+
+    def generator() -> Iterator[None]:
+        with first.request:
+            work()
+        yield
+
+    forms: dict[str, Callable[[], object]] = {
+        "decorator": first.request(work),
+        "coroutine": lambda: asyncio.run(coroutine()),
+        "generator": lambda: next(generator()),
+    }
+    run = forms.get(form, block)
+    with ThreadPoolExecutor(1) as pool, pytest.raises(sluice.SlotsLost, match="taken over") as raised:
+        pool.submit(run).result() if where == "pool" else run()
+    assert steps == ["cleaned up"]
+    assert type(raised.value.__cause__).__name__ == "BlockInterrupted"
+
+
+def test_loop_without_calls_is_interrupted(new: NewLosable) -> None:
+    first, count = new(), 0
+    with pytest.raises(sluice.SlotsLost), first.request:
+        first.lose()
+        for count in range(10**9):  # noqa: B007
+            pass
+    assert count < 10**9 - 1
+
+
+def test_error_of_the_clean_up_propagates(new: NewLosable) -> None:
+    first = new()
+    with pytest.raises(ZeroDivisionError), first.request:
+        try:
+            first.lose()
+            spin_until()
+        finally:
+            1 / 0  # noqa: B018
+
+
+@pytest.mark.parametrize("form", ["request", "slots"])
+def test_block_that_ends_at_the_loss_leaves_no_exception(new: NewLosable, form: str) -> None:
+    def race(seed: int) -> str:
+        first, ended = new(), "held"
+        # From well below to well above the time until the interruption.
+        seconds = 10 ** random.Random(seed).uniform(-6, -2)
+        try:
+            with first.request.acquire() if form == "slots" else first.request:
+                first.lose()
+                _ = seconds in NAP
+        except sluice.SlotsLost:
+            ended = "lost"
+        time.sleep(0.001)
+        return ended
+
+    # An exception that escapes fails its own task or a later one, or ends the pool's thread.
+    with ThreadPoolExecutor(4) as pool:
+        ends = Counter(pool.map(race, range(2000), timeout=4 * TIMEOUT))
+    assert ends.keys() == {"held", "lost"}
+
+
+def test_block_that_ends_during_an_audit_hook_leaves_no_exception() -> None:
+    # A hook cannot be removed. It lets the block's thread run between the steps of an interruption.
+    program = """
+import sys, threading, time, sluice
+main = threading.get_ident()
+sys.addaudithook(lambda event, _: threading.get_ident() == main or time.sleep(0.001))
+with sluice.embedded({"gpu": 200}) as client:
+    for number in range(200):
+        request = client.concurrency("gpu", id=f"run-{number}")
+        second = threading.Thread(target=lambda: request.acquire().release())
+        try:
+            with request:
+                second.start()
+                time.sleep(number % 40 / 2000)
+        except sluice.SlotsLost:
+            pass
+        second.join()
+        time.sleep(0.005)
+"""
+    subprocess.run([sys.executable, "-c", program], check=True, timeout=4 * TIMEOUT)
+
+
+def test_outer_loss_passes_through_an_inner_block(new: NewLosable) -> None:
+    outer, inner, swallowed = new(), new(), []
+    with pytest.raises(sluice.SlotsLost), outer.request:
+        try:
+            with inner.request as slots:
+                try:
+                    outer.lose()
+                    spin_until()
+                finally:
+                    inner.lose_now(slots)
+                    spin_for(SETTLE)
+        except Exception as error:
+            swallowed.append(error)
+    assert not swallowed
+
+
+def test_outer_block_stops_after_the_inner_one(new: NewLosable) -> None:
+    outer, inner, steps = new(), new(), []
+    with pytest.raises(sluice.SlotsLost), outer.request as slots:
+        with suppress(sluice.SlotsLost), inner.request:
+            try:
+                inner.lose()
+                spin_until()
+            finally:
+                outer.lose_now(slots)
+                spin_for(SETTLE)
+                steps.append("cleaned up")
+        spin_until()
+    assert steps == ["cleaned up"]
+
+
+def test_inner_loss_does_not_stop_the_outer_block(new: NewLosable) -> None:
+    outer, inner = new(), new()
+    with outer.request:
+        with pytest.raises(sluice.SlotsLost), inner.request:
+            inner.lose()
+            spin_until()
+        spin_for(SETTLE)
+
+
+def test_block_that_has_released_is_not_interrupted(new: NewLosable) -> None:
+    first = new()
+    with first.request as slots:
+        slots.release()
+        first.lose()
+        spin_for(SETTLE)
+
+
+def test_consumer_of_a_generator_is_not_interrupted(new: NewLosable) -> None:
+    first = new()
+
+    def rows() -> Iterator[None]:
+        with first.request as slots:
+            first.lose_now(slots)
+            _ = SETTLE in NAP
+            yield
+
+    generator = rows()
+    next(generator)
+    spin_for(SETTLE)
+    with pytest.raises(sluice.SlotsLost):
+        next(generator)
+
+
+def test_caller_of_enter_is_not_interrupted(new: NewLosable) -> None:
+    first = new()
+    slots = first.request.acquire()
+    with suppress(KeyError):
+        slots.__enter__()
+        first.lose_now(slots)
+        spin_for(SETTLE)
+    with pytest.raises(sluice.SlotsLost):
+        slots.__exit__(None, None, None)
+
+
+@pytest.mark.parametrize("kind", ["asyncio", "uvloop"])
+def test_event_loop_inside_a_block_finishes_first(new: NewLosable, kind: str) -> None:
+    first, steps = new(), []
+    loop = uvloop.new_event_loop() if kind == "uvloop" else asyncio.new_event_loop()
+
+    async def main(slots: sluice.Slots) -> None:
+        first.lose_now(slots)
+        spin_for(SETTLE)
+        await asyncio.sleep(SETTLE)
+        steps.append("finished")
+
+    def run(coroutine: Coroutine[Any, Any, None]) -> None:
+        loop.run_until_complete(coroutine)
+
+    with pytest.raises(sluice.SlotsLost), first.request as slots:
+        run(main(slots))
+        spin_until()
+    loop.close()
+    assert steps == ["finished"]
+
+
+def test_block_that_awaits_is_cancelled(new: NewLosable) -> None:
+    first = new()
+
+    async def main() -> None:
+        other = asyncio.create_task(asyncio.sleep(SETTLE, "finished"))
+        with pytest.raises(sluice.SlotsLost, match="taken over") as raised, first.request:
+            first.lose()
+            await asyncio.sleep(TIMEOUT)
+        assert isinstance(raised.value.__cause__, asyncio.CancelledError)
+        assert await other == "finished"
+
+    asyncio.run(main())
+
+
+def test_log_handler_does_not_swallow_the_interruption(new: NewLosable, caplog: pytest.LogCaptureFixture) -> None:
+    first, thread = new(), threading.get_ident()
+
+    class Slow(logging.Filter):
+        def filter(self, record: logging.LogRecord) -> bool:
+            if threading.get_ident() == thread and not has_lost.is_set():
+                has_lost.set()
+                first.lose()
+                spin_until()
+            return True
+
+    has_lost, slow, logger = threading.Event(), Slow(), logging.getLogger("sluice")
+    caplog.set_level(logging.INFO, "sluice")
+    try:
+        with pytest.raises(sluice.SlotsLost) as raised, first.request:
+            logger.addFilter(slow)
+            # This thread emits the records of the inner blocks, unless the background thread is faster.
+            for _ in range(int(TIMEOUT / STEP)):
+                with sluice.concurrency("gpu"):
+                    time.sleep(STEP)
+    finally:
+        logger.removeFilter(slow)
+    assert raised.value.__cause__
