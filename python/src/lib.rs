@@ -80,8 +80,8 @@ mod with_blocks;
 
 use pyo3::prelude::*;
 use pyo3::types::PyDict;
-use sluice_api::Rate;
 use sluice_api::key::{Key, quoted};
+use sluice_api::{BadRate, Rate};
 
 /// Creates an all-or-nothing request for slots and locks. Nothing is sent until it is entered.
 ///
@@ -128,13 +128,27 @@ fn _key_like(name: &str) -> Option<String> {
     Key::like(name).map(|key| key.to_string())
 }
 
-/// Parses a rate such as `100/min` into slots and seconds.
+/// Parses a rate such as `100/min` into whole slots and the seconds in which they refill.
 #[pyfunction]
 fn _rate(text: &str) -> PyResult<(u32, f64)> {
     let rate = text
         .parse::<Rate>()
-        .map_err(|why| exception::invalid(format!("invalid rate {}: {why}", quoted(text))))?;
+        .map_err(|why| invalid_rate(text, why))?;
     Ok((rate.slots(), rate.period().as_secs_f64()))
+}
+
+/// Returns the spec of the limit that a rate such as `100/min` defines, as JSON.
+#[pyfunction]
+fn _rate_spec(text: &str) -> PyResult<String> {
+    let bucket = text
+        .parse()
+        .and_then(Rate::bucket)
+        .map_err(|why| invalid_rate(text, why))?;
+    serde_json::to_string(&bucket).map_err(exception::invalid)
+}
+
+fn invalid_rate(text: &str, why: BadRate) -> PyErr {
+    exception::invalid(format!("invalid rate {}: {why}", quoted(text)))
 }
 
 /// The native extension module of `sluice`.
@@ -156,6 +170,7 @@ fn _sluice(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_function(wrap_pyfunction!(_key_like, module)?)?;
     module.add_function(wrap_pyfunction!(_rate, module)?)?;
     module.add_function(wrap_pyfunction!(limit_terms::_has_lease, module)?)?;
+    module.add_function(wrap_pyfunction!(_rate_spec, module)?)?;
     module.add_function(wrap_pyfunction!(site::warn, module)?)?;
     module.add_function(wrap_pyfunction!(default_client::_use, module)?)?;
     module.add_function(wrap_pyfunction!(default_client::_current, module)?)?;

@@ -308,7 +308,7 @@ def test_rate_limit_refills(backend: Backend, client: sluice.Client) -> None:
 
 
 def test_exhausted_rate_limit_is_not_free(backend: Backend, client: sluice.Client) -> None:
-    backend.create({"api": "2/h", "gpu": 1})
+    backend.create({"api": sluice.Rate(2, per=3600), "gpu": 1})
 
     async def take() -> None:
         await sluice.arate_limit("api", 2)
