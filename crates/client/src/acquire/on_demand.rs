@@ -6,10 +6,12 @@ use std::sync::Arc;
 
 use sluice_api::claim::ClaimIfMissing;
 use sluice_api::key::quoted;
+use tokio_util::sync::CancellationToken;
 
 use super::acquire_existing;
 use crate::claim::Slots;
 use crate::data::{AcquireError, OnDemandLock};
+use crate::engine::Engine;
 use crate::request::Request;
 use crate::store::{Retry, Store, create_on_demand};
 
@@ -53,10 +55,7 @@ async fn create_and_retry(request: Request, locks: &[OnDemandLock]) -> Result<Sl
                 .timeout
                 .map(|timeout| timeout.saturating_sub(spent)),
         );
-        engine
-            .call_store(|store| create(store, locks.to_vec(), retry))
-            .await
-            .unwrap_or(Err(AcquireError::Closed))?;
+        create_unless_abandoned(&engine, locks, retry).await?;
 
         let spent = engine.now().at_most_since(started);
         let mut remaining = request.clone();
@@ -66,6 +65,29 @@ async fn create_and_retry(request: Request, locks: &[OnDemandLock]) -> Result<Sl
             .map_err(|error| error.after_waiting(spent));
     }
     result
+}
+
+/// Creates the locks, which can wait long for a permit. Stops if the future is dropped or the
+/// client is closed.
+async fn create_unless_abandoned(
+    engine: &Engine,
+    locks: &[OnDemandLock],
+    retry: Retry,
+) -> Result<(), AcquireError> {
+    let mut closing = engine.closing();
+    let abandoned = CancellationToken::new();
+    let _on_drop = abandoned.clone().drop_guard();
+
+    let locks = locks.to_vec();
+    let created = engine.call_store(|store| async move {
+        tokio::select! {
+            biased;
+            () = abandoned.cancelled() => Ok(()),
+            _ = closing.wait_for(|is_closing| *is_closing) => Err(AcquireError::Closed),
+            created = create(store, locks, retry) => created,
+        }
+    });
+    created.await.unwrap_or(Err(AcquireError::Closed))
 }
 
 async fn create(

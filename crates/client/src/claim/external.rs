@@ -113,7 +113,6 @@ fn context_since(started: Instant) -> EventContext {
             monotonic: started.elapsed(),
             ..Stamp::default()
         },
-        // The shortest poll interval leaves the caller time to confirm a grant.
         jitter: 0.0,
         watch_healthy: true,
     }

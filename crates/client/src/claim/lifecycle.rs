@@ -35,6 +35,7 @@ use std::time::Duration;
 
 use super::claiming::{AcquireParams, Claimed, Claiming};
 use super::countdown::Countdown;
+use super::deadline::REPORT_TIMEOUT;
 use super::events::{Action, EventContext, LifecycleEvent, StoreCall, TaskOutcome};
 use super::holding;
 use super::releasing::{Fallback, Releasing};
@@ -49,6 +50,8 @@ use sluice_core::is_missing;
 const POLL_INTERVAL: Duration = Duration::from_secs(8);
 /// Poll interval for a pending claim while the watch is down.
 const UNWATCHED_POLL_INTERVAL: Duration = Duration::from_secs(2);
+/// The minimum time from the creation or a read of a claim until its next poll.
+const POLL_DELAY_MIN: Duration = Duration::from_secs(1);
 /// How often a held claim checks its lease against the clock, since timers stop while the machine
 /// is suspended.
 const TICK: Duration = Duration::from_secs(1);
@@ -81,8 +84,6 @@ enum LifecycleState {
 #[derive(Clone, Copy, Debug)]
 struct PollTimer {
     started: Stamp,
-    /// A random number from 0 to 1.
-    jitter: f64,
 }
 
 /// Why a claim is being released.
@@ -212,7 +213,7 @@ impl ClaimLifecycle {
         };
         let left = match &self.state {
             LifecycleState::Claiming(claiming) => until_send(claiming.due_in(cx.now))?,
-            LifecycleState::Pending(poll) => until_send(poll.due_in(cx))?,
+            LifecycleState::Pending(poll) => until_send(self.until_poll(*poll, cx))?,
             LifecycleState::Confirming | LifecycleState::Held { .. } => {
                 let lease = lease?;
                 let until_check = if lease.is_overdue() {
@@ -340,7 +341,7 @@ impl ClaimLifecycle {
                 Some(self.abandon(self.origin.predecessor_may_hold(), None, cx))
             }
             ClaimPhase::Pending => {
-                if self.can_send(cx) && (self.needs_read || poll.due_in(cx).is_zero()) {
+                if self.can_send(cx) && (self.needs_read || self.until_poll(poll, cx).is_zero()) {
                     self.needs_read = false;
                     self.send(StoreCall::Read);
                     return Some(LifecycleState::Pending(PollTimer::start(cx)));
@@ -349,6 +350,23 @@ impl ClaimLifecycle {
             }
             ClaimPhase::Granted => Some(self.on_granted(lease, cx)),
             _ => Some(self.on_final_phase(cx)),
+        }
+    }
+
+    /// Returns the time until a pending claim is read. Without a report, it is also read when a long
+    /// timeout expires, which then waits only briefly for a decision that the watch may have missed.
+    fn until_poll(&self, poll: PollTimer, cx: &EventContext) -> Duration {
+        let periodic = poll.due_in(cx);
+        let is_long = self.params.plan.timeout >= Some(REPORT_TIMEOUT);
+        match self.params.timeout {
+            Some(timeout)
+                if is_long
+                    && !self.reported.is_blocked
+                    && !timeout.left(poll.started).is_zero() =>
+            {
+                periodic.min(timeout.left(cx.now))
+            }
+            _ => periodic,
         }
     }
 
@@ -561,20 +579,20 @@ impl ClaimLifecycle {
 
 impl PollTimer {
     fn start(cx: &EventContext) -> Self {
-        Self {
-            started: cx.now,
-            jitter: cx.jitter,
-        }
+        Self { started: cx.now }
     }
 
-    /// Returns the time until the next poll. The interval varies by up to 20%.
+    /// Returns the time until the next poll. Polls are due at multiples of the interval on the
+    /// client's clock, so that all its claims share one list.
     fn due_in(self, cx: &EventContext) -> Duration {
         let interval = if cx.watch_healthy {
             POLL_INTERVAL
         } else {
             UNWATCHED_POLL_INTERVAL
         };
-        Countdown::new(self.started, interval.mul_f64(0.8 + 0.4 * self.jitter)).left(cx.now)
+        let earliest = self.started.monotonic + POLL_DELAY_MIN;
+        let intervals = earliest.div_duration_f64(interval).ceil();
+        interval.mul_f64(intervals).saturating_sub(cx.now.monotonic)
     }
 }
 

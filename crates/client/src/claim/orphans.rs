@@ -16,7 +16,7 @@ use super::store_calls;
 use crate::data::{Backoff, Plan};
 use crate::engine::Engine;
 use crate::holder::RenewalSequence;
-use crate::store::{ClaimAt, ClaimVersion, StoreError};
+use crate::store::{ClaimAt, ClaimVersion, Priority, StoreError, limiter};
 
 /// How long to search for a claim after a create with an unknown outcome.
 const SEARCH_TIMEOUT: Duration = Duration::from_secs(60);
@@ -127,7 +127,8 @@ async fn search(engine: &Arc<Engine>, name: &str) {
     // A later acquisition with the same ID owns the claim.
     while engine.update_sender(name).is_none() {
         let timed_out = Instant::now() >= deadline;
-        let retry_after = match engine.store().get(name).await {
+        let store = engine.store().as_ref();
+        let retry_after = match limiter::send(store, Priority::Ordinary, store.get(name)).await {
             Ok(Some(found)) => {
                 // That acquisition may have started during the read.
                 let is_ours =

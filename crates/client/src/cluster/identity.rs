@@ -14,8 +14,8 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use futures::FutureExt as _;
 use futures::future::BoxFuture;
+use futures::{FutureExt as _, StreamExt as _};
 use http::Method;
 use kube::Client;
 use kube::core::ObjectList;
@@ -27,10 +27,14 @@ use super::connect::{AuthClient, BeforeRenewal, CachedCredentials, Credentials};
 use super::requests::call;
 use crate::data::locked;
 use crate::store::StoreError;
+use sluice_api::claim::ClaimPhase;
 use sluice_api::{SlotClaim, names};
 
 /// Maximum time for which the claim transfer may delay the use of new credentials.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(10);
+/// Maximum number of transfers in flight. They take no permit, because the requests that hold the
+/// permits may be waiting for the new credentials.
+const TRANSFERS_MAX: usize = 32;
 
 /// Maximum interval between checks of credential expiry. It is short because the clock may jump.
 const POLL_INTERVAL_MAX: Duration = Duration::from_secs(60);
@@ -227,16 +231,24 @@ impl Identity {
             self.claims,
             names::SESSION
         );
-        let held: ObjectList<SlotClaim> =
+        let mut held: ObjectList<SlotClaim> =
             call::<Value, _>(&client, Method::GET, &path, JSON, None).await?;
 
-        let transferred = held
+        // Holders come first, in case the time runs out.
+        held.items.sort_by_key(|claim| {
+            let phase = claim.status.as_ref().map(|status| status.phase);
+            phase != Some(ClaimPhase::Granted)
+        });
+        let transfers: Vec<_> = held
             .items
             .iter()
             .filter(|claim| claim.spec.user == previous.name)
             .filter_map(|claim| claim.metadata.name.as_deref())
-            .map(|claim| self.transfer(&previous, claim, &name));
-        futures::future::join_all(transferred).await;
+            .map(|claim| self.transfer(&previous, claim, &name).map(drop))
+            .collect();
+        futures::stream::iter(transfers)
+            .for_each_concurrent(TRANSFERS_MAX, std::convert::identity)
+            .await;
         Ok(())
     }
 }

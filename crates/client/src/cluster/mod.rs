@@ -9,7 +9,7 @@
 //! | `requests`, `apiserver` | single requests and error classification (shared with the controller) |
 //! | `identity`, `host` | the user name that owns the claims; the host name and addresses that they record |
 //! | `warnings` | logs when a priority is lowered |
-//! | `watch`, `limits` | the claim watch; the state of limits and locks |
+//! | `watch`, `polls`, `limits` | the claim watch; the list of pending claims; the state of limits and locks |
 //! | `connect`, `server_clock` | connections, and the server's time (shared with the controller) |
 
 pub mod apiserver;
@@ -19,6 +19,7 @@ mod identity;
 mod limits;
 #[cfg(test)]
 mod mock;
+mod polls;
 mod requests;
 mod server_clock;
 mod warnings;
@@ -40,7 +41,10 @@ use serde::{Deserialize as _, Serialize};
 use serde_json::{Value, json};
 
 use crate::data::{ConnectError, LimitStatus, LoginFailure, Wanted};
-use crate::store::{ClaimAt, ClaimVersion, NameStatus, NewClaim, Store, StoreError, Swap, Watched};
+use crate::store::{
+    ClaimAt, ClaimVersion, NameStatus, NewClaim, Priority, RequestLimiter, Store, StoreError, Swap,
+    Watched, limiter, with_timeout,
+};
 use sluice_api::claim::ClaimSpecExtension;
 use sluice_api::key::QualifiedKey;
 use sluice_api::limit::{ConcurrencyLimit, ConcurrencyLimitSpec};
@@ -49,8 +53,9 @@ use sluice_api::names;
 use sluice_api::{SlotClaim, claim, slot_names};
 
 use apiserver::{JSON, JSON_PATCH, MERGE_PATCH};
-use connect::{AuthClient, Credentials};
+use connect::{AuthClient, Credentials, PoolBounds};
 use identity::Identity;
+use polls::Polls;
 use requests::{call, store_error};
 pub use server_clock::ServerClock;
 use warnings::PriorityWarnings;
@@ -81,6 +86,8 @@ pub struct Cluster {
     host: Arc<Value>,
     /// Has no reading if the caller supplied the kube client.
     clock: ServerClock,
+    limiter: Arc<RequestLimiter>,
+    polls: Arc<Polls>,
 }
 
 impl Cluster {
@@ -103,8 +110,9 @@ impl Cluster {
         let host = host::annotations(config.cluster_url.host());
 
         let credentials = Credentials::of(&config.auth_info);
-        let (client, clock, auth) = connect::open(credentials.clone(), config.clone(), None)?;
-        let (renewals, _, _) = connect::open(credentials, config, None)?;
+        let open = || connect::open(credentials.clone(), config.clone(), None, PoolBounds::SDK);
+        let (client, clock, auth) = open()?;
+        let (renewals, _, _) = open()?;
         let cluster = Self::new(client, renewals, namespace, Some(auth), host);
         Ok(Self {
             server: Some(server),
@@ -143,6 +151,8 @@ impl Cluster {
             host: Arc::new(host),
             clock: ServerClock::default(),
             claims,
+            limiter: Arc::default(),
+            polls: Arc::default(),
         }
     }
 
@@ -173,6 +183,14 @@ impl Cluster {
             Err(StoreError::NotFound(_)) => Ok(None),
             Err(error) => Err(error),
         }
+    }
+
+    /// Lists the claims that have this label, bypassing any cache.
+    async fn list(&self, label: &str, value: &str) -> Result<Vec<ClaimVersion>, StoreError> {
+        let path = format!("{}?labelSelector={label}%3D{value}", self.claims);
+        let found: ObjectList<SlotClaim> =
+            call::<Value, _>(&self.client, Method::GET, &path, JSON, None).await?;
+        Ok(found.items.into_iter().map(Into::into).collect())
     }
 
     /// Creates a claim. `priority` is used only to log the server's warnings.
@@ -351,6 +369,24 @@ impl Store for Cluster {
         Ok(self.read::<SlotClaim>(name).await?.map(Into::into))
     }
 
+    async fn poll(&self, session: &str, name: &str) -> Result<Option<ClaimVersion>, StoreError> {
+        let store = self.clone();
+        let session = session.to_owned();
+        let list = async move {
+            let listed = store.list(names::SESSION, &session);
+            with_timeout(store.request_timeout(), listed).await
+        };
+
+        match self.polls.find(name, list).await {
+            Ok(Some(claim)) => Ok(Some(claim)),
+            // A custom role may lack the permission to list.
+            Ok(None) | Err(StoreError::Forbidden(_)) => {
+                limiter::send(self, Priority::Release, self.get(name)).await
+            }
+            Err(error) => Err(error),
+        }
+    }
+
     async fn get_with_position(
         &self,
         name: &str,
@@ -359,10 +395,7 @@ impl Store for Cluster {
     }
 
     async fn of_pod(&self, uid: &str) -> Result<Vec<ClaimVersion>, StoreError> {
-        let path = format!("{}?labelSelector={}%3D{uid}", self.claims, names::POD_UID);
-        let found: ObjectList<SlotClaim> =
-            call::<Value, _>(&self.client, Method::GET, &path, JSON, None).await?;
-        Ok(found.items.into_iter().map(Into::into).collect())
+        self.list(names::POD_UID, uid).await
     }
 
     async fn renew(
@@ -481,13 +514,19 @@ impl Store for Cluster {
     async fn limit_statuses_with_names(&self, wanted: &[Wanted]) -> Vec<(LimitStatus, NameStatus)> {
         let reads = wanted.iter().map(|wanted| async {
             let unread = |_| (LimitStatus::of(wanted), NameStatus::default());
-            self.read_limit(wanted).await.unwrap_or_else(unread)
+            // The caller cannot take one permit for several reads.
+            let read = limiter::send(self, Priority::Ordinary, self.read_limit(wanted));
+            read.await.unwrap_or_else(unread)
         });
         futures::future::join_all(reads).await
     }
 
     async fn read_limit(&self, wanted: &Wanted) -> Result<(LimitStatus, NameStatus), StoreError> {
         limits::status(&self.client, &self.namespace, wanted).await
+    }
+
+    fn limiter(&self) -> Option<&RequestLimiter> {
+        Some(&self.limiter)
     }
 }
 

@@ -15,7 +15,7 @@ use super::shared::{SharedClaim, SharedLease};
 use crate::claim::Slots;
 use crate::data::{Loss, locked, sleep};
 use crate::holder::renewal_interval;
-use crate::store::Retry;
+use crate::store::{Priority, Retry};
 
 /// How much earlier than this process the controller may consider the hold timeout expired. It
 /// measures from the grant, and this process from when it was notified.
@@ -115,7 +115,8 @@ impl Locks {
             let ends_soon = tokio::time::timeout(HOLD_SKEW_MAX, hold_timer);
             if is_hold_over || (hold.is_some() && ends_soon.await.is_ok()) {
                 // If this fails, the controller enforces the timeout.
-                let _ = Retry::SHORT.run(|| claim.release()).await;
+                let retry = Retry::SHORT.with_priority(Priority::Release);
+                let _ = retry.send(claim.store.as_ref(), || claim.release()).await;
             }
 
             let entry = held

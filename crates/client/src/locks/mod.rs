@@ -24,7 +24,7 @@ use tokio::sync::Mutex as AsyncMutex;
 
 use crate::client::Client;
 use crate::data::{AcquireError, Stamp, finite, lock_named, lock_of, locked, with_idle_default};
-use crate::store::{ClaimVersion, Retry, Store, StoreError};
+use crate::store::{ClaimVersion, Priority, Retry, Store, StoreError};
 use sluice_api::lock::LockSpec;
 
 pub use error::LockError;
@@ -32,6 +32,9 @@ use error::read_failed;
 use guard::Guard;
 use key_holder::KeyHolder;
 use shared::SharedClaim;
+
+/// The cause of a request that could not be started.
+const THREAD_STOPPED: &str = "the client's I/O thread has stopped";
 
 /// An interface for locks identified by a key and a holder name, modelled on Prefect's lock
 /// managers.
@@ -295,7 +298,7 @@ impl Locks {
             let attempt = || request.clone()(Arc::clone(&store));
             retry.send(store.as_ref(), attempt).await
         });
-        let stopped = || StoreError::Unknown("the client's I/O thread has stopped".to_owned());
+        let stopped = || StoreError::Unknown(THREAD_STOPPED.to_owned());
         response.await.unwrap_or_else(|| Err(stopped()))
     }
 
@@ -387,7 +390,12 @@ impl LockManager for Locks {
                 return Ok(false);
             }
             self.back_off().await;
-            now = self.read_lock(key, Retry::for_all_of(remaining)).await?;
+            let retry = Retry::for_all_of(remaining).with_priority(Priority::Poll);
+            now = match self.lock_status(key, retry).await {
+                // The timeout has expired, and the lock was held at the last read.
+                Err(StoreError::Queued) => return Ok(false),
+                response => release::found(key, response)?,
+            };
         }
     }
 }

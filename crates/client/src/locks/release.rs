@@ -6,13 +6,15 @@ use std::time::Duration;
 use super::error::{read_failed, unknown};
 use super::guard::Guard;
 use super::key_holder::KeyHolder;
-use super::{LockError, Locks};
+use super::{LockError, Locks, THREAD_STOPPED};
 use crate::claim::Slots;
-use crate::data::{AcquireError, Found, HeldBy, Loss, ReleaseError, Wanted};
-use crate::store::{Retry, StoreError, explain};
+use crate::data::{AcquireError, Found, HeldBy, LimitStatus, Loss, ReleaseError, Wanted};
+use crate::store::{Priority, Retry, StoreError, explain};
 
 /// How long a release waits for the lock's status to reflect it, which takes up to three writes.
 const RELEASE_VISIBLE_TIMEOUT: Duration = Duration::from_secs(10);
+/// The policy for the requests of a release.
+const RELEASE_RETRY: Retry = Retry::DEFAULT.with_priority(Priority::Release);
 
 impl Locks {
     pub(super) async fn release_lock(&self, key_holder: &KeyHolder<'_>) -> Result<(), LockError> {
@@ -53,7 +55,7 @@ impl Locks {
         }
 
         // That release had no effect if another process of the holder has just renewed the claim.
-        self.call_store(Retry::DEFAULT, |_| async move { claim.release().await })
+        self.call_store(RELEASE_RETRY, |_| async move { claim.release().await })
             .await
             .map_err(|error| read_failed(key_holder.key, error))?;
         Ok(tokens.unwrap_or_default())
@@ -61,7 +63,7 @@ impl Locks {
 
     /// Releases a lock that the same holder acquired in another process, and returns its tokens.
     async fn release_elsewhere(&self, key_holder: &KeyHolder<'_>) -> Result<Vec<i64>, LockError> {
-        let read = || self.granted(key_holder, Retry::DEFAULT);
+        let read = || self.granted(key_holder, RELEASE_RETRY);
         let granted = self.with_login(key_holder.key, self.default_timeout(), read);
         let Some(claim) = granted.await? else {
             return Err(self.not_holder(key_holder, "it has no granted claim").await);
@@ -70,7 +72,7 @@ impl Locks {
         let at = claim.at();
         let released = self
             .call_store(
-                Retry::DEFAULT,
+                RELEASE_RETRY,
                 |store| async move { store.release(&at).await },
             )
             .await;
@@ -114,11 +116,11 @@ impl Locks {
             return Ok(None);
         };
 
-        let described = self.call_store(retry, |store| async move {
+        let described = self.client.engine().call_store(|store| async move {
             explain::load_description(store.as_ref(), &mut held_by, Retry::SHORT).await;
-            Ok(Some(held_by))
+            Some(held_by)
         });
-        described.await.map_err(|error| read_failed(key, error))
+        described.await.ok_or_else(|| unknown(key, THREAD_STOPPED))
     }
 
     /// Waits until none of these tokens is held.
@@ -128,8 +130,11 @@ impl Locks {
         tokens: Vec<i64>,
     ) -> Result<(), LockError> {
         let started = self.client.engine().now();
+        let retry = Retry::SHORT
+            .without_deadline()
+            .with_priority(Priority::Release);
         loop {
-            match self.read_lock(key_holder.key, Retry::SHORT).await {
+            match self.read_lock(key_holder.key, retry).await {
                 Ok(found) if found.tokens.iter().any(|token| tokens.contains(token)) => {}
                 // Without permission to read the lock, the acknowledged release has to suffice.
                 Ok(_) | Err(_) => return Ok(()),
@@ -145,6 +150,15 @@ impl Locks {
 
     /// Reads the state of a lock. A lock that does not exist is free.
     pub(super) async fn read_lock(&self, key: &str, retry: Retry) -> Result<Found, LockError> {
+        found(key, self.lock_status(key, retry).await)
+    }
+
+    /// Like [`Locks::read_lock`], but returns the store's response.
+    pub(super) async fn lock_status(
+        &self,
+        key: &str,
+        retry: Retry,
+    ) -> Result<LimitStatus, StoreError> {
         let wanted = Wanted {
             lock: true,
             key: self.lock_of(key),
@@ -153,14 +167,21 @@ impl Locks {
             retry,
             |store| async move { store.read_limit(&wanted).await },
         );
-        let (status, _) = read.await.map_err(|error| read_failed(key, error))?;
-
-        if status.missing {
-            return Ok(Found::default());
-        }
-        let cause = "the store did not return it";
-        status.found.ok_or_else(|| unknown(key, cause))
+        read.await.map(|(status, _)| status)
     }
+}
+
+/// Converts the response to a read of a lock. A lock that does not exist is free.
+pub(super) fn found(
+    key: &str,
+    response: Result<LimitStatus, StoreError>,
+) -> Result<Found, LockError> {
+    let status = response.map_err(|error| read_failed(key, error))?;
+    if status.missing {
+        return Ok(Found::default());
+    }
+    let cause = "the store did not return it";
+    status.found.ok_or_else(|| unknown(key, cause))
 }
 
 fn describe_loss(loss: &Loss) -> String {

@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use crate::data::{Clock, Loss, Stamp, lease_or_default};
 use crate::holder::{lease_validity, renewal_backoff, renewal_interval, renewal_timeout};
-use crate::store::{ClaimVersion, Store, StoreError, with_timeout};
+use crate::store::{ClaimVersion, Priority, RequestPermit, Store, StoreError, with_timeout};
 
 /// Maximum number of consecutive renewals that may conflict with those of other processes.
 const CONFLICTS_MAX: usize = 16;
@@ -83,9 +83,13 @@ impl SharedClaim {
         loop {
             tokio::time::sleep(delay.min(remaining(&lease))).await;
             let timeout = renewal_timeout(lease.duration).min(self.store.request_timeout());
+            let renewal = async {
+                let permit = RequestPermit::acquire(self.store.as_ref(), Priority::Renewal).await;
+                permit.send(timeout, self.renew()).await
+            };
             let renewed = match remaining(&lease) {
                 Duration::ZERO => None,
-                left => Some(with_timeout(timeout.min(left), self.renew()).await),
+                left => Some(with_timeout(left, renewal).await),
             };
             if let Some(Err(error)) = &renewed {
                 last_failure = format!("; the last renewal failed ({})", error.with_advice());

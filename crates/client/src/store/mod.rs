@@ -8,6 +8,7 @@
 //! |---|---|
 //! | `claim` | the claim types for creates, reads, writes and watches |
 //! | `in_process` | the synchronous extension for in-process stores |
+//! | `limiter` | bounds the requests in flight |
 //! | `retry` | which errors are transient, and how requests are retried |
 //! | `create_lock` | creation of locks on demand |
 //! | `probe_lock` | whether a lock exists, without permission to read it |
@@ -21,6 +22,7 @@ mod create_lock;
 pub(crate) mod explain;
 mod find_lock;
 pub mod in_process;
+pub(crate) mod limiter;
 mod name_status;
 mod probe_controller;
 mod probe_lock;
@@ -45,6 +47,8 @@ pub(crate) use find_lock::find_lock;
 #[doc(hidden)]
 pub use in_process as at_once;
 pub(crate) use in_process::{ClaimOutcome, Holder, InProcessId, InProcessStore, Pace, Take};
+pub use limiter::RequestLimiter;
+pub(crate) use limiter::{Priority, RequestPermit};
 pub use name_status::NameStatus;
 pub(crate) use probe_controller::ControllerProbe;
 pub(crate) use retry::{
@@ -85,6 +89,12 @@ pub enum StoreError {
     /// The login or the refresh of expired credentials failed. The request was not sent.
     #[error("{0}")]
     NoCredentials(String),
+    /// The caller stopped waiting while the client had too many requests in flight. The request was not sent.
+    #[error(
+        "timed out behind other requests of this client to the API server; start fewer tasks at a time, or use a \
+         longer timeout"
+    )]
+    Queued,
     /// The server is overloaded. The request was not applied.
     #[error("the server is overloaded: {why}")]
     Busy {
@@ -125,9 +135,11 @@ impl StoreError {
                 request: request.to_owned(),
                 detail: advice::not_found(&why),
             },
-            Self::Exists(_) | Self::Unknown(_) | Self::Unavailable { .. } | Self::Busy { .. } => {
-                AcquireError::Unavailable(format!("{request}: {self}"))
-            }
+            Self::Exists(_)
+            | Self::Unknown(_)
+            | Self::Unavailable { .. }
+            | Self::Busy { .. }
+            | Self::Queued => AcquireError::Unavailable(format!("{request}: {self}")),
         }
     }
 
@@ -252,6 +264,13 @@ pub trait Store: Debug + Send + Sync + 'static {
     /// Reads the current version of a claim, bypassing any cache.
     async fn get(&self, name: &str) -> Result<Option<ClaimVersion>, StoreError>;
 
+    /// Like [`Store::get`] with a timeout, for a pending claim of this session. Concurrent calls may
+    /// share one request.
+    async fn poll(&self, session: &str, name: &str) -> Result<Option<ClaimVersion>, StoreError> {
+        let _ = session;
+        with_timeout(self.request_timeout(), self.get(name)).await
+    }
+
     /// Like [`Store::get`], but also returns the claim's queue position (`status.ahead`) if the
     /// store knows it.
     async fn get_with_position(
@@ -359,6 +378,12 @@ pub trait Store: Debug + Send + Sync + 'static {
 
     /// Returns the synchronous interface of this store, if it can decide on the calling thread.
     fn direct(&self) -> Option<&dyn InProcessStore> {
+        None
+    }
+
+    /// Returns the limiter from which callers get a permit for each request, if requests need connections.
+    #[doc(hidden)]
+    fn limiter(&self) -> Option<&RequestLimiter> {
         None
     }
 

@@ -10,7 +10,7 @@ use sluice_api::status::LockMode;
 use sluice_core::Reason;
 
 use super::explain::NO_CONTROLLER;
-use super::{ClaimVersion, DECISION_TIMEOUT, NewClaim, Retry, Store, StoreError};
+use super::{ClaimVersion, DECISION_TIMEOUT, NewClaim, Priority, Retry, Store, StoreError};
 use crate::data::random;
 
 /// Poll interval for the controller's decision.
@@ -28,6 +28,8 @@ pub(super) async fn is_available(
         Err(StoreError::Exists(_)) => read(store, &new.name, retry).await?,
         created => created?,
     };
+    // Behind ordinary requests, the reads could outlast the controller's time for a decision.
+    let retry = retry.with_priority(Priority::Release);
 
     let decided = tokio::time::timeout(
         DECISION_TIMEOUT,

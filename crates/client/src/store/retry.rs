@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::{Store, StoreError};
+use super::{Priority, RequestPermit, Store, StoreError, limiter};
 use crate::data::{Backoff, Denial};
 
 /// How long a request is retried by default, which outlasts the restart of an API server.
@@ -52,7 +52,7 @@ impl Retryable for StoreError {
     fn retry_after(&self) -> Option<Duration> {
         match self {
             Self::Busy { pause, .. } | Self::Unavailable { pause, .. } => Some(*pause),
-            Self::Unknown(_) | Self::NoCredentials(_) => Some(Duration::ZERO),
+            Self::Unknown(_) | Self::NoCredentials(_) | Self::Queued => Some(Duration::ZERO),
             Self::Exists(_)
             | Self::NotFound(_)
             | Self::Refused(_)
@@ -82,11 +82,37 @@ pub struct Retry {
     window: Duration,
     /// Whether an earlier request of the same command did not reach the server.
     follows_outage: bool,
+    priority: Priority,
+    deadline: CallerDeadline,
+}
+
+/// When the caller's timeout expires, which ends the wait for a [`RequestPermit`].
+#[derive(Clone, Copy, Debug)]
+enum CallerDeadline {
+    Never,
+    At(Instant),
+    Expired,
+}
+
+impl CallerDeadline {
+    fn after(timeout: Duration) -> Self {
+        Instant::now()
+            .checked_add(timeout)
+            .map_or(Self::Never, Self::At)
+    }
+
+    fn left(self) -> Duration {
+        match self {
+            Self::Never => Duration::MAX,
+            Self::At(deadline) => deadline.saturating_duration_since(Instant::now()),
+            Self::Expired => Duration::ZERO,
+        }
+    }
 }
 
 impl Retry {
     /// For a caller without a timeout.
-    pub const DEFAULT: Self = Self::with_window(RETRY_WINDOW);
+    pub const DEFAULT: Self = Self::with_window(RETRY_WINDOW).without_deadline();
     /// For a caller that tries once, or that can continue without the response.
     pub const SHORT: Self = Self::with_window(RETRY_WINDOW_MIN);
     /// For the explanation of an error, which must not delay it noticeably.
@@ -96,19 +122,38 @@ impl Retry {
         Self {
             window,
             follows_outage: false,
+            priority: Priority::Ordinary,
+            deadline: CallerDeadline::Expired,
         }
+    }
+
+    /// Returns this policy for a caller that waits for a permit indefinitely.
+    pub(crate) const fn without_deadline(self) -> Self {
+        Self {
+            deadline: CallerDeadline::Never,
+            ..self
+        }
+    }
+
+    /// Returns this policy for a request with another priority.
+    pub(crate) const fn with_priority(self, priority: Priority) -> Self {
+        Self { priority, ..self }
     }
 
     /// Returns the policy for a caller with this much of its timeout left.
     pub fn within(timeout: Option<Duration>) -> Self {
-        timeout.map_or(Self::DEFAULT, |timeout| {
-            Self::for_all_of(timeout.min(RETRY_WINDOW))
+        timeout.map_or(Self::DEFAULT, |timeout| Self {
+            window: timeout.clamp(RETRY_WINDOW_MIN, RETRY_WINDOW),
+            ..Self::for_all_of(timeout)
         })
     }
 
     /// Like [`Retry::within`], for a wait that must outlast an outage.
     pub fn for_all_of(timeout: Duration) -> Self {
-        Self::with_window(timeout.max(RETRY_WINDOW_MIN))
+        Self {
+            deadline: CallerDeadline::after(timeout),
+            ..Self::with_window(timeout.max(RETRY_WINDOW_MIN))
+        }
     }
 
     /// Returns this policy for a command whose earlier request did not reach the server.
@@ -168,7 +213,7 @@ impl Retry {
         }
     }
 
-    /// Like [`Retry::run`], with a timeout for each attempt.
+    /// Like [`Retry::run`], with one permit of the store's limiter, and a timeout for each attempt.
     pub async fn send<T, F>(
         self,
         store: &dyn Store,
@@ -177,11 +222,28 @@ impl Retry {
     where
         F: Future<Output = Result<T, StoreError>>,
     {
-        let timeout = self
+        let started = Instant::now();
+        let queue_timeout = self.deadline.left().max(RESPONSE_TIMEOUT_MIN);
+        let permit =
+            tokio::time::timeout(queue_timeout, RequestPermit::acquire(store, self.priority))
+                .await
+                .map_err(|_| limiter::queue_error(store))?;
+
+        let retry = self.after_queueing(started.elapsed());
+        let timeout = retry
             .window
             .max(RESPONSE_TIMEOUT_MIN)
             .min(store.request_timeout());
-        self.run(|| with_timeout(timeout, request())).await
+        retry.run(|| permit.send(timeout, request())).await
+    }
+
+    /// Shortens the window as far as the wait for a permit has moved its end beyond the caller's deadline.
+    fn after_queueing(self, queued: Duration) -> Self {
+        let overrun = self.window.saturating_sub(self.deadline.left());
+        Self {
+            window: self.window.saturating_sub(overrun.min(queued)),
+            ..self
+        }
     }
 }
 

@@ -33,6 +33,28 @@ use crate::data::locked;
 /// A request that is abandoned after waiting at least this long invalidates its connection pool.
 const STALE_AFTER: Duration = Duration::from_secs(2);
 
+/// The bounds on the connections that a client has besides one for each request in flight.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct PoolBounds {
+    /// The maximum number of idle connections in a pool.
+    idle_max: usize,
+    /// The maximum number of requests that have copies, which also bounds the load added to a failing server.
+    hedged_max: usize,
+}
+
+impl PoolBounds {
+    /// For the controller and the CLI, which need their open files for nothing else.
+    pub(crate) const OPERATOR: Self = Self {
+        idle_max: 256,
+        hedged_max: 32,
+    };
+    /// For each of the two pools of an SDK client, whose application may have only 256 open files.
+    pub(crate) const SDK: Self = Self {
+        idle_max: 32,
+        hedged_max: 8,
+    };
+}
+
 /// The server did not respond in time.
 #[derive(Debug, thiserror::Error)]
 #[error("{server} did not respond within {} s", .within.as_secs())]
@@ -105,19 +127,25 @@ impl AuthClient {
         config: Config,
         credentials: Credentials,
         response_timeout: Option<Duration>,
+        bounds: PoolBounds,
     ) -> kube::Result<Arc<Self>> {
         let material = credentials.last().map(|cached| cached.material.clone());
         let tls = Tls::new(&config)?;
         let connector: Connector = Box::new(move |config, certificate| {
-            connect(config, &tls.with_certificate(certificate)?)
+            connect(config, &tls.with_certificate(certificate)?, bounds.idle_max)
         });
-        let mut auth = Self::new(config, credentials, connector);
+        let mut auth = Self::new(config, credentials, connector, bounds);
         auth.response_timeout = response_timeout;
         auth.connections(&auth.pool, &material.unwrap_or_default())?;
         Ok(Arc::new(auth))
     }
 
-    pub(super) fn new(mut config: Config, credentials: Credentials, connector: Connector) -> Self {
+    pub(super) fn new(
+        mut config: Config,
+        credentials: Credentials,
+        connector: Connector,
+        bounds: PoolBounds,
+    ) -> Self {
         if config.auth_info.auth_provider.is_none() {
             config.auth_info = impersonation(config.auth_info);
         }
@@ -127,7 +155,7 @@ impl AuthClient {
             connector,
             pool: Pool::default(),
             watch_pool: Pool::default(),
-            hedge: Hedge::new(),
+            hedge: Hedge::new(bounds.hedged_max),
             runtime: Handle::current(),
             response_timeout: None,
             credentials,

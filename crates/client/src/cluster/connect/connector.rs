@@ -28,18 +28,21 @@ pub(super) type HttpService = BoxService<Request<Body>, HttpResponse, BoxError>;
 
 type Transport = BoxCloneService<Request<Body>, HttpResponse, BoxError>;
 
-/// Builds a pool whose connections use `tls`, both to the server and to an HTTPS proxy.
-pub(super) fn connect(config: &Config, tls: &Tls) -> kube::Result<HttpService> {
+/// Builds a pool whose connections use `tls`, both to the server and to an HTTPS proxy. It
+/// retains at most `idle_max` idle connections.
+pub(super) fn connect(config: &Config, tls: &Tls, idle_max: usize) -> kube::Result<HttpService> {
     let mut tcp = HttpConnector::new();
     tcp.enforce_http(false);
 
     let transport = match config.proxy_url.as_ref().map(|url| (url.scheme_str(), url)) {
-        None => pool(config, tls.wrap(tcp)),
+        None => pool(config, idle_max, tls.wrap(tcp)),
         // As in Go, the proxy resolves names with either scheme.
         Some((Some("socks5" | "socks5h"), url)) => {
-            pool(config, tls.wrap(Socks::new(url.clone(), tcp)))
+            pool(config, idle_max, tls.wrap(Socks::new(url.clone(), tcp)))
         }
-        Some((Some("http" | "https"), url)) => pool(config, tls.wrap(tunnel(url, tls.wrap(tcp))?)),
+        Some((Some("http" | "https"), url)) => {
+            pool(config, idle_max, tls.wrap(tunnel(url, tls.wrap(tcp))?))
+        }
         Some((_, url)) => {
             let proxy_url = Box::new(url.clone());
             return Err(kube::Error::ProxyProtocolUnsupported { proxy_url });
@@ -66,7 +69,7 @@ fn tunnel<C>(proxy: &Uri, connector: C) -> kube::Result<Tunnel<C>> {
     Ok(tunnel.with_auth(header))
 }
 
-fn pool<C>(config: &Config, connector: C) -> Transport
+fn pool<C>(config: &Config, idle_max: usize, connector: C) -> Transport
 where
     C: Service<Uri, Error = BoxError, Future: Send> + Clone + Send + Sync + 'static,
     C::Response: Read + Write + Connection + Send + Unpin,
@@ -78,6 +81,7 @@ where
     connector.set_reset_reader_on_write(config.reset_reader_on_write);
     let client = Client::builder(TokioExecutor::new())
         .pool_timer(TokioTimer::new())
+        .pool_max_idle_per_host(idle_max)
         .build(connector);
 
     BoxCloneService::new(tower::service_fn(move |request: Request<Body>| {

@@ -21,8 +21,6 @@ use crate::store::HEDGE_AFTER;
 const COPY_AFTER: [Duration; 2] = [HEDGE_AFTER, Duration::from_secs(3)];
 /// How long a slow response postpones copies.
 const LATENCY_WINDOW: Duration = Duration::from_secs(4);
-/// The maximum number of requests that have copies, which bounds the load added to a failing server.
-const HEDGED_MAX: usize = 32;
 
 /// The outcome of a write whose copy was rejected.
 #[derive(Debug, thiserror::Error)]
@@ -133,9 +131,10 @@ pub(super) struct Hedge {
 }
 
 impl Hedge {
-    pub(super) fn new() -> Self {
+    /// Allows `hedged_max` requests to have copies at the same time.
+    pub(super) fn new(hedged_max: usize) -> Self {
         Self {
-            permits: Semaphore::new(HEDGED_MAX),
+            permits: Semaphore::new(hedged_max),
             peak: Mutex::new(PeakLatency {
                 latency: Duration::ZERO,
                 observed_at: Instant::now(),
@@ -219,6 +218,7 @@ mod tests {
 
     use super::*;
 
+    const HEDGED_MAX: usize = 32;
     /// An attempt on a dead connection.
     const SILENT: (u64, u16) = (3_600_000, RESET);
     /// The status of an attempt that fails without a response.
@@ -258,20 +258,20 @@ mod tests {
             (&[(2_000, RESET), (1_500, 422)], (2_500, RESET)),
         ] {
             assert_eq!(
-                send(&Hedge::new(), false, attempts).await,
+                send(&Hedge::new(HEDGED_MAX), false, attempts).await,
                 expected,
                 "{attempts:?}"
             );
         }
         assert_eq!(
-            send(&Hedge::new(), true, &[SILENT, (10, 404)]).await,
+            send(&Hedge::new(HEDGED_MAX), true, &[SILENT, (10, 404)]).await,
             (1_010, 404)
         );
     }
 
     #[tokio::test(start_paused = true)]
     async fn slow_server_gets_no_copies() {
-        let hedge = Hedge::new();
+        let hedge = Hedge::new(HEDGED_MAX);
         for latency in [900, 1_500, 2_500, 2_500] {
             send(&hedge, false, &[(latency, 200)]).await;
         }
@@ -292,7 +292,7 @@ mod tests {
     }
 
     async fn copies_of_500(verb: Verb) -> usize {
-        let (hedge, copies) = (Hedge::new(), Cell::new(0));
+        let (hedge, copies) = (Hedge::new(HEDGED_MAX), Cell::new(0));
         let attempt = |is_copy| {
             copies.set(copies.get() + usize::from(is_copy));
             std::future::pending::<Result<Response<()>, _>>()

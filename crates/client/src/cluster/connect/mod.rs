@@ -43,7 +43,7 @@ use kube::{Client, Config};
 
 use super::{ServerClock, apiserver};
 use crate::data::{ConnectError, CredentialsError, login_timed_out, login_timeout};
-pub(crate) use auth_client::AuthClient;
+pub(crate) use auth_client::{AuthClient, PoolBounds};
 use connector::HttpResponse;
 pub(crate) use credentials::{BeforeRenewal, CachedCredentials, Credentials};
 pub use tls::crypto_provider;
@@ -111,7 +111,8 @@ pub async fn connect() -> Result<(Client, ServerClock), ConnectError> {
 /// credential plugin has not run yet.
 pub fn connect_with(config: Config) -> Result<(Client, ServerClock), ConnectError> {
     pollster::block_on(wait_for_credentials(&config, None))?;
-    let (client, clock, _) = open(Credentials::of(&config.auth_info), config, None)?;
+    let credentials = Credentials::of(&config.auth_info);
+    let (client, clock, _) = open(credentials, config, None, PoolBounds::OPERATOR)?;
     Ok((client, clock))
 }
 
@@ -133,7 +134,12 @@ pub fn connect_before_login(
     response_timeout: Duration,
 ) -> Result<(Client, ServerClock), ConnectError> {
     let credentials = Credentials::of(&config.auth_info);
-    let (client, clock, _) = open(credentials, config, Some(response_timeout))?;
+    let (client, clock, _) = open(
+        credentials,
+        config,
+        Some(response_timeout),
+        PoolBounds::OPERATOR,
+    )?;
     Ok((object_check::wrap(client), clock))
 }
 
@@ -198,6 +204,7 @@ pub(crate) fn open(
     credentials: Credentials,
     config: Config,
     response_timeout: Option<Duration>,
+    bounds: PoolBounds,
 ) -> Result<(Client, ServerClock, Arc<AuthClient>), ConnectError> {
     credentials.read_static()?;
     if let Some(warning) = login_warning(&config) {
@@ -205,7 +212,7 @@ pub(crate) fn open(
     }
 
     let namespace = config.default_namespace.clone();
-    let auth = AuthClient::open(config, credentials, response_timeout)?;
+    let auth = AuthClient::open(config, credentials, response_timeout, bounds)?;
     let (client, clock) = kube_client(&auth, namespace);
     Ok((client, clock, auth))
 }

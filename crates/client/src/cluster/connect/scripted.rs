@@ -19,7 +19,7 @@ use tower::util::BoxService;
 use super::auth_client::Connector;
 use super::credentials::{Credentials, Source};
 use super::exec_plugin::{Plugin, PluginCredentials, PluginError};
-use super::{AuthClient, kube_client};
+use super::{AuthClient, PoolBounds, kube_client};
 use crate::cluster::{Cluster, ServerClock};
 use crate::data::locked;
 
@@ -147,5 +147,10 @@ fn auth_client(network: Client, plugin: Arc<ScriptedPlugin>) -> Arc<AuthClient> 
     let connector: Connector = Box::new(move |_, _| Ok(BoxService::new(service.clone())));
     let credentials = Credentials::new(Source::Plugin(plugin));
     let config = Config::new(http::Uri::default());
-    Arc::new(AuthClient::new(config, credentials, connector))
+    Arc::new(AuthClient::new(
+        config,
+        credentials,
+        connector,
+        PoolBounds::SDK,
+    ))
 }

@@ -6,6 +6,7 @@
 
 use std::collections::BTreeMap;
 
+use super::ClaimLease;
 use crate::data::Stamp;
 
 /// Maximum number of outstanding sequence numbers to track.
@@ -71,5 +72,15 @@ impl RenewalSequence {
         self.observed = number;
         self.sent = self.sent.split_off(&number);
         true
+    }
+}
+
+impl ClaimLease {
+    /// Records that the renewal with this number has waited in this process until `now`, and has not
+    /// been passed to the store yet. If it is acknowledged, the lease is measured from `now`.
+    pub(crate) fn on_dequeued(&mut self, number: i64, now: Stamp) {
+        if let Some(sent) = self.sequence.sent.get_mut(&number) {
+            *sent = now;
+        }
     }
 }
