@@ -378,6 +378,29 @@ spec:
                 minimum: 15.0
                 nullable: true
                 type: integer
+              limit:
+                description: Limit or lock that `reason` refers to, such as the one that blocked a `Pending` claim when `message` was written. Absent if the reason refers to none.
+                nullable: true
+                properties:
+                  key:
+                    description: Key of the object.
+                    maxLength: 253
+                    type: string
+                  kind:
+                    description: Kind of the object.
+                    enum:
+                    - ConcurrencyLimit
+                    - Lock
+                    type: string
+                  namespace:
+                    description: Namespace of the object.
+                    maxLength: 63
+                    type: string
+                required:
+                - key
+                - kind
+                - namespace
+                type: object
               lockDelaySeconds:
                 description: Seconds that the slots remain in use after the lease expires, fixed at grant time.
                 format: int32

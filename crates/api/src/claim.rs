@@ -328,6 +328,10 @@ pub struct SlotClaimStatus {
     #[serde(skip_serializing_if = "String::is_empty")]
     #[schemars(length(max = MAX_MESSAGE_LENGTH))]
     pub message: String,
+    /// Limit or lock that `reason` refers to, such as the one that blocked a `Pending` claim when
+    /// `message` was written. Absent if the reason refers to none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub limit: Option<LimitReference>,
     /// Limits and locks granted to each acquisition. Entries for the same limit are merged.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = MAX_GRANTED_LEASES), extend("default" = [], "x-kubernetes-list-type" = "atomic"))]
@@ -408,6 +412,19 @@ fn ahead_schema() -> JSONSchemaProps {
 
 /// The maximum attempt, which means that the request was permanently abandoned.
 pub const LAST_ATTEMPT: i64 = 1 << 32;
+
+/// Identifies a limit or lock.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct LimitReference {
+    /// Kind of the object.
+    pub kind: GrantedKind,
+    /// Namespace of the object.
+    #[schemars(length(max = MAX_NAMESPACE_LENGTH))]
+    pub namespace: String,
+    /// Key of the object.
+    #[schemars(length(max = MAX_NAME_LENGTH))]
+    pub key: String,
+}
 
 /// A limit or lock granted to a claim.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

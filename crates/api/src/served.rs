@@ -15,7 +15,11 @@ const LISTED_MAX: usize = 5;
 /// The schema keywords that set upper bounds.
 const BOUNDS: [&str; 4] = ["maximum", "maxItems", "maxLength", "maxProperties"];
 /// Fields that an older CRD may prune without harm, because their readers have a fallback.
-const INFORMATIONAL: [&str; 2] = ["SlotClaim.status.ahead", "SlotClaim.status.grants[].via"];
+const INFORMATIONAL: [&str; 3] = [
+    "SlotClaim.status.ahead",
+    "SlotClaim.status.limit",
+    "SlotClaim.status.grants[].via",
+];
 
 /// Describes the schema features that are missing from an OpenAPI document. Returns an empty string
 /// if there are none.
@@ -150,12 +154,13 @@ mod tests {
     }
 
     #[test]
-    fn crd_without_the_queue_position_is_not_outdated() {
+    fn crd_without_informational_fields_is_not_outdated() {
         let ours = serde_json::to_value(crate::claim::crd()).unwrap();
         let mut older = ours.clone();
         let status = "/spec/versions/0/schema/openAPIV3Schema/properties/status/properties";
         let fields = older.pointer_mut(status).unwrap().as_object_mut().unwrap();
         assert!(fields.remove("ahead").is_some());
+        assert!(fields.remove("limit").is_some());
         assert_eq!(crd_lacks(&ours, &older), "");
     }
 

@@ -9,7 +9,7 @@ use kube::api::DynamicObject;
 use serde::Deserialize as _;
 use serde_json::{Value, json};
 
-use super::patch::{add, api_via, test, without_nulls};
+use super::patch::{add, api_via, remove, test, without_nulls};
 use super::pod::{arrival, effective_priority, lease_granted, version};
 use super::status::{attempt_number, attempt_of, time};
 use crate::api::claim::{
@@ -18,10 +18,12 @@ use crate::api::claim::{
 };
 use crate::api::via::{Via, WithVia};
 use crate::controller::transport::PatchOperation;
-use crate::convert::{api_decay, claim_grant, claim_view, claim_wants, extend_view};
+use crate::convert::{
+    api_decay, claim_grant, claim_view, claim_wants, extend_view, limit_reference,
+};
 use crate::ledger::{
-    Amount, Ask, Attempt, ClaimAction, ClaimView, Granted, GrantedLease, Name, RequestAction,
-    RequestView, Span,
+    Amount, Ask, Attempt, ClaimAction, ClaimView, Granted, GrantedLease, Ledger, Name,
+    RequestAction, RequestPatch, RequestView, Span,
 };
 
 /// Maximum length of a status message, in characters. The API rejects longer ones.
@@ -251,6 +253,30 @@ pub(crate) fn ahead_operation(
         RequestAction::Claim(ClaimAction::Explain { .. } | ClaimAction::Refuse { .. })
     );
     has_message.then(|| add("/status/ahead", json!(ahead)))
+}
+
+/// Returns the operations that set the structured fields beside a claim's message, if `patch` writes one.
+///
+/// Each clears the value of an earlier message. The API server prunes a null `ahead`.
+pub(crate) fn message_fields(patch: &RequestPatch, ledger: &Ledger) -> Vec<PatchOperation> {
+    let has_message = matches!(
+        patch.action,
+        RequestAction::Claim(ClaimAction::Explain { .. } | ClaimAction::Refuse { .. })
+    );
+    if !has_message {
+        return Vec::new();
+    }
+
+    let limit = ledger.limit_for(patch).map(limit_reference);
+    let mut operations = vec![
+        add("/status/ahead", json!(ledger.ahead_for(patch))),
+        add("/status/limit", json!(limit)),
+    ];
+    // Without the `add`, this would fail if the field is absent.
+    if limit.is_none() {
+        operations.push(remove("/status/limit"));
+    }
+    operations
 }
 
 /// Returns operations that test that the claim is still pending in this attempt. The schema

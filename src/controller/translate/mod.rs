@@ -18,8 +18,8 @@ mod status;
 mod worker_limit;
 
 pub use action::request_patch;
-pub(crate) use claim::ahead_operation;
 pub use claim::claim;
+pub(crate) use claim::{ahead_operation, message_fields};
 #[cfg(feature = "cli")]
 pub(crate) use job::ExternalController;
 pub use job::{JobWire, LeftAlone, job};

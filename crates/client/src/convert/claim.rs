@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use sluice_api::claim::{ClaimGrant, ClaimIfMissing, ClaimKind, SlotClaimSpec};
+use sluice_api::claim::{ClaimGrant, ClaimIfMissing, ClaimKind, LimitReference, SlotClaimSpec};
 use sluice_api::claim::{ClaimPhase as ApiPhase, ClaimSpecExtension, SlotClaimStatus};
 use sluice_api::granted::GrantedKind;
 use sluice_api::key::{Key, QualifiedKey};
@@ -106,19 +106,29 @@ pub fn claim_grant(lease: &GrantedLease, copies: u32) -> ClaimGrant {
         Amount::Exclusive => (None, false, Some(LockMode::Exclusive)),
     };
 
+    let limit = limit_reference(&lease.limit);
     ClaimGrant {
-        kind: match lease.limit.kind {
-            LimitKind::Limit => GrantedKind::ConcurrencyLimit,
-            LimitKind::Lock => GrantedKind::Lock,
-        },
-        namespace: lease.limit.namespace.to_string(),
-        key: lease.limit.text(),
+        kind: limit.kind,
+        namespace: limit.namespace,
+        key: limit.key,
         uid: lease.limit_uid.to_string(),
         slots: slots.map(|slots| i32::try_from(slots).unwrap_or(i32::MAX)),
         slot_names: super::api_slot_names(lease.slot_names.as_deref()),
         rate,
         mode,
         token: i64::try_from(lease.token.0).unwrap_or(i64::MAX),
+    }
+}
+
+/// Converts the key of a limit or lock to its form in a claim's status.
+pub fn limit_reference(limit: &LimitKey) -> LimitReference {
+    LimitReference {
+        kind: match limit.kind {
+            LimitKind::Limit => GrantedKind::ConcurrencyLimit,
+            LimitKind::Lock => GrantedKind::Lock,
+        },
+        namespace: limit.namespace.to_string(),
+        key: limit.text(),
     }
 }
 

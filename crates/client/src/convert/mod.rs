@@ -7,7 +7,8 @@ mod claim;
 mod limit;
 
 pub use claim::{
-    claim_grant, claim_mentions, claim_view, claim_wants, extend_view, seconds, wants_of,
+    claim_grant, claim_mentions, claim_view, claim_wants, extend_view, limit_reference, seconds,
+    wants_of,
 };
 pub use limit::{
     api_decay, api_slot_names, decay, limit_spec, lock_spec, slot_names, with_startup,

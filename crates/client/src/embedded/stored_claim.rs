@@ -150,6 +150,7 @@ impl StoredClaim {
             },
             reason: self.reason.clone(),
             message: self.message.clone(),
+            limit: None,
             grants: self
                 .leases()
                 .iter()

@@ -419,6 +419,11 @@ impl Ledger {
         self.requests.get(&patch.uid)?.reported_ahead()
     }
 
+    /// Returns the value of `status.limit` for a patch that this ledger has just emitted.
+    pub fn limit_for(&self, patch: &RequestPatch) -> Option<&LimitKey> {
+        self.requests.get(&patch.uid)?.reported_limit()
+    }
+
     /// Describes the request whose reservation blocks this one. Requests in other namespaces are
     /// not named.
     pub(super) fn reserver(&self, request: &Request, cause: &Cause) -> Option<String> {

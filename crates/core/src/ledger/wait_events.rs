@@ -250,7 +250,7 @@ impl Ledger {
     /// Records an event that was emitted, and copies it to a claim's status.
     pub(super) fn record_wait_event(&mut self, uid: &Uid, event: WaitEvent) {
         self.with_request(uid, |request, context, actions| {
-            request.explain(event.cause.reason(), &event.message, context, actions);
+            request.explain(&event.cause, &event.message, context, actions);
             request.set_reported_cause(event.cause);
             request.record_notices(event.notices);
         });

@@ -123,6 +123,13 @@ impl Request {
             String::new().into()
         };
         self.claim.ahead = message.ahead;
+        self.claim.limit = match &reason {
+            AbortReason::Denied(cause) => cause.limit().cloned(),
+            _ if self.is_claim() => context
+                .wait_cause(&self.queue_state)
+                .and_then(|cause| cause.limit().cloned()),
+            _ => None,
+        };
         let rejection = self.retry_mut().and_then(|retry| retry.message.take());
 
         // A recount starts with a write of our epoch and a consistent list, so no further reads are

@@ -11,10 +11,13 @@ use crate::queue::{Context, QueueState};
 
 /// `timeoutSeconds` is rounded up, so the client's own timeout can expire this much earlier.
 const TIMEOUT_RESOLUTION: Span = Span::seconds(1);
+/// How long a claim on several limits waits before its status names the one that blocks it. Until
+/// then, its client counts it against its pending claims on all of them. Shorter waits save the write.
+const BLOCKING_LIMIT_DELAY: Span = Span(250);
 
 impl Request {
-    /// Reports why a claim is waiting if its limit was deleted, or its short timeout is near.
-    /// `state` is the queue state that it is about to have.
+    /// Reports why a claim is waiting if its limit was deleted, its short timeout is near, or it has
+    /// several limits. `state` is the queue state that it is about to have.
     pub(super) fn report_promptly(
         &mut self,
         state: &QueueState,
@@ -30,7 +33,7 @@ impl Request {
             return;
         }
 
-        let is_due = self.is_timeout_near(context, actions) || self.has_lost_limit(state, context);
+        let is_due = self.is_block_due(context, actions) || self.has_lost_limit(state, context);
         if let Some(cause) = is_due.then(|| context.wait_cause(state)).flatten() {
             if matches!(cause, Cause::NotFound(_)) {
                 self.claim.missing_reported = self.view.attempt;
@@ -38,7 +41,7 @@ impl Request {
             // A patch that fails is not repeated. The client's wait is bounded without it.
             self.claim.block_reported = self.view.attempt;
             let message = context.explain(state, &self.view.namespace, &cause);
-            self.explain(cause.reason(), &message, context, actions);
+            self.explain(&cause, &message, context, actions);
         }
     }
 
@@ -54,24 +57,34 @@ impl Request {
             && matches!(context.wait_cause(state), Some(Cause::NotFound(_)))
     }
 
-    /// Returns `true` if the client's short timeout may be about to expire, and a try-once claim
-    /// would be timed out now. The client gives up only once it has observed a reason, so a longer
+    /// Returns the wait after which the client depends on a reason, if it does.
+    ///
+    /// With a short timeout, the client gives up only once it has observed a reason, so a longer
     /// timeout never does worse than a shorter one.
-    fn is_timeout_near(&self, context: &Context, actions: &mut Actions) -> bool {
-        let Some(timeout) = self
+    fn block_report_delay(&self) -> Option<Span> {
+        // A claim that tries once gets its reason with its timeout.
+        let wants = self
             .parsed()
-            .and_then(|wants| wants.timeout)
-            .filter(|timeout| Span(0) < *timeout && *timeout <= SHORT_TIMEOUT_MAX)
-        else {
+            .filter(|wants| wants.timeout != Some(Span(0)))?;
+        let for_timeout = wants
+            .timeout
+            .filter(|timeout| *timeout <= SHORT_TIMEOUT_MAX)
+            .map(|timeout| timeout.minus(TIMEOUT_RESOLUTION));
+        let for_limit = (wants.mentions.len() > 1).then_some(BLOCKING_LIMIT_DELAY);
+        for_timeout.into_iter().chain(for_limit).min()
+    }
+
+    /// Returns `true` if the client depends on a reason by now, and a try-once claim would be timed out.
+    fn is_block_due(&self, context: &Context, actions: &mut Actions) -> bool {
+        let Some(earliest) = self.block_report_delay() else {
             return false;
         };
         if self.claim.block_reported == self.view.attempt {
             return false;
         }
 
-        let earliest = timeout.minus(TIMEOUT_RESOLUTION);
-        let is_near = self.exceeds_timeout(earliest, context);
-        if !is_near {
+        let is_due = self.exceeds_timeout(earliest, context);
+        if !is_due {
             let delay = self.time_remaining(earliest, context.now);
             let at = context
                 .now
@@ -79,6 +92,6 @@ impl Request {
                 .after(delay.max(TIMEOUT_GRACE_POLL_INTERVAL));
             actions.push(Action::WakeAt(at));
         }
-        is_near
+        is_due
     }
 }

@@ -201,6 +201,19 @@ fn cause_is_reported_promptly_if_the_client_depends_on_it() {
 }
 
 #[test]
+fn claim_on_several_limits_is_reported_after_a_brief_wait() {
+    let mut harness = harness(&[("db", 5), ("gpu", 1)]);
+    create(&mut harness, pod("holder", "gpu=1"));
+    let uid = create(&mut harness, claim("both", "db=1,gpu=1", 600));
+    for (milliseconds, is_explained) in [(0, false), (200, false), (200, true)] {
+        harness.advance_ms(milliseconds);
+        harness.drain();
+        let claim = harness.server.pods[&uid].claim.as_ref().unwrap();
+        assert_eq!(claim.explained, is_explained);
+    }
+}
+
+#[test]
 fn zero_timeout_request_is_tried_once() {
     let mut harness = harness(&[("gpu", 1)]);
     let one = create(&mut harness, claim_with_timeout("one", 0));
