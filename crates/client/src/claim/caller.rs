@@ -10,7 +10,7 @@
 //! |---|---|---|
 //! | the controller's own timeout | `Current` | `Timeout` |
 //! | [`Expiry::TimedOut`] | `Earlier` | `Timeout`, or `Unavailable` if the API server now fails |
-//! | [`Expiry::Unreported`] | `None` | the same, and the message names the missing controller |
+//! | [`Expiry::Unreported`] | `None` | the same, and the message says whether a controller responds |
 //! | [`Expiry::Undecided`] | | `Unavailable` |
 //! | [`Expiry::InProcess`] | | none: a follow-up submission tries once |
 //!
@@ -71,6 +71,8 @@ struct ExpiredWait {
     evidence: Evidence,
     /// Whether the controller last reported a recount.
     was_recounting: bool,
+    /// Whether a controller has recently reported on any claim of the client.
+    has_recent_report: bool,
 }
 
 /// The caller of an acquisition.
@@ -243,6 +245,9 @@ impl Caller {
         if !waits_indefinitely || has_warned || self.has_checked_controller {
             return;
         }
+        if self.engine.has_recent_report(waited) {
+            return;
+        }
 
         self.has_checked_controller = true;
         let diagnosis = diagnose(&self.engine, &self.holder_state, &self.plan, waited, None);
@@ -376,12 +381,11 @@ impl Caller {
         }
 
         let diagnosis = diagnose(&self.engine, &self.holder_state, &self.plan, waited, None);
+        let cause = explain::unreported(self.engine.has_recent_report(self.spent + waited));
         self.fail_after_diagnosis(async move {
             match diagnosis.await {
                 Ok((_, obstacles)) if obstacles.is_recounting => unfinished_recount(&request),
-                _ => {
-                    AcquireError::Unavailable(format!("{request}: {NO_CONTROLLER} after {total} s"))
-                }
+                _ => AcquireError::Unavailable(format!("{request}: {cause} after {total} s")),
             }
         });
     }
@@ -467,6 +471,7 @@ impl Caller {
             waited,
             evidence,
             was_recounting: self.was_recounting,
+            has_recent_report: self.engine.has_recent_report(waited),
         };
         self.fail_after_diagnosis(async move {
             let (error, obstacles) = timeout_error(wait, diagnosis.await);
@@ -509,6 +514,7 @@ fn timeout_error(wait: ExpiredWait, diagnosis: Diagnosis) -> (AcquireError, Opti
         waited,
         evidence,
         was_recounting,
+        has_recent_report,
     } = wait;
     let (mut detail, mut obstacles) = match diagnosis {
         Ok(diagnosis) => diagnosis,
@@ -527,7 +533,7 @@ fn timeout_error(wait: ExpiredWait, diagnosis: Diagnosis) -> (AcquireError, Opti
 
     obstacles.is_undecided = evidence == Evidence::None && !obstacles.is_reported;
     if obstacles.is_undecided && !obstacles.is_controller_absent {
-        detail = format!("{detail}; {NO_CONTROLLER}");
+        detail = format!("{detail}; {}", explain::unreported(has_recent_report));
     }
     let error = AcquireError::Timeout {
         request,

@@ -37,7 +37,7 @@ pub(super) fn diagnose(
         engine.claim_for(&wanted)
     };
     let waited = engine.waited_for_controller(waited);
-    let key = (wanted.clone(), waited.as_secs(), probe);
+    let key = (wanted.clone(), waited.duration.as_secs(), probe);
 
     let read = async move {
         let store = store.as_ref();

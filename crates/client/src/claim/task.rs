@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
+use sluice_api::claim::ClaimPhase;
 use tokio::sync::watch;
 use tracing::{debug, warn};
 
@@ -130,6 +131,7 @@ impl Task {
         let mut event = LifecycleEvent::Timer;
         loop {
             let cx = event_context(&self.engine);
+            let status_before = self.pending_status();
             let needs_protection = self.holder_state.needs_protection();
             let (actions, next_wakeup) = self.holder_state.with_lease(|lease| {
                 if let Some(lease) = lease {
@@ -138,8 +140,7 @@ impl Task {
                 let actions = self.lifecycle.handle(event, lease, &cx);
                 (actions, self.lifecycle.next_wakeup(lease.as_ref(), &cx))
             });
-            self.caller
-                .record_reason(&self.lifecycle.claim().status.reason);
+            self.record_report(status_before);
             for action in actions {
                 if let Some(outcome) = self.perform(self.delay_release(action), &mut run) {
                     return ClaimEnd {
@@ -152,6 +153,32 @@ impl Task {
             let max_hold_left = self.supervise_work();
             let next_wakeup = next_wakeup.into_iter().chain(max_hold_left).min();
             event = self.next_event(&mut run, next_wakeup).await;
+        }
+    }
+
+    /// Returns the phase and reason of a claim that is waiting for the controller.
+    fn pending_status(&self) -> Option<(ClaimPhase, String)> {
+        let status = &self.lifecycle.claim().status;
+        self.lifecycle
+            .is_pending()
+            .then(|| (status.phase, status.reason.clone()))
+    }
+
+    /// Passes on what the controller has written to the claim since it had the status `before`.
+    fn record_report(&mut self, before: Option<(ClaimPhase, String)>) {
+        let status = &self.lifecycle.claim().status;
+        self.caller.record_reason(&status.reason);
+        if before.is_some_and(|(phase, reason)| phase != status.phase || reason != status.reason) {
+            let now = self.engine.now().monotonic;
+            self.engine.responsiveness().on_controller_report(now);
+        }
+
+        let plan = self.caller.plan();
+        if let (Some(permit), Some(limit)) = (&self.permit, &status.limit)
+            && self.lifecycle.is_pending()
+            && let Some(wanted) = plan.find(limit, self.engine.store().namespace())
+        {
+            permit.report_blocked_by(&wanted, plan);
         }
     }
 

@@ -10,9 +10,10 @@ use std::time::Duration;
 use super::{AcquireError, IfUnavailable, OnDemandLock, OnLoss, Pod, Token, Wanted};
 use sluice_api::claim::{
     ClaimIfMissing, ClaimKind, ClaimLock, ClaimSlots, ClaimSpecExtension,
-    DEFAULT_LEASE_DURATION_SECONDS, MAX_CLAIM_SECONDS, MAX_COPIES, MAX_HOLDER_LENGTH,
-    MIN_LEASE_DURATION_SECONDS, SlotClaimSpec,
+    DEFAULT_LEASE_DURATION_SECONDS, LimitReference, MAX_CLAIM_SECONDS, MAX_COPIES,
+    MAX_HOLDER_LENGTH, MIN_LEASE_DURATION_SECONDS, SlotClaimSpec,
 };
+use sluice_api::granted::GrantedKind;
 use sluice_api::key::{QualifiedKey, quoted};
 use sluice_api::limit::ConcurrencyLimitSpec;
 use sluice_api::request::{MAX_ENTRIES, MAX_WEIGHT, parse_only_latest};
@@ -393,14 +394,22 @@ impl Plan {
         }
         let is_granted = |wanted: &Wanted| {
             granted.iter().any(|token| {
-                let is_own = token.namespace == namespace && token.key == wanted.key;
-                let is_named = || format!("{}/{}", token.namespace, token.key) == wanted.key;
-                token.lock == wanted.lock && (is_own || is_named())
+                token.lock == wanted.lock
+                    && has_key(wanted, &token.namespace, &token.key, namespace)
             })
         };
         let mut wanted = self.wanted();
         wanted.retain(|wanted| !is_granted(wanted));
         wanted
+    }
+
+    /// Returns the requested limit or lock that a claim's status refers to. `namespace` is the
+    /// claim's namespace.
+    pub(crate) fn find(&self, limit: &LimitReference, namespace: &str) -> Option<Wanted> {
+        let is_lock = limit.kind == GrantedKind::Lock;
+        self.wanted().into_iter().find(|wanted| {
+            wanted.lock == is_lock && has_key(wanted, &limit.namespace, &limit.key, namespace)
+        })
     }
 
     /// Returns the slots to take from each rate limit, if the request can be served from
@@ -546,6 +555,12 @@ fn summarize(slots: &[ClaimSlots], locks: &[ClaimLock]) -> String {
         .chain(locks.iter().map(lock_text))
         .reduce(|all, next| all + ", " + &next)
         .unwrap_or_default()
+}
+
+/// Returns whether `wanted` refers to `key` in `namespace`, if it is requested in `own_namespace`.
+fn has_key(wanted: &Wanted, namespace: &str, key: &str, own_namespace: &str) -> bool {
+    let requested = wanted.key.split_once('/');
+    requested.unwrap_or((own_namespace, &wanted.key)) == (namespace, key)
 }
 
 #[cfg(test)]

@@ -13,7 +13,7 @@ use super::key_holder::KeyHolder;
 use super::{Entry, LockError, Locks};
 use crate::claim::Slots;
 use crate::data::{AcquireError, Explanation, HeldBy, OnDemandLock, Stamp, whole_seconds};
-use crate::store::explain::NO_CONTROLLER;
+use crate::store::explain;
 use crate::store::{
     ClaimVersion, DECISION_TIMEOUT, Retry, Store, StoreError, create_lock, create_on_demand,
 };
@@ -159,7 +159,9 @@ impl Locks {
         }
 
         if self.remaining(started, DECISION_TIMEOUT).is_zero() {
-            let error = AcquireError::Unavailable(NO_CONTROLLER.to_owned());
+            let cause =
+                explain::unreported(self.client.engine().has_recent_report(DECISION_TIMEOUT));
+            let error = AcquireError::Unavailable(cause.to_owned());
             return Err(key_holder.failed(error));
         }
         Ok(WaitState::Continue)

@@ -36,6 +36,23 @@ const FIGURES_CURRENT_FOR: Duration = Duration::from_secs(30);
 pub(crate) const NO_CONTROLLER: &str =
     "no controller is responding (run `sluice check` for details)";
 
+/// Returns the message fragment for a request on which no controller has reported.
+pub(crate) fn unreported(has_recent_report: bool) -> &'static str {
+    if has_recent_report {
+        "the controller is running, but has not decided on this request"
+    } else {
+        NO_CONTROLLER
+    }
+}
+
+/// A request's wait for the controller.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct ControllerWait {
+    pub(crate) duration: Duration,
+    /// Whether a controller has recently reported on any claim of the client.
+    pub(crate) has_recent_report: bool,
+}
+
 /// Which results of a read count as an outage.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) enum OutageEvidence {
@@ -107,7 +124,7 @@ impl State {
 pub(crate) async fn explain(
     store: &dyn Store,
     wanted: &[Wanted],
-    waited: Duration,
+    waited: ControllerWait,
     claim: Option<&str>,
 ) -> (String, Obstacles) {
     let (state, reported) = read_state(store, wanted, claim).await;
@@ -145,7 +162,7 @@ pub(crate) async fn explain(
 pub(crate) async fn brief(
     store: &dyn Store,
     wanted: &[Wanted],
-    waited: Duration,
+    waited: ControllerWait,
     claim: Option<&str>,
 ) -> String {
     let (state, status) = read_state(store, wanted, claim).await;
@@ -367,7 +384,7 @@ pub(crate) async fn load_description(
 
 /// Formats the explanation for a request that has waited for `waited`.
 fn detail(
-    waited: Duration,
+    waited: ControllerWait,
     statuses: &[LimitStatus],
     names: &[NameStatus],
     reported: Option<&StatusMessage>,
@@ -375,7 +392,7 @@ fn detail(
     if let Some(reported) = reported
         && !explains(statuses, reported.reason)
     {
-        return reported.displayed(waited);
+        return reported.displayed(waited.duration);
     }
 
     let paused = |index| names.get(index).and_then(NameStatus::paused);
@@ -387,7 +404,7 @@ fn detail(
                 Some(format!("{} has not been created yet", limit.what))
             }
             // The controller is about to report a reason, so the missing permission is no problem.
-            None if !limit.missing && limit.found.is_none() && waited < COUNTED_WITHIN => {
+            None if !limit.missing && limit.found.is_none() && waited.duration < COUNTED_WITHIN => {
                 Some(format!("{}: not granted yet", limit.what))
             }
             _ => status(limit, paused(index)),
@@ -395,7 +412,7 @@ fn detail(
     let mut parts: Vec<String> = parts.collect();
 
     let has_paused_names = names.iter().any(|names| names.paused().is_some());
-    if is_controller_absent(waited, statuses, has_paused_names) {
+    if reported.is_none() && is_controller_absent(waited, statuses, has_paused_names) {
         parts.push(NO_CONTROLLER.to_owned());
     }
 
@@ -406,24 +423,27 @@ fn detail(
     }
 }
 
-/// Returns whether no controller appears to be running. A running controller counts waiting
-/// requests within [`COUNTED_WITHIN`] and grants free slots within [`GRANTED_WITHIN`]. A slot whose
-/// name is paused is not free.
+/// Returns whether no controller appears to be running. A running controller counts a waiting
+/// request within [`COUNTED_WITHIN`], in the limit that blocks it, and grants free slots within
+/// [`GRANTED_WITHIN`]. A slot whose name is paused is not free.
 fn is_controller_absent(
-    waited: Duration,
+    waited: ControllerWait,
     statuses: &[LimitStatus],
     has_paused_names: bool,
 ) -> bool {
     let mut found = statuses.iter().filter_map(|status| status.found.as_ref());
-    let uncounted = found.clone().any(|limit| limit.waiting == 0);
+    let is_each_read = !statuses.is_empty() && found.clone().count() == statuses.len();
+    if waited.has_recent_report || !is_each_read {
+        return false;
+    }
+
+    let uncounted = found.clone().all(|limit| limit.waiting == 0);
     let is_free = |limit: &Found| {
         limit.held == 0 && limit.coming_back == 0 && limit.waiting == 0 && limit.idle.is_empty()
     };
-    let free =
-        !statuses.is_empty() && found.clone().count() == statuses.len() && found.all(is_free);
+    let free = found.all(is_free) && !has_paused_names;
 
-    (waited >= COUNTED_WITHIN && uncounted)
-        || (waited >= GRANTED_WITHIN && free && !has_paused_names)
+    (waited.duration >= COUNTED_WITHIN && uncounted) || (waited.duration >= GRANTED_WITHIN && free)
 }
 
 /// Returns whether the statuses alone explain the reason that the controller reported.
@@ -527,7 +547,14 @@ mod tests {
         limits: &[LimitStatus],
         reported: Option<&StatusMessage>,
     ) -> String {
-        super::detail(waited, limits, &[], reported)
+        super::detail(silent_for(waited), limits, &[], reported)
+    }
+
+    fn silent_for(duration: Duration) -> ControllerWait {
+        ControllerWait {
+            duration,
+            has_recent_report: false,
+        }
     }
 
     fn holder(number: u32) -> HeldBy {
@@ -735,11 +762,51 @@ mod tests {
             ..Found::default()
         })];
         assert_eq!(
-            super::detail(GRANTED_WITHIN, &unused, &names, None),
+            super::detail(silent_for(GRANTED_WITHIN), &unused, &names, None),
             r#"limit api: 0 of 2 slots are held, paused: 1 ("disk full")"#
         );
         // A running controller would have counted the request by now.
-        assert!(super::detail(COUNTED_WITHIN, &unused, &names, None).ends_with(NO_CONTROLLER));
+        assert!(
+            super::detail(silent_for(COUNTED_WITHIN), &unused, &names, None)
+                .ends_with(NO_CONTROLLER)
+        );
+    }
+
+    #[test]
+    fn any_sign_of_a_controller_prevents_that_report() {
+        let minute = Duration::from_secs(60);
+        let shared = || limit(Found::default());
+        let blocking = limit(Found {
+            waiting: 1,
+            ..Found::default()
+        });
+        let unread = LimitStatus {
+            found: None,
+            ..shared()
+        };
+        let reported = StatusMessage {
+            reason: Reason::WaitingForSlots,
+            message: String::new(),
+            ahead: None,
+        };
+        let full = limit(Found {
+            held: 1,
+            ..Found::default()
+        });
+        let responding = ControllerWait {
+            duration: minute,
+            has_recent_report: true,
+        };
+
+        assert!(detail(minute, &[shared(), shared()], None).contains(NO_CONTROLLER));
+        for text in [
+            detail(minute, &[shared(), blocking], None),
+            detail(minute, &[shared(), unread], None),
+            detail(minute, &[full], Some(&reported)),
+            super::detail(responding, &[shared()], &[], None),
+        ] {
+            assert!(!text.contains(NO_CONTROLLER), "{text}");
+        }
     }
 
     #[test]

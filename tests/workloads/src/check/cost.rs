@@ -1,6 +1,6 @@
 //! The load on the API server: the number of claims and writes, and what remains afterwards.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use sluice::api::claim::{ClaimKind, ClaimPhase};
@@ -28,14 +28,23 @@ pub(super) fn check_leaks(run: Run<'_>) -> Result<(), Violation> {
 
 pub(super) fn check_pending(run: Run<'_>) -> Result<(), Violation> {
     let mut pending: BTreeMap<(&str, &str, bool), usize> = BTreeMap::new();
+    // A claim stops counting for a limit once another one has been reported to block it.
+    let mut blockers: BTreeMap<_, BTreeSet<&str>> = BTreeMap::new();
     for entry in &run.outcome.log {
         let Change::Claim { before, now } = &entry.change else {
             continue;
         };
-        for key in before.iter().flat_map(|it| pending_on(&it.claim)) {
+        let Some(seen) = now.as_ref().or(before.as_ref()) else {
+            continue;
+        };
+        let blockers = blockers.entry(&seen.claim.uid).or_default();
+        for key in before.iter().flat_map(|it| pending_on(&it.claim, blockers)) {
             *pending.entry(key).or_default() -= 1;
         }
-        for key in now.iter().flat_map(|it| pending_on(&it.claim)) {
+
+        let blocker = seen.claim.status.limit.as_ref();
+        blockers.extend(blocker.and_then(|limit| limit.key.split(':').next()));
+        for key in now.iter().flat_map(|it| pending_on(&it.claim, blockers)) {
             let count = pending.entry(key).or_default();
             *count += 1;
             if *count > PENDING_MAX {
@@ -48,7 +57,7 @@ pub(super) fn check_pending(run: Run<'_>) -> Result<(), Violation> {
 }
 
 /// Returns the session, each limit on which a claim counts as pending, and whether it tries once.
-fn pending_on(claim: &Claim) -> impl Iterator<Item = (&str, &str, bool)> {
+fn pending_on<'a>(claim: &'a Claim, blockers: &BTreeSet<&str>) -> Vec<(&'a str, &'a str, bool)> {
     let spec = &claim.spec;
     let counts =
         claim.status.phase == ClaimPhase::Pending && !spec.release && spec.holder != DEDICATED;
@@ -56,8 +65,14 @@ fn pending_on(claim: &Claim) -> impl Iterator<Item = (&str, &str, bool)> {
     let keys = limits.chain(spec.locks.iter().map(|it| it.lock.as_str()));
     let names = keys.filter_map(|key| key.rsplit('/').next());
     names
-        .filter(move |_| counts)
+        .filter(|name| {
+            counts
+                && blockers
+                    .iter()
+                    .all(|blocker| name.split(':').next() == Some(blocker))
+        })
         .map(|name| (spec.session.as_str(), name, spec.timeout_seconds == Some(0)))
+        .collect()
 }
 
 /// Checks that the claims of a process, in all phases, depend on its number of tasks and not on its number of calls.

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use sluice_api::claim::ClaimIfMissing;
 use sluice_api::status::LockMode;
 
-use crate::data::Plan;
+use crate::data::{Plan, Wanted};
 
 /// The limits and locks of a claim, with the amount of each.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -23,6 +23,14 @@ pub(super) struct Terms {
     ignores_missing: bool,
     waits_for_missing: bool,
     creates_missing: bool,
+}
+
+/// Returns the key of the window that `plan` uses for one of its limits and locks.
+pub(super) fn window_key(wanted: &Wanted, plan: &Plan) -> String {
+    // Try-once claims have separate windows, so that they never wait behind claims that may be pending for hours.
+    let window = if plan.may_wait() { "" } else { "try " };
+    let kind = if wanted.lock { "lock" } else { "limit" };
+    format!("{window}{kind} {}", wanted.key)
 }
 
 impl Demand {
@@ -45,12 +53,8 @@ impl Demand {
             .iter()
             .map(|entry| i32::from(entry.mode == LockMode::Exclusive));
 
-        // Try-once claims have separate windows, so that they never wait behind claims that may be pending for hours.
-        let window = if tries_once { "try " } else { "" };
-        let keys = plan.wanted().into_iter().map(|wanted| {
-            let kind = if wanted.lock { "lock" } else { "limit" };
-            format!("{window}{kind} {}", wanted.key)
-        });
+        let wanted = plan.wanted();
+        let keys = wanted.iter().map(|wanted| window_key(wanted, plan));
 
         Self {
             amounts: keys.zip(slots.chain(locks)).collect(),

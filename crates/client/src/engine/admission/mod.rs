@@ -12,8 +12,8 @@ use std::time::Duration;
 
 use tokio::sync::Notify;
 
-use crate::data::{Clock, Plan, Stamp, locked};
-use demand::Demand;
+use crate::data::{Clock, Plan, Stamp, Wanted, locked};
+use demand::{Demand, window_key};
 use queue::{AdmissionQueue, ROTATE_AFTER, Rank, Status};
 
 /// The admission queue of one client.
@@ -92,6 +92,12 @@ impl Permit {
         locked(&self.state).queue.backdate(self.rank, waited);
     }
 
+    /// Reports which limit or lock of `plan` blocks the pending claim, so that it frees the others.
+    pub(crate) fn report_blocked_by(&self, limit: &Wanted, plan: &Plan) {
+        let key = window_key(limit, plan);
+        self.update(|queue, rank, now| queue.report_blocked_by(rank, &key, now));
+    }
+
     /// Reports that the controller timed the claim out.
     pub(crate) fn report_full(self) {
         self.update(|queue, rank, _| queue.report_full(rank));
@@ -118,7 +124,7 @@ impl Permit {
         locked(&self.state).queue.status(self.rank)
     }
 
-    fn update(&self, update: fn(&mut AdmissionQueue, Rank, Stamp)) {
+    fn update(&self, update: impl FnOnce(&mut AdmissionQueue, Rank, Stamp)) {
         let mut state = locked(&self.state);
         update(&mut state.queue, self.rank, self.clock.now());
         state.wake();

@@ -13,6 +13,9 @@
 //!    has a lower priority and is covered itself, and otherwise after [`ROTATE_AFTER`] if the request is not covered.
 //!    Such requests take turns, while the older claims keep their queue positions.
 //! 5. If a try-once claim times out, so do the identical requests that were waiting before it was admitted.
+//! 6. Once the controller has named the limit that blocks a claim, the claim is *parked* in its other windows, where it has
+//!    no position. It counts there only as being ahead of the requests that a parked claim covers, so that each
+//!    blocked demand does not get a whole pipeline.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -26,6 +29,8 @@ use crate::data::Stamp;
 const PENDING_MAX: usize = 32;
 /// The number of pending claims that keeps the controller busy. The rest is reserved for requests that differ.
 const PIPELINE_DEPTH: usize = 16;
+/// The maximum number of claims that are parked in one window. Further claims keep their positions, and take turns.
+const PARKED_MAX: usize = 4_096;
 /// How long a claim stays pending before a request that is not covered may preempt it.
 pub(super) const ROTATE_AFTER: Duration = Duration::from_secs(1);
 
@@ -68,6 +73,8 @@ struct Request {
 struct Window {
     /// The requests that are promoted, admitted or preempted.
     pending: BTreeSet<Rank>,
+    /// The requests whose claims are blocked by another limit.
+    parked: BTreeSet<Rank>,
     /// The promoted requests, in the order of their promotion. All windows agree on it, so they cannot deadlock.
     promoted: Vec<Rank>,
     /// The first queued request of each demand. If that one is not eligible, neither are those behind it.
@@ -171,6 +178,40 @@ impl AdmissionQueue {
         }
     }
 
+    /// Applies rule 6 after the controller reported that the limit with this key blocks the claim.
+    pub(super) fn report_blocked_by(&mut self, rank: Rank, key: &str, now: Stamp) {
+        let Some(request) = self.requests.get(&rank) else {
+            return;
+        };
+        let demand = Arc::clone(&request.demand);
+        let Some(blocking) = self.windows.get(key) else {
+            return;
+        };
+        // A claim that another limit blocked before stays in that window until this one has a position.
+        let has_position = blocking.pending.contains(&rank)
+            || (blocking.parked.contains(&rank) && blocking.pending.len() < PENDING_MAX);
+        if request.status != Status::Admitted || !has_position {
+            return;
+        }
+
+        let mut has_moved = false;
+        for other in demand.amounts.keys() {
+            let Some(window) = self.windows.get_mut(other) else {
+                continue;
+            };
+            if other == key {
+                window.parked.remove(&rank);
+                has_moved |= window.pending.insert(rank);
+            } else if window.parked.len() < PARKED_MAX {
+                window.pending.remove(&rank);
+                has_moved |= window.parked.insert(rank);
+            }
+        }
+        if has_moved {
+            self.refill(&demand, now);
+        }
+    }
+
     /// Moves a preempted request back into the queue, at its original position.
     pub(super) fn requeue(&mut self, rank: Rank, now: Stamp) {
         let Some(request) = self.requests.get_mut(&rank) else {
@@ -194,7 +235,13 @@ impl AdmissionQueue {
             return;
         };
         for key in demand.amounts.keys() {
-            self.preempt(key, now);
+            let is_parked = self
+                .windows
+                .get(key)
+                .is_some_and(|window| window.parked.contains(&rank));
+            if !is_parked {
+                self.preempt(key, now);
+            }
         }
     }
 
@@ -221,9 +268,14 @@ impl AdmissionQueue {
     fn vacate(&mut self, demand: &Demand, rank: Rank, now: Stamp) {
         self.update_windows(demand, |window| {
             window.promoted.retain(|promoted| *promoted != rank);
+            window.parked.remove(&rank);
             window.pending.remove(&rank)
         });
+        self.refill(demand, now);
+    }
 
+    /// Gives the free positions in the windows of a demand to the next requests.
+    fn refill(&mut self, demand: &Demand, now: Stamp) {
         for key in demand.amounts.keys() {
             let promoted = self.windows.get(key).map(|window| window.promoted.clone());
             for rank in promoted.unwrap_or_default() {
@@ -357,20 +409,43 @@ impl AdmissionQueue {
             last.is_none_or(|last| *last > rank)
         };
 
-        self.windows_of(rank).all(is_shallow) || !self.is_covered(rank)
+        if self.windows_of(rank).all(is_shallow) {
+            !self.is_behind_parked(rank)
+        } else {
+            !self.is_covered(rank)
+        }
+    }
+
+    /// Returns whether a parked claim covers the request, in a window that is deep if such claims count.
+    fn is_behind_parked(&self, rank: Rank) -> bool {
+        self.windows_of(rank).any(|window| {
+            let mut ahead = window
+                .parked
+                .range(..rank)
+                .chain(window.pending.range(..rank));
+            ahead.nth(PIPELINE_DEPTH - 1).is_some()
+                && self
+                    .covering(rank)
+                    .any(|other| window.parked.contains(other))
+        })
     }
 
     fn is_covered(&self, rank: Rank) -> bool {
-        let covers = |other: &Rank| {
+        self.covering(rank).next().is_some()
+    }
+
+    /// Returns the pending claims that cover a request. Each has a position in one of its windows.
+    fn covering(&self, rank: Rank) -> impl Iterator<Item = &Rank> {
+        let covers = move |other: &&Rank| {
             let requests = self.requests.get(other).zip(self.requests.get(&rank));
-            *other != rank
+            **other != rank
                 && other.priority <= rank.priority
                 && requests.is_some_and(|(other, own)| other.demand.is_within(&own.demand))
         };
 
         self.windows_of(rank)
             .flat_map(|window| &window.pending)
-            .any(covers)
+            .filter(covers)
     }
 
     fn windows_of(&self, rank: Rank) -> impl Iterator<Item = &Window> {
@@ -407,7 +482,7 @@ impl AdmissionQueue {
         for key in demand.amounts.keys() {
             let window = self.windows.entry(key.clone()).or_default();
             update(window);
-            if window.pending.is_empty() && window.heads.is_empty() {
+            if window.pending.is_empty() && window.parked.is_empty() && window.heads.is_empty() {
                 self.windows.remove(key);
             }
         }

@@ -92,6 +92,57 @@ fn incomparable_requests_rotate_while_older_claims_stay() {
     assert_eq!(seen.len(), ranks.len());
 }
 
+/// Enqueues a request for a shared limit and for the limit of a tenant.
+fn enqueue_for(queue: &mut AdmissionQueue, tenant: &str) -> Rank {
+    queue.enqueue(demand(&[("all", 1), (tenant, 1)]), 0, at(0))
+}
+
+#[test]
+fn blocked_claims_leave_the_shared_window_up_to_a_bound() {
+    let mut queue = AdmissionQueue::default();
+    for tenant in (0..PARKED_MAX + PENDING_MAX).map(|number| number.to_string()) {
+        let rank = enqueue_for(&mut queue, &tenant);
+        assert_eq!(queue.status(rank), Some(Status::Admitted), "{tenant}");
+        queue.report_blocked_by(rank, &tenant, at(0));
+    }
+    let last = enqueue_for(&mut queue, "last");
+    assert_eq!(queue.status(last), Some(Status::Queued));
+}
+
+#[test]
+fn claims_that_the_shared_limit_blocks_stay_in_its_window() {
+    let mut queue = AdmissionQueue::default();
+    let parked = enqueue_for(&mut queue, "parked");
+    queue.report_blocked_by(parked, "parked", at(0));
+    let ranks: Vec<Rank> = (0..=PENDING_MAX)
+        .map(|tenant| enqueue_for(&mut queue, &tenant.to_string()))
+        .collect();
+    for rank in ranks.iter().chain([&parked]) {
+        queue.report_blocked_by(*rank, "all", at(0));
+        queue.report_blocked_by(*rank, "unrelated", at(0));
+    }
+    assert_eq!(queue.windows["all"].pending.len(), PENDING_MAX);
+    assert_eq!(queue.status(ranks[PENDING_MAX]), Some(Status::Queued));
+
+    queue.report_blocked_by(ranks[0], "0", at(0));
+    assert_eq!(queue.status(ranks[PENDING_MAX]), Some(Status::Admitted));
+}
+
+#[test]
+fn backlog_of_a_blocked_tenant_waits_in_the_process_but_an_idle_tenant_does_not() {
+    let mut queue = AdmissionQueue::default();
+    for tenant in (0..100).map(|number| number.to_string()) {
+        let rank = enqueue_for(&mut queue, &tenant);
+        queue.report_blocked_by(rank, &tenant, at(0));
+    }
+    let backlog = enqueue_for(&mut queue, "7");
+    assert_eq!(queue.status(backlog), Some(Status::Queued));
+
+    let idle = fill(&mut queue, &[("all", 1), ("idle", 1)], 0);
+    let admitted = with_status(&queue, &idle, Status::Admitted);
+    assert_eq!(admitted, idle[..PIPELINE_DEPTH]);
+}
+
 #[test]
 fn random_operations_preserve_the_admission_invariants() {
     check_random_operations([0, 19]);
@@ -111,6 +162,11 @@ fn check_random_operations(seeds: impl IntoIterator<Item = u64>) {
                 ranks.push(queue.enqueue(demand(some), random.i32(0..4), now));
             } else {
                 queue.remove(ranks.swap_remove(random.usize(..ranks.len())), now);
+            }
+            if let Some(rank) = random.choice(with_status(&queue, &ranks, Status::Admitted)) {
+                let demand = Arc::clone(&queue.requests[&rank].demand);
+                let key = random.choice(demand.amounts.keys()).unwrap();
+                queue.report_blocked_by(rank, key, now);
             }
             for victim in with_status(&queue, &ranks, Status::Preempted) {
                 queue.requeue(victim, now);
