@@ -80,9 +80,9 @@ const LAYERS: [(&str, &str); 9] = [
     ("src/cli/query", "model read report"),
     (
         "python/src",
-        "util fork_local exception site limit_status errors time spec request_args pending_state loop_waker \
-         gevent wait logs ready pending held cancel_on_loss slots thread_holds with_blocks exit guard locks \
-         connection options client default_client request lock client_methods",
+        "util fork_local exception interrupt site limit_status errors time spec request_args pending_state loop_waker \
+         gevent wait logs ready pending held cancel_on_loss stop_on_loss own_blocks slots thread_holds with_blocks \
+         exit guard locks connection options client default_client request lock client_methods",
     ),
 ];
 /// Folders of the ledger that have state.
