@@ -34,8 +34,8 @@ use super::{Hooks, Reply, Submission, SubmissionError};
 use crate::data::{AcquireError, Obstacles, Plan, Stamp, seconds, sleep};
 use crate::engine::{Diagnosis, Engine};
 use crate::holder::{EventKind, EventSink, HolderState, Intent};
-use crate::store::StoreError;
 use crate::store::explain::{self, COUNTED_WITHIN, NO_CONTROLLER, OutageEvidence};
+use crate::store::{StoreError, limiter};
 
 /// How long an acquisition waits before the cause is logged.
 const LONG_WAIT: Duration = Duration::from_secs(2);
@@ -351,6 +351,13 @@ impl Caller {
         match self.deadline.expiry(now, local_wait) {
             Expiry::TimedOut => self.fail_with_timeout(Evidence::Earlier),
             Expiry::Unreported => self.fail_with_timeout(Evidence::None),
+            Expiry::Undecided if self.is_behind_own_requests() => {
+                if self.plan.may_wait() && local_wait() == LocalWait::Blocked {
+                    self.fail_with_timeout(Evidence::Earlier);
+                } else {
+                    self.fail(StoreError::Queued.for_request(&self.plan.summary));
+                }
+            }
             Expiry::Undecided => self.fail_without_decision(),
             Expiry::InProcess => {
                 self.has_expired_in_process = true;
@@ -358,6 +365,15 @@ impl Caller {
                 self.send_result(Err(SubmissionError::ExpiredInProcess { waited }));
             }
         }
+    }
+
+    /// Returns whether the client's other requests, and not an outage, have delayed the claim.
+    fn is_behind_own_requests(&self) -> bool {
+        let store = self.engine.store().as_ref();
+        !self.deadline.has_claim()
+            && self.last_error.is_none()
+            && limiter::is_saturated(store)
+            && !limiter::queue_error(store).is_outage()
     }
 
     /// Reports that the controller has neither granted the request nor found it blocked.

@@ -10,7 +10,10 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 
-use super::{NameStatus, RESPONSE_TIMEOUT_MIN, Retry, Retryable as _, Store, StoreError};
+use super::{
+    NameStatus, Priority, RESPONSE_TIMEOUT_MIN, RequestPermit, Retry, Retryable as _, Store,
+    StoreError, limiter,
+};
 use crate::data::{Found, Health, HeldBy, LimitStatus, Lookup, Obstacles, Wanted};
 use sluice_api::claim::ClaimPhase;
 use sluice_core::{Reason, ahead_in, fragments, unread};
@@ -32,6 +35,9 @@ pub(crate) const COUNTED_WITHIN: Duration =
 const GRANTED_WITHIN: Duration = Duration::from_secs(3);
 /// How long the figures in a claim's status are repeated without a warning.
 const FIGURES_CURRENT_FOR: Duration = Duration::from_secs(30);
+/// The explanation if its reads got no permit in time.
+const UNREAD: &str =
+    "the cause was not queried, because this client has too many requests in flight";
 /// Message fragment for when no controller is running.
 pub(crate) const NO_CONTROLLER: &str =
     "no controller is responding (run `sluice check` for details)";
@@ -189,6 +195,7 @@ async fn outage(
         Some(StoreError::Unknown(why) | StoreError::Unavailable { why, .. }) => why.clone(),
         Some(error) => return Some(error.to_string()),
         None if state.limits.iter().any(is_read) => return None,
+        None if limiter::is_saturated(store) => return Some(UNREAD.to_owned()),
         None => check_responds(store, "", false, OutageEvidence::FailureOrDelay)
             .await
             .err()?
@@ -199,17 +206,20 @@ async fn outage(
 
 /// Explains the wait of a request whose ID is the name of a granted claim. Its limits may be free.
 pub(crate) async fn occupant(store: &dyn Store, id: &str) -> Option<String> {
-    tokio::time::timeout(READ_TIMEOUT, store.get(id))
-        .await
-        .ok()?
-        .ok()??
-        .is_held()
-        .then(|| {
-            format!(
-                "claim {id} is held by an earlier acquisition with this id, until that releases it \
+    tokio::time::timeout(
+        READ_TIMEOUT,
+        limiter::send(store, Priority::Ordinary, store.get(id)),
+    )
+    .await
+    .ok()?
+    .ok()??
+    .is_held()
+    .then(|| {
+        format!(
+            "claim {id} is held by an earlier acquisition with this id, until that releases it \
              or stops renewing it for one lease; a timeout above the lease takes it over"
-            )
-        })
+        )
+    })
 }
 
 /// Shows each holder that has a description by that description alone. Claim names are long and
@@ -241,7 +251,7 @@ async fn read_state(
 async fn status_message(store: &dyn Store, claim: Option<&str>) -> Option<StatusMessage> {
     let name = claim?;
     let (claim, ahead) = Retry::IMMEDIATE
-        .run(|| store.get_with_position(name))
+        .send(store, || store.get_with_position(name))
         .await
         .ok()??;
     if claim.status.phase == ClaimPhase::Granted {
@@ -277,6 +287,15 @@ pub(crate) async fn check_responds(
     has_responded: bool,
     evidence: OutageEvidence,
 ) -> Result<(), ServerOutage> {
+    // The requests in flight are evidence enough, and the caller's timeout has expired.
+    if limiter::is_saturated(store) {
+        return match limiter::queue_error(store) {
+            StoreError::Unknown(why) => Err(ServerOutage(why)),
+            _ => Ok(()),
+        };
+    }
+    let _permit = RequestPermit::acquire(store, Priority::Ordinary).await;
+
     let timeout = if has_responded {
         PROBE_TIMEOUT
     } else {
@@ -315,7 +334,7 @@ pub(crate) fn no_response(store: &dyn Store) -> String {
 
 /// Reads the state of these limits and locks, and the descriptions of their first few holders.
 pub(crate) async fn look_up(store: &dyn Store, wanted: &[Wanted]) -> Vec<Lookup> {
-    let state = read_limits(store, wanted, Retry::SHORT).await;
+    let state = read_limits(store, wanted, Retry::SHORT.without_deadline()).await;
     let lookups = state
         .limits
         .into_iter()
