@@ -290,6 +290,8 @@ impl Slots {
     /// Use this to stop external work before the slots are lost. Returns `None` if there is no
     /// lease, as for an empty request.
     pub fn lease(&self) -> Option<(Duration, Duration)> {
+        // A caller that finds no time left knows of the loss.
+        self.state();
         self.holder_state()?
             .lease(|lease, now| (lease.changes_in(now), lease.duration()))
     }

@@ -5,6 +5,7 @@
 mod cancellation;
 mod controller;
 mod free_lock;
+mod losses;
 mod no_controller;
 mod renewals;
 mod restart;
