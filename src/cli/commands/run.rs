@@ -24,10 +24,15 @@ CMD receives the environment variables SLUICE_TOKENS, SLUICE_LOCK_TOKENS and SLU
 have the form db=1795255800000042,matlab=1795255800000007, and increase with every grant. If CMD runs
 without slots under --if-unavailable proceed, they are empty and SLUICE_BYPASSED is 1.
 
-CMD runs with the same terminal, process group and signals as it would without Sluice. When CMD
-exits, `sluice` releases the slots and exits with the same status; processes that CMD leaves behind
-keep running. If CMD is killed by a signal, `sluice` holds the slots until the processes that CMD
-started have exited, except those in a separate session. Another Ctrl-C or SIGTERM stops them.
+CMD runs with the same terminal, process group and signals as it would without Sluice, and `sluice`
+exits with its status.
+
+When CMD exits, `sluice` holds the slots while CMD's background processes run, for at most 60
+seconds, and then stops them with SIGTERM and SIGKILL. After Ctrl-C, SIGTERM, SIGHUP or SIGQUIT, it
+stops them as soon as CMD exits. To let longer work finish, end your script with `wait`.
+
+A daemon is neither awaited nor stopped at that point. Start it with `setsid`. On Linux, `nohup`
+works too, if the daemon keeps ignoring SIGHUP and `sluice` itself does not ignore it.
 
 If the slots are lost, Sluice sends SIGTERM to CMD and all its descendants, then SIGKILL before
 the lease expires. After a forced release, the next holder does not wait for that.

@@ -4,9 +4,8 @@
 //! moves itself to a new session. The command thus receives the same signals as it would without
 //! `sluice`, while signals that stop or kill `sluice` do not reach the guardian.
 //!
-//! - When the command exits, the guardian reports its status and exits once `sluice` acknowledges
-//!   it. Processes left behind by the command keep running. If the command was killed by a signal,
-//!   the report is delayed until they exit ([`super::survivors`]).
+//! - When the command and its [background work](super::background) have exited, the guardian reports
+//!   the command's status, and exits once `sluice` acknowledges it.
 //! - When the slots are lost or `sluice` is gone, the guardian sends SIGTERM to the command and its
 //!   descendants, then SIGKILL before anyone else can hold the slots. This includes orphans, even
 //!   in other process groups ([`Descendants`]). Processes that cannot be signalled are reported
@@ -30,13 +29,13 @@ use nix::sys::signal::{Signal, kill};
 use nix::sys::wait::{WaitPidFlag, WaitStatus, waitpid};
 use nix::unistd::{Pid, close, dup2_stderr, dup2_stdin, dup2_stdout, getpgid, setsid};
 
+use super::background::{self, Attachment, BackgroundAction, BackgroundWait};
 use super::clock;
 use super::deadlines::{DeadlineAction, DeadlineTracker};
 use super::ipc::{self, ChildEvent, ControlMessage, SpawnRequest, messages};
 use super::processes::{self, Descendants, Process};
 use super::signal_access::SignalAccess;
 use super::signal_log::{Recipient, SignalLog};
-use super::survivors::Survivors;
 use super::witness::Witness;
 use super::{descriptors, platform, signals};
 use crate::cli::exit;
@@ -120,7 +119,7 @@ fn set_up(
         }
     };
 
-    let survivors = Survivors::new();
+    let attachment = Attachment::read();
     // Fails only for a process group leader, which means the guardian was started manually.
     let _ = setsid();
     // Leave the command as the only owner, so that its `close` takes effect.
@@ -139,7 +138,9 @@ fn set_up(
         watch: DeadlineTracker::new(request.deadlines),
         has_lost: false,
         signal_access: SignalAccess::new(clock::now()),
-        survivors,
+        attachment,
+        background: BackgroundWait::default(),
+        grace: request.deadlines.grace,
         signal_log: SignalLog::default(),
         handlers,
         witness: Some(witness),
@@ -222,7 +223,10 @@ struct GuardianLoop {
     /// Whether `sluice` reported a loss, requested termination or exited.
     has_lost: bool,
     signal_access: SignalAccess,
-    survivors: Survivors,
+    attachment: Attachment,
+    background: BackgroundWait,
+    /// The time between SIGTERM and SIGKILL for background work.
+    grace: Duration,
     signal_log: SignalLog,
     handlers: signal_hook::iterator::Signals,
     witness: Option<Witness>,
@@ -248,17 +252,11 @@ impl GuardianLoop {
                 Ok(GuardianEvent::Control(ControlMessage::Lost) | GuardianEvent::ParentExited) => {
                     self.stop()
                 }
-                Ok(GuardianEvent::Control(ControlMessage::Signal(raw))) => match raw.try_into() {
-                    Ok(signal)
-                        if self.survivors.is_reported() && signals::is_terminating(signal) =>
-                    {
-                        self.stop()
+                Ok(GuardianEvent::Control(ControlMessage::Signal(raw))) => {
+                    if let Ok(signal) = raw.try_into() {
+                        self.on_signal(signal);
                     }
-                    Ok(signal) => self
-                        .signal_log
-                        .record(Recipient::Sluice, signal, clock::now()),
-                    Err(_) => {}
-                },
+                }
                 Ok(GuardianEvent::Child(status)) => self.on_child_status(status),
                 Ok(GuardianEvent::UnknownExit) => {
                     if self.exit_status.is_none() && Process::of(self.command).is_none() {
@@ -277,7 +275,7 @@ impl GuardianLoop {
                 self.unsignallable(unsignallable);
             }
             self.enforce_deadlines();
-            if !self.watch.is_terminating() && !self.poll_survivors() {
+            if !self.watch.is_terminating() && !self.poll_background() {
                 self.report_exit();
             }
         }
@@ -294,29 +292,59 @@ impl GuardianLoop {
         self.watch.on_loss(clock::now());
     }
 
-    /// Returns `true` if the command was killed by a signal and one of its processes is still
-    /// running.
-    fn poll_survivors(&mut self) -> bool {
-        if self.exit_reported || !matches!(self.exit_status, Some(ChildEvent::Killed(_))) {
+    /// Handles a signal that `sluice` has received.
+    fn on_signal(&mut self, signal: Signal) {
+        if signals::is_terminating(signal) && !signals::is_ignored(signal) {
+            self.background.cancel();
+        }
+        self.signal_log
+            .record(Recipient::Sluice, signal, clock::now());
+    }
+
+    /// Awaits or stops the background work of a command that has exited. Returns `true` while that
+    /// work needs the slots.
+    fn poll_background(&mut self) -> bool {
+        if self.exit_reported || self.exit_status.is_none() {
             return false;
         }
-
-        let remaining = self.remaining();
-        let Some(survivor) = self.survivors.find(&remaining) else {
+        // A scan is not atomic: it misses the child of a process that forks and exits meanwhile.
+        let Some(work) = self.background_work().or_else(|| self.background_work()) else {
             return false;
         };
-        if self.survivors.take_report() {
-            self.send(ChildEvent::Survivor(survivor.as_raw()));
+
+        let names = || background::describe(&work);
+        let is_abandoned = match self.background.due(clock::now(), self.grace) {
+            BackgroundAction::Wait => false,
+            BackgroundAction::Report => {
+                self.send(ChildEvent::AwaitingBackground(names()));
+                false
+            }
+            BackgroundAction::Term => {
+                self.send(ChildEvent::StoppingBackground(names()));
+                processes::terminate(&work);
+                false
+            }
+            BackgroundAction::Kill => processes::force_kill(&work) == work,
+            BackgroundAction::Abandon => true,
+        };
+        if is_abandoned {
+            self.send(ChildEvent::AbandonedBackground(names()));
         }
-        true
+        !is_abandoned
+    }
+
+    /// Returns the remaining processes that have not detached themselves, if there are any.
+    fn background_work(&mut self) -> Option<Vec<Pid>> {
+        let remaining = self.remaining();
+        Some(self.attachment.attached(remaining)).filter(|work| !work.is_empty())
     }
 
     /// Reports the command's exit status, at most once. If `sluice` is killed before acknowledging
-    /// it, the slots are not released cleanly, and the processes left behind by the command are
+    /// it, the slots are not released cleanly, and the daemons that the command has started are
     /// terminated too.
     fn report_exit(&mut self) {
         if !self.exit_reported
-            && let Some(end) = self.exit_status
+            && let Some(end) = self.exit_status.clone()
         {
             self.exit_reported = true;
             self.send(end);

@@ -36,7 +36,7 @@ pub(in crate::cli) enum ControlMessage {
 }
 
 /// An event about the command, sent by the guardian.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(in crate::cli) enum ChildEvent {
     /// A process of the command was stopped by a signal.
     Stopped { signal: i32, process: i32 },
@@ -48,9 +48,12 @@ pub(in crate::cli) enum ChildEvent {
     BeyondReach(i32),
     /// This signal reached only `sluice`, and permission to forward it was denied.
     Unheard(i32),
-    /// The command was killed by a signal, but this descendant is still running, so the slots stay
-    /// held.
-    Survivor(i32),
+    /// The command has exited, but these processes are still running, so the slots stay held.
+    AwaitingBackground(String),
+    /// These background processes are being terminated.
+    StoppingBackground(String),
+    /// These background processes could not be terminated.
+    AbandonedBackground(String),
     /// The command is being terminated because no renewal arrived in time.
     Overdue,
 }
@@ -122,13 +125,13 @@ mod tests {
             ChildEvent::Killed(9),
             ChildEvent::BeyondReach(7),
             ChildEvent::Unheard(15),
-            ChildEvent::Survivor(7),
+            ChildEvent::AwaitingBackground("process 7 (a\nb)".to_owned()),
             ChildEvent::Overdue,
         ];
         let sent = [
             controls.map(|it| encode(&it)).concat(),
             b"nonsense\n\n\"Until\"\n".to_vec(),
-            events.map(|it| encode(&it)).concat(),
+            events.each_ref().map(encode).concat(),
         ];
         let sent = sent.concat();
         assert!(messages::<ControlMessage>(sent.as_slice()).eq(controls));

@@ -123,6 +123,14 @@ pub(in crate::cli) fn descendants_of(all: &[Process], roots: &[Pid]) -> Vec<Pid>
     found.split_off(roots.len())
 }
 
+/// Returns `roots` and their descendants.
+pub(super) fn with_descendants(mut roots: Vec<Pid>) -> Vec<Pid> {
+    if !roots.is_empty() {
+        roots.extend(descendants_of(&table().processes(), &roots));
+    }
+    roots
+}
+
 /// Returns the running processes in a session. Empty on systems other than Linux, where every poll
 /// would spawn `ps`.
 pub(in crate::cli) fn in_session(session: Pid) -> Vec<Process> {

@@ -36,7 +36,7 @@ const HANDLED: [Signal; 9] = [
 const STOPS: [Signal; 3] = [Signal::SIGTSTP, Signal::SIGTTIN, Signal::SIGTTOU];
 /// Time before a signal can interrupt a wait. The signal that killed the command may reach this
 /// process slightly later, and must not interrupt it.
-pub(super) const SIGNAL_GRACE: Duration = Duration::from_secs(1);
+const SIGNAL_GRACE: Duration = Duration::from_secs(1);
 /// Time in which another SIGINT is a copy of the first. `timeout` signals its child and its group.
 const REPEAT_WINDOW: Duration = Duration::from_millis(100);
 /// Window within which signals count as simultaneous, for example because the process was not
@@ -282,6 +282,11 @@ pub(in crate::cli) fn reraise(signal: i32) {
     #[cfg(target_os = "linux")]
     let _ = nix::sys::prctl::set_dumpable(false);
     let _ = signal_hook::low_level::emulate_default_handler(signal);
+}
+
+/// Returns `true` if this process ignores `signal`, as under `nohup`.
+pub(super) fn is_ignored(signal: Signal) -> bool {
+    is_in(ignored(), signal)
 }
 
 /// Returns the mask of signals that this process ignores, or 0 if it cannot be read.

@@ -3,6 +3,7 @@
 
 mod acquire;
 mod advice;
+mod background;
 mod causes;
 mod change;
 pub(crate) mod check;

@@ -1,7 +1,7 @@
-//! Tests that slots stay held while child processes outlive the script or command that started
-//! them.
+//! Tests that the slots of `sluice acquire` stay held while child processes outlive the script that
+//! started them.
 
-use std::os::unix::process::{CommandExt as _, ExitStatusExt as _};
+use std::os::unix::process::CommandExt as _;
 use std::process::{Child, Stdio};
 
 use futures::future::join_all;
@@ -9,7 +9,7 @@ use tempfile::TempDir;
 
 use super::acquire::script;
 use super::lost::lose;
-use super::run::{Running, is_alive, send_signal, wait_for_line_in};
+use super::run::{is_alive, send_signal, wait_for_line_in};
 use crate::support::tools::require_pid_namespaces;
 use crate::support::{Fixture, Output, run_async, run_to_exit};
 
@@ -67,7 +67,7 @@ impl Script {
 }
 
 /// Returns the exit code of a command that waits for the slot of a limit.
-async fn try_run(fixture: &Fixture, limit: &str, timeout: &str) -> Option<i32> {
+pub(super) async fn try_run(fixture: &Fixture, limit: &str, timeout: &str) -> Option<i32> {
     let line = format!("run --slots {limit} --timeout {timeout} -- true");
     let Output { code, .. } = run_async(fixture.sluice_command(&line)).await;
     code
@@ -195,42 +195,5 @@ async fn programs_of_a_dead_script_are_terminated_when_the_slots_are_lost() {
         fixture.wait_for("the program to exit", has_exited).await;
     };
     join_all(["gpu", "keeper"].map(check)).await;
-    fixture.finish().await;
-}
-
-/// Sends TERM to a `sluice run` whose script is waiting for a program. Returns the program's process ID too.
-async fn killed_command(fixture: &Fixture) -> (Running, String) {
-    let text = format!("touch work; sh -c '{WORK}' > /dev/null; :");
-    let running = Running::start(fixture, "run --slots gpu", &text);
-    let program = running.wait_for_line(fixture, "pid").await;
-    running.signal("-TERM");
-    running
-        .wait_for_stderr(fixture, "holding the slots until it exits")
-        .await;
-    assert_eq!(try_run(fixture, "gpu", "0").await, Some(124));
-    assert!(is_alive(&program));
-    (running, program)
-}
-
-#[tokio::test]
-async fn killed_command_holds_until_its_programs_exit() {
-    let fixture = Fixture::with_limit("cli-outlive-run", "gpu", 1).await;
-    let (running, _) = killed_command(&fixture).await;
-    let (status, _, stderr) = running.unblock_and_wait();
-    assert_eq!(status.signal(), Some(15), "{stderr}");
-    fixture.wait_for_holders("gpu", []).await;
-    fixture.finish().await;
-}
-
-#[tokio::test]
-async fn second_signal_stops_the_programs_of_a_killed_command() {
-    let fixture = Fixture::with_limit("cli-outlive-stop", "gpu", 1).await;
-    let (running, program) = killed_command(&fixture).await;
-    running.signal("-TERM");
-    let has_exited = async || !is_alive(&program);
-    fixture.wait_for("the program to exit", has_exited).await;
-    let (status, _, stderr) = running.wait();
-    assert_eq!(status.signal(), Some(15), "{stderr}");
-    fixture.wait_for_holders("gpu", []).await;
     fixture.finish().await;
 }

@@ -123,17 +123,16 @@ async fn killed_guardian_stops_the_command_and_sluice_exits() {
 }
 
 #[tokio::test]
-async fn killed_command_holds_until_its_children_exit() {
-    let fixture = Fixture::new("cli-portable-survivor").await;
-    let text = "exec $RUN sh -c 'sh work; :' 2> log";
+async fn command_holds_until_its_background_work_exits() {
+    let fixture = Fixture::new("cli-portable-background").await;
+    let text = "exec $RUN sh -c 'sh work & exit 3' 2> log";
     let script = Script::start(&fixture, "gpu", text).await;
     let program = script.wait_for_line("pid").await;
-    send_signal("-TERM", script.child.id());
     let log = script.wait_for_line("log").await;
-    assert!(log.contains("(sh) is still running"), "{log}");
+    assert!(log.contains(&format!("process {program} (sh)")), "{log}");
     assert_eq!(fixture.get_limit("gpu").await.holders().len(), 1);
     std::fs::remove_file(script.folder.path().join("work")).unwrap();
-    assert_eq!(script.wait_for_exit_code(&program).await, None);
+    assert_eq!(script.wait_for_exit_code(&program).await, Some(3));
     fixture.wait_for_holders("gpu", []).await;
     fixture.finish().await;
 }

@@ -281,21 +281,6 @@ async fn every_outcome_of_run_has_its_exit_code() {
     fixture.finish().await;
 }
 
-/// Background processes keep running without slots, which are released when the command exits.
-#[tokio::test]
-async fn background_processes_outlive_the_command() {
-    let fixture = Fixture::with_limit("cli-run-left", "gpu", 1).await;
-    let script = "sleep 600 > /dev/null 2>&1 & echo $! > left; exit 3";
-    let running = Running::start(&fixture, "run --slots gpu", script);
-    let left = running.wait_for_line(&fixture, "left").await;
-    let (status, _, stderr) = running.wait();
-    assert_eq!(status.code(), Some(3), "{stderr}");
-    assert!(is_alive(&left), "{stderr}");
-    send_signal("-KILL", left.parse().unwrap());
-    fixture.wait_for_holders("gpu", []).await;
-    fixture.finish().await;
-}
-
 #[tokio::test]
 async fn lost_lease_stops_the_command() {
     let fixture = Fixture::with_limit("cli-run-lost", "gpu", 1).await;

@@ -23,7 +23,7 @@ use crate::cli::process::guardian::Guardian;
 use crate::cli::process::ipc::{ChildEvent, ControlMessage, SpawnRequest};
 use crate::cli::process::processes::{self, Descendants, Process};
 use crate::cli::process::signals::{self, Signals};
-use crate::cli::process::{clock, descriptors};
+use crate::cli::process::{background, clock, descriptors};
 
 /// How often `sluice` checks the lease.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
@@ -155,8 +155,8 @@ impl Supervisor {
         })
     }
 
-    /// Supervises the command until it exits. Returns its exit status, or `None` if the guardian
-    /// exited first.
+    /// Supervises the command until it and its background work have exited. Returns its exit
+    /// status, or `None` if the guardian exited first.
     async fn wait_for_exit(&mut self, held: &Held, signals: &mut Signals) -> Option<ChildEvent> {
         let mut lost = std::pin::pin!(held.slots.lost());
         let mut ticks = tokio::time::interval(POLL_INTERVAL);
@@ -168,7 +168,9 @@ impl Supervisor {
                     Some(ChildEvent::Stopped { signal, process }) => on_command_stopped(signal, process).await,
                     Some(ChildEvent::BeyondReach(process)) => self.unsignallable(process),
                     Some(ChildEvent::Unheard(signal)) => report_unforwarded(signal),
-                    Some(ChildEvent::Survivor(process)) => report_survivor(process),
+                    Some(ChildEvent::AwaitingBackground(work)) => report_awaited(&work),
+                    Some(ChildEvent::StoppingBackground(work)) => report_stopping(&work),
+                    Some(ChildEvent::AbandonedBackground(work)) => report_abandoned(&work),
                     Some(ChildEvent::Overdue) => self.is_overdue = true,
                     Some(exit_status) => {
                         self.guardian.send(ControlMessage::Done);
@@ -298,12 +300,25 @@ impl Supervisor {
     }
 }
 
-/// Explains why `sluice` is still running after its command was killed.
-fn report_survivor(process: i32) {
+/// Explains why `sluice` is still running after its command has exited.
+fn report_awaited(work: &str) {
     output::print_stderr(format_args!(
-        "the command was killed, but its {} is still running; holding the slots until it exits. \
-         To stop it, press Ctrl-C or send SIGTERM to sluice",
-        Process::describe(process)
+        "the command has exited, but its background work is still running: {work}; holding the \
+         slots until it exits, for at most {} s. To stop it now, press Ctrl-C or send SIGTERM to sluice",
+        background::WAIT_MAX.as_secs()
+    ));
+}
+
+fn report_stopping(work: &str) {
+    output::print_stderr(format_args!(
+        "stopping the command's background work: {work}; to let such work finish, end the command \
+         with `wait`, and start a daemon with `setsid`"
+    ));
+}
+
+fn report_abandoned(work: &str) {
+    output::print_stderr(format_args!(
+        "failed to stop the command's background work: {work}; it keeps running without the slots"
     ));
 }
 

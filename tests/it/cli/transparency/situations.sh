@@ -111,7 +111,7 @@ END
   $RUN bash script & soon '[ -e up ]'; kill $!; wait $!; echo $?
 }
 left_behind() {
-  $RUN sh -c 'sleep 60 >/dev/null 2>&1 & echo $! >left; setsid -f sh -c "echo \$\$ >daemon; exec sleep 60" >/dev/null 2>&1; exit 3'; echo $?
+  $RUN sh -c 'nohup sleep 60 >/dev/null 2>&1 & echo $! >left; setsid -f sh -c "echo \$\$ >daemon; exec sleep 60" >/dev/null 2>&1; exit 3'; echo $?
   soon '[ -s daemon ]'; sleep 0.3; for pid in $(cat left daemon); do kill "$pid" && echo "still there"; done
 }
 still_writing() {
