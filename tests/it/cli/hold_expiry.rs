@@ -60,8 +60,9 @@ async fn extension_postpones_the_expiry(fixture: &Fixture) {
     let end = until(fixture, "demo").await;
     wait_for_release_not_before(fixture, "demo", end).await;
     assert_eq!(reason_of(&fixture.get_claim("demo").await), "Expired");
+    expect(fixture, "demo --for 1h --id next", 0, "").await;
     expect(fixture, "claim/demo --for 1h", 122, "has ended").await;
-    fixture.wait_for_holders("demo", []).await;
+    fixture.wait_for_holders("demo", ["next"]).await;
 }
 
 async fn dead_waiter_costs_15_seconds(fixture: &Fixture) {

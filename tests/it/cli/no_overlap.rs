@@ -95,6 +95,29 @@ async fn no_overlap_when_connections_stall() {
     run_partitioned("cli-run-silent", Link::Stalled).await;
 }
 
+#[tokio::test]
+async fn command_gets_sigterm_and_sigkill_before_the_next_holder_of_its_lock() {
+    let fixture = Fixture::new("cli-lock-cut").await;
+    fixture.create_ready_lock("door").await;
+    let proxy = Proxy::to_server(&fixture);
+    let kubeconfig = proxy.kubeconfig(&fixture);
+    let environment = [("KUBECONFIG", kubeconfig.to_str().unwrap())];
+    let script = IGNORES_SIGTERM.replace("trap ''", "trap 'touch terminated'");
+    let line = "lock door --lease 15s --grace 4s";
+    let first = Running::start_with(&fixture, &environment, line, &script);
+    let pid = first.wait_for_line(&fixture, "pid").await;
+
+    let next = Running::start(&fixture, "lock door", &liveness_probe(&pid));
+    proxy.set(Link::Reset);
+    assert_eq!(next.wait_for_line(&fixture, "found").await, "dead");
+    assert!(first.file("terminated").exists());
+    next.wait();
+    proxy.set(Link::Healthy);
+    let (status, _, stderr) = first.wait();
+    assert_eq!(status.code(), Some(122), "{stderr}");
+    fixture.finish().await;
+}
+
 /// Returns the IDs of the child processes of `parent` that have `word` as an argument.
 fn children_with_argument(parent: u32, word: &str) -> Vec<u32> {
     let mut found = Vec::new();

@@ -32,8 +32,10 @@ async fn running_holder_is_released_and_not_counted_again() {
         stdout.contains("the pod has not terminated. Its uid stays"),
         "{stdout}"
     );
-    fixture.wait_for_granted("b").await;
+    fixture.wait_for_running("b").await;
     fixture.wait_for_holders("gpu", ["b"]).await;
+    let released = fixture.wait_for_running("a").await;
+    assert_eq!(released.metadata.deletion_timestamp, None);
     assert_eq!(annotation(&fixture, "gpu").await.as_deref(), Some(a.id()));
     let note = fixture.wait_for_event("gpu", "ReleaseRequested").await;
     assert!(

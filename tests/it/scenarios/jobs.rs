@@ -186,6 +186,24 @@ async fn deleted_job_keeps_its_slots_while_its_pods_stop() {
 }
 
 #[tokio::test]
+async fn forcibly_released_job_keeps_running_beside_the_next_holder() {
+    let fixture = Fixture::with_limit("job-released", "gpu", 1).await;
+    job(&fixture, "a", slots("gpu"), slow).await;
+    let has_ready_pod = |job: &Job| job.status.as_ref().and_then(|status| status.ready) == Some(1);
+    wait_for_job(&fixture, "a", "running", has_ready_pod).await;
+    fixture.pod("b").slots("gpu").create().await;
+    fixture.wait_for_queue_length("gpu", 1).await;
+
+    fixture.run_sluice("release gpu --holder job/a --reason drill --force");
+    fixture.wait_for_running("b").await;
+    fixture.wait_for_holders("gpu", ["b"]).await;
+    let released = fixture.api::<Job>().get("a").await.unwrap();
+    assert!(has_ready_pod(&released), "{released:?}");
+    assert_ne!(released.spec.unwrap().suspend, Some(true));
+    fixture.finish().await;
+}
+
+#[tokio::test]
 async fn timed_out_job_fails_without_pods() {
     let fixture = Fixture::with_limit("job-timeout", "gpu", 1).await;
     fixture.create_granted_pod("a", "gpu").await;
