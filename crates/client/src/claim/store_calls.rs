@@ -10,6 +10,8 @@ use crate::data::{Plan, Wanted};
 use crate::engine::Engine;
 use crate::store::{HEDGE_AFTER, NewClaim, RESPONSE_TIMEOUT_MIN, Store, StoreError, with_timeout};
 use sluice_api::claim::SlotClaimSpec;
+use sluice_api::limit::{ConcurrencyLimitSpec, Decay};
+use sluice_api::rate::Bucket;
 
 /// Sends a request for the named claim and waits for the response, up to the request's timeout.
 pub(super) async fn send(
@@ -70,11 +72,13 @@ async fn call_store(
                 return Ok(StoreResponse::Done);
             };
             let created = store.create_limit(&key, template).await;
-            if matches!(created, Ok(()) | Err(StoreError::Exists(_))) {
-                engine.record_limit(&key);
-            }
-            if matches!(created, Err(StoreError::Exists(_))) {
-                engine.spawn(warn_if_size_differs(Arc::clone(store), key, template.slots));
+            let existed = matches!(created, Err(StoreError::Exists(_)));
+            if existed || created.is_ok() {
+                // Concurrent requests all try to create the limit.
+                let is_first = engine.record_limit(&key);
+                if existed && is_first {
+                    engine.spawn(warn_if_different(Arc::clone(store), key, template.clone()));
+                }
             }
             created.map(|()| StoreResponse::Done)
         }
@@ -118,20 +122,47 @@ async fn call_store(
     }
 }
 
-/// Warns if an existing limit does not have the `slots` that the caller wanted to create it with.
-async fn warn_if_size_differs(store: Arc<dyn Store>, key: String, slots: i32) {
+/// Warns if an existing limit has another size than the caller's template, or admits more than its rate.
+async fn warn_if_different(
+    store: Arc<dyn Store>,
+    key: String,
+    template: Box<ConcurrencyLimitSpec>,
+) {
     let wanted = [Wanted { lock: false, key }];
-    let actual = store
-        .limit_statuses(&wanted)
-        .await
-        .pop()
-        .and_then(|status| status.found?.slots);
-    if let Some(actual) = actual.filter(|actual| *actual != i64::from(slots)) {
-        let key = &wanted[0].key;
-        tracing::warn!(
+    let status = store.limit_statuses(&wanted).await.pop();
+    let Some(found) = status.and_then(|status| status.found) else {
+        return;
+    };
+    let Some(actual) = found.slots.and_then(|slots| i32::try_from(slots).ok()) else {
+        return;
+    };
+
+    let key = &wanted[0].key;
+    let slots = template.slots;
+    match template.decay {
+        Some(decay) => warn_if_admits_more(key, actual, found.decay, Bucket { slots, decay }),
+        None if actual != slots => tracing::warn!(
             target: "sluice::client",
             "limit {key} already exists with {actual} slots, so it is not created with {slots}; \
              to change it, run `sluice set slots {key} {slots}`"
-        );
+        ),
+        None => {}
     }
+}
+
+fn warn_if_admits_more(key: &str, slots: i32, decay: Option<Decay>, intended: Bucket) {
+    if decay.is_some_and(|decay| !Bucket { slots, decay }.admits_more_than(intended)) {
+        return;
+    }
+
+    let refill = match decay {
+        Some(decay) => format!("a refill of {}/{}s", decay.slots, decay.per_seconds),
+        None => "no refill rate".to_owned(),
+    };
+    tracing::warn!(
+        target: "sluice::client",
+        "limit {key} already exists with {slots} slots and {refill}, so it admits more than the \
+         requested rate; to enforce that rate, set its spec to {}",
+        serde_json::json!(intended)
+    );
 }

@@ -176,11 +176,13 @@ impl Engine {
         self.inner().known_limits.remove(key);
     }
 
-    /// Records that a limit exists.
-    pub(crate) fn record_limit(&self, key: &str) {
+    /// Records that a limit exists. Returns `false` if that was already known.
+    pub(crate) fn record_limit(&self, key: &str) -> bool {
         let known = &mut self.inner().known_limits;
+        let is_new = !known.contains(key);
         if known.len() < KNOWN_LIMITS_MAX {
             known.insert(key.to_owned());
         }
+        is_new
     }
 }
