@@ -10,7 +10,7 @@ from typing import Self, Unpack, cast, overload
 
 from . import _embedded, _sluice
 from ._aio import settled
-from ._limits import Limit, Spec, per_minute, spec
+from ._limits import Limit, Spec, spec
 from ._lock import Lock
 from ._lock_manager import Locks, forget_locks
 from ._options import Holding, Names, Options, Taking, Time, for_rate, whole
@@ -108,11 +108,11 @@ class Client(_sluice.Client):
     def define(self, limits: Mapping[str, Spec] | None = None, locks: Iterable[str] = ()) -> None:
         """Creates or updates the limits and locks of an embedded client."""
         for key, what in (limits or {}).items():
-            most = per_minute(what)
+            rate = what if isinstance(what, str) else None
             if key.endswith(":*"):
-                self._set_limit(key[:-2], {"perWorker": {"maxWorkers": 1000}, **json.loads(spec(what))}, most)
+                self._set_limit(key[:-2], {"perWorker": {"maxWorkers": 1000}, **json.loads(spec(what))}, rate)
             else:
-                self._set_limit(key, what, most)
+                self._set_limit(key, what, rate)
         for key in [locks] if isinstance(locks, str) else locks:
             self._set_lock(key)
 

@@ -1,16 +1,26 @@
-"""Self-deadlock detection: warns once per call site when a caller waits for slots that it or its event loop holds."""
+"""Self-deadlock detection, for a caller that waits for slots that it or its event loop holds.
+
+The call raises if `python/src/request/deadlock/proof.rs` proves that it cannot succeed, and otherwise warns once per
+call site.
+"""
 
 from __future__ import annotations
 
+import asyncio
 import sys
 import threading
+from collections.abc import Iterator
 from contextlib import suppress
+from types import FrameType
 from typing import Any, Literal, NamedTuple, TypeAlias
 
 from ._aio import settled
-from ._errors import AcquireError
+from ._errors import AcquireError, Denied
 from ._limits import Limit
-from ._sluice import Pending, Request, Slots, _warn
+from ._sluice import Client, Pending, Request, Slots, _warn
+
+_OWN_READERS = 2
+"""The sockets of an idle event loop: its own wakeup socket, and that of Sluice."""
 
 
 class HeldEntry(NamedTuple):
@@ -28,6 +38,71 @@ RawEntries: TypeAlias = list[dict[str, Any]]
 Limits: TypeAlias = tuple[Limit | None, ...]
 
 
+class Suspension(NamedTuple):
+    """The code that cannot run during a wait."""
+
+    frames: list[int]
+    """The IDs of the frames that cannot resume."""
+    is_complete: bool
+    """Whether no other code of the application can run either, apart from signal handlers."""
+
+
+def suspension_of_thread() -> Suspension:
+    """Returns what a synchronous wait suspends."""
+    return Suspension([id(frame) for frame in _stack()], _is_single_threaded())
+
+
+def suspension_of_loop() -> Suspension:
+    """Returns what a synchronous wait suspends on the thread of an event loop."""
+    frames, is_complete = suspension_of_thread()
+    for task in asyncio.all_tasks():
+        awaited: object = task.get_coro()
+        while frame := getattr(awaited, "cr_frame", None):
+            frames.append(id(frame))
+            awaited = getattr(awaited, "cr_await", None)
+    return Suspension(frames, is_complete)
+
+
+def suspension_of_task() -> Suspension:
+    """Returns what an `await` of the running task suspends. The frames that run the loop or started the task go on."""
+    task = asyncio.current_task()
+    outermost = getattr(task and task.get_coro(), "cr_frame", None)
+    frames = []
+    for frame in _stack():
+        frames.append(id(frame))
+        if frame is outermost:
+            return Suspension(frames, _is_single_threaded() and _is_loop_idle())
+    return Suspension([], False)
+
+
+def _stack() -> Iterator[FrameType]:
+    """Yields the frames of the running code, innermost first."""
+    frame = sys._getframe().f_back
+    while frame:
+        yield frame
+        frame = frame.f_back
+
+
+def _is_single_threaded() -> bool:
+    """Returns whether this is the only thread or greenlet. Unlike for a warning, a daemon thread counts."""
+    return "gevent.monkey" not in sys.modules and threading.active_count() == len(sys._current_frames()) == 1
+
+
+def _is_loop_idle() -> bool:
+    """Returns whether the event loop has no other task, callback, timer or socket. asyncio has no public query."""
+    loop: Any = asyncio.get_running_loop()
+    try:
+        has_work = loop._ready or loop._scheduled or loop._stopping or len(loop._selector.get_map()) > _OWN_READERS
+    except AttributeError:
+        return False
+    return not has_work and len(asyncio.all_tasks()) == 1
+
+
+def denial(entry: dict[str, Any], slots: int, keys: list[str]) -> Denied:
+    """Returns the exception for a proven deadlock."""
+    return Denied(f"deadlock: {_describe(HeldEntry(**entry), slots)}", request=", ".join(keys), keys=tuple(keys))
+
+
 def is_only_thread() -> bool:
     """Returns whether no other thread could release this thread's slots. Ignores daemon threads, as in notebooks."""
     others = [thread for thread in threading.enumerate() if thread is not threading.current_thread()]
@@ -41,19 +116,24 @@ def _may_release(thread: threading.Thread) -> bool:
     return not thread.daemon or is_of_pool or isinstance(thread, threading._DummyThread)
 
 
+def _blocking(entries: list[HeldEntry], sizes: dict[str, int]) -> list[tuple[HeldEntry, int]]:
+    """Returns each entry that leaves too few slots for the request, with the size of its limit."""
+    sized = [(entry, 1 if entry.is_lock else sizes.get(entry.key)) for entry in entries]
+    return [(entry, slots) for entry, slots in sized if slots is not None and entry.held + entry.requested > slots]
+
+
 def _check(entries: list[HeldEntry], sizes: dict[str, int], only_thread: bool = False) -> bool:
     """Warns about each entry that leaves too few slots for the request. Returns whether there was one."""
     has_warned = False
-    for entry in entries:
-        slots = 1 if entry.is_lock else sizes.get(entry.key)
-        if slots is None or entry.held + entry.requested <= slots:
-            continue
-        if entry.holder == "thread" and not only_thread:
-            continue
-        what = f"lock {entry.key}" if entry.is_lock else f"limit {entry.key}"
-        _warn(f"possible deadlock: waiting for {what}, but {_cause(entry, slots)}")
-        has_warned = True
+    for entry, slots in _blocking(entries, sizes):
+        if entry.holder != "thread" or only_thread:
+            _warn(f"possible deadlock: {_describe(entry, slots)}")
+            has_warned = True
     return has_warned
+
+
+def _describe(entry: HeldEntry, slots: int) -> str:
+    return f"waiting for {'lock' if entry.is_lock else 'limit'} {entry.key}, but {_cause(entry, slots)}"
 
 
 def _cause(entry: HeldEntry, slots: int) -> str:
@@ -103,14 +183,22 @@ def warn_of_long_wait(is_lock: bool, key: str, seconds: int) -> None:
     )
 
 
-async def awarn_and_wait(request: Request, entries: RawEntries, pending: Pending[Slots]) -> Slots:
-    """Warns if a waiting task is blocked by slots that it holds, and then awaits the acquisition."""
+async def acheck_and_wait(
+    request: Request, client: Client, entries: RawEntries, pending: Pending[Slots], warns: bool
+) -> Slots:
+    """Raises or warns if a waiting task is blocked by slots that it holds, and then awaits the acquisition."""
     try:
         found = [HeldEntry(**entry) for entry in entries]
         limits: Limits = ()
         with suppress(AcquireError):
-            limits = await settled(request._client._look(_limits(found), False))
-        _check(found, _sizes(limits))
+            limits = await settled(client._look(_limits(found), False))
+        # A shared request for a lock has no entry.
+        if request._locks or _blocking(found, _sizes(limits)):
+            # Sluice's own callback for the enclosing block must run first, or the loop is not idle.
+            await asyncio.sleep(0)
+            await settled(request._prove_deadlock(client))
+        if warns:
+            _check(found, _sizes(limits))
         return await settled(pending)
     finally:
         pending.close()

@@ -92,7 +92,7 @@ class LimitMissing(AcquireError, LookupError):
 
 
 class Denied(AcquireError, ValueError):
-    """The request can never be granted: it is invalid, or exceeds the size of a limit."""
+    """The request can never be granted: it is invalid, exceeds the size of a limit, or its caller's slots block it."""
 
 
 class IdConflict(AcquireError):

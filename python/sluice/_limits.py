@@ -9,7 +9,7 @@ from fractions import Fraction
 from typing import Any, NamedTuple, TypeAlias
 from uuid import NAMESPACE_URL, UUID, uuid5
 
-from ._sluice import _rate, _warn
+from ._sluice import _rate, _rate_spec, _warn
 
 _LONGEST_PERIOD = 86400
 """The largest `decay.perSeconds` that a limit can have."""
@@ -28,7 +28,7 @@ class Rate(NamedTuple):
 
     @classmethod
     def parse(cls, text: str) -> Rate:
-        """Parses a rate as the CLI does, such as `5/s`, `100/minute`, `0.5/s` or `10/15s`."""
+        """Parses a refill rate as the CLI does, such as `5/s` or `100/minute`. The burst is its number, rounded up."""
         return cls(*_rate(text))
 
 
@@ -78,16 +78,10 @@ Spec: TypeAlias = int | str | Rate | Limit | Sequence[str] | Mapping[str, Any]
 of a ConcurrencyLimit, or the slots and rate in a result of `look`."""
 
 
-def per_minute(what: Spec) -> int | None:
-    """Returns the slots of a rate string with a one-minute period, such as `500/min` or `500/60s`, or else `None`."""
-    rate = Rate.parse(what) if isinstance(what, str) else None
-    return rate.slots if rate and rate.per == 60 else None
-
-
 def spec(what: Spec) -> str:
     """Returns the `spec` of a ConcurrencyLimit as JSON."""
     if isinstance(what, str):
-        what = Rate.parse(what)
+        return _rate_spec(what)
     if isinstance(what, Limit):
         decay = what.decay and {"slots": what.decay[0], "perSeconds": what.decay[1]}
         return json.dumps({"slots": what.slots, **({"decay": decay} if decay else {})})

@@ -1,10 +1,12 @@
 //! The native `Client` class. It connects lazily, and reconnects in a forked child. Its Python
 //! methods are in `client_methods`.
 
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
 use pyo3::prelude::*;
+use sluice_api::Rate;
 use sluice_client::{self as client, Embedded};
 
 use crate::connection::{_after_fork, Connection, register};
@@ -18,14 +20,24 @@ use crate::util::locked;
 /// A client for a cluster or for embedded limits.
 #[pyclass(frozen, subclass, weakref, module = "sluice._sluice", name = "Client")]
 pub(crate) struct Client {
+    /// Unique in this process.
+    pub(crate) id: u64,
     pub(crate) options: Options,
     pub(crate) connection: Arc<Mutex<Connection>>,
     /// The store of an embedded client.
     pub(crate) embedded: Option<ForkLocal<Arc<Embedded>>>,
+    /// The rate strings that define embedded limits and families, by key.
+    pub(crate) rates: Mutex<BTreeMap<String, Rate>>,
     /// Whether this is the implicit default client, which is replaced on the next use after it is
     /// closed.
     pub(crate) is_default: AtomicBool,
     pub(crate) was_closed: AtomicBool,
+}
+
+/// Returns the ID for a new client.
+pub(crate) fn next_id() -> u64 {
+    static NEXT: AtomicU64 = AtomicU64::new(0);
+    NEXT.fetch_add(1, Ordering::Relaxed)
 }
 
 impl Client {
@@ -67,6 +79,22 @@ impl Client {
     /// Returns whether the client has a default timeout.
     pub(crate) fn has_timeout(&self) -> bool {
         self.options.timeout.is_some()
+    }
+
+    /// Records the rate string of an embedded limit, or that it has none.
+    pub(crate) fn record_rate(&self, key: &str, rate: Option<Rate>) {
+        let mut rates = locked(&self.rates);
+        match rate {
+            Some(rate) => rates.insert(key.to_owned(), rate),
+            None => rates.remove(key),
+        };
+    }
+
+    /// Returns the rate string that defines this embedded limit or its family.
+    pub(crate) fn rate_of(&self, key: &str) -> Option<Rate> {
+        let rates = locked(&self.rates);
+        let of_family = || rates.get(key.rsplit_once(':')?.0);
+        rates.get(key).or_else(of_family).copied()
     }
 
     /// Marks this as the implicit default client.

@@ -2,17 +2,17 @@
 //! such as [`Request`], which refer to their client.
 
 use std::path::PathBuf;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
 
 use pyo3::prelude::*;
 use pyo3::types::{PyDict, PyTuple};
-use sluice_api::LockSpec;
 use sluice_api::worker::parse_key;
+use sluice_api::{LockSpec, Rate};
 use sluice_client::store::{Lookup, Store as _, StoreError, Wanted};
 use sluice_client::{self as client, ClaimRef, Embedded, EmbeddedError, Limits, LookupKind};
 
-use crate::client::Client;
+use crate::client::{Client, next_id};
 use crate::connection::{_after_fork, close};
 use crate::errors::acquire_error;
 use crate::exception::{exception, invalid};
@@ -77,6 +77,7 @@ impl Client {
         };
 
         Ok(Self {
+            id: next_id(),
             options: Options {
                 namespace,
                 kubeconfig,
@@ -91,6 +92,7 @@ impl Client {
             },
             connection: Arc::default(),
             embedded,
+            rates: Mutex::default(),
             is_default: AtomicBool::new(false),
             was_closed: AtomicBool::new(false),
         })
@@ -169,23 +171,25 @@ impl Client {
         }))
     }
 
-    /// Creates or updates a limit of an embedded client. `most` caps the slots admitted in any
-    /// 60-second window.
+    /// Creates or updates a limit of an embedded client. `rate` is the string that `what` came from, if any.
     fn _set_limit(
         &self,
         py: Python<'_>,
         key: &str,
         what: &Bound<'_, PyAny>,
-        most: Option<u32>,
+        rate: Option<&str>,
     ) -> PyResult<()> {
         let embedded = self.limits(py)?;
         let spec = template(what)?;
+        let rate: Option<Rate> = rate.map(str::parse).transpose().map_err(invalid)?;
+        let most = rate.and_then(Rate::per_minute);
         let spec = match most {
             Some(most) => client::by_minute(spec, most),
             None => spec,
         };
 
         embedded.set_most(key, most).map_err(invalid)?;
+        self.record_rate(key, rate);
         match embedded.set_limit(key, spec.clone()) {
             Err(EmbeddedError::Missing { .. }) => {
                 wait(py, Box::pin(embedded.create_limit(key, &spec)))?.map_err(invalid)

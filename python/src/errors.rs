@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use pyo3::prelude::*;
 use pyo3::types::{PyDict, PyTuple};
+use sluice_api::Rate;
 use sluice_client::{
     AcquireError, Advice, ConnectError, Explanation, KubeconfigError, LockError, NameError,
     ReleaseError, TryAcquireError,
@@ -11,6 +12,9 @@ use sluice_client::{
 
 use crate::exception::{build_exception, exception, invalid};
 use crate::limit_status::to_py_limit;
+
+/// The controller's reason for a request that is larger than its limit.
+const EXCEEDS_LIMIT: &str = "ExceedsLimit";
 
 /// The details of a request that its exceptions include.
 #[derive(Default)]
@@ -25,6 +29,8 @@ pub(crate) struct ErrorContext {
     pub(crate) creates_locks: bool,
     /// Whether the client has no credentials because its login has failed.
     pub(crate) has_login_failed: bool,
+    /// The rate string that defines a requested limit, if the request exceeds its burst.
+    pub(crate) exceeded_rate: Option<Rate>,
 }
 
 /// Converts an acquisition error for which no request details are available.
@@ -103,9 +109,24 @@ fn problem(error: &TryAcquireError, context: &ErrorContext) -> String {
             let detail = detail.clone();
             TryAcquireError::Full { request, detail }.to_string()
         }
+        TryAcquireError::Acquire(error @ AcquireError::Denied { reason, .. })
+            if reason == EXCEEDS_LIMIT
+                && let Some(rate) = context.exceeded_rate =>
+        {
+            format!("{}. {}", error.problem(), larger_burst(rate))
+        }
         TryAcquireError::Acquire(error) => error.problem(),
         _ => error.to_string(),
     }
+}
+
+/// Explains how to get a larger burst than a rate string defines.
+fn larger_burst(rate: Rate) -> String {
+    let (slots, per) = (rate.slots(), rate.period().as_secs_f64());
+    format!(
+        "A rate string sets the burst too. To choose it, define a new limit with a Rate: \
+         Rate({slots}, per={per}) has a burst of {slots} in addition to its refill"
+    )
 }
 
 /// Returns the key of the fix in `sluice._errors.ADVICE`, if one is known.

@@ -10,12 +10,14 @@ use pyo3::prelude::*;
 use pyo3::types::{PyDict, PyTuple};
 use sluice_client::{self as client, Explanation};
 
+use self::deadlock::Wait;
 use crate::client::Client;
 use crate::default_client::current;
 use crate::errors::{ErrorContext, not_granted};
 use crate::exit::{Entering, ExitDescriptor, OwnerKind};
+use crate::held::Origin;
 use crate::logs;
-use crate::pending::{Pending, pending, settled};
+use crate::pending::{Pending, pending};
 use crate::ready::resolved;
 use crate::request_args::{AcquireResult, Acquiring, RequestArgs};
 use crate::site::Site;
@@ -34,9 +36,10 @@ pub(crate) struct Request {
     kwargs: Option<Py<PyDict>>,
 }
 
-/// The sources of an acquisition's exception, besides its error.
-struct Diagnostics {
+/// What the result of an acquisition needs to know about its call.
+struct Call {
     client: Py<Client>,
+    origin: Origin,
     /// Receives the reason of a timeout, if the request can time out.
     explanation: Option<Explanation>,
 }
@@ -57,17 +60,24 @@ impl Request {
     }
 
     /// Starts the acquisition.
-    fn start(&self, py: Python<'_>) -> PyResult<(Acquiring, Diagnostics)> {
+    fn start(&self, py: Python<'_>) -> PyResult<(Acquiring, Call)> {
         let client = self.client(py)?;
         let can_time_out = self.args.can_time_out() || client.get().has_timeout();
         let explanation = can_time_out.then(Explanation::default);
+
+        let origin = Origin {
+            client: client.get().id,
+            has_max_hold: self.args.options().has_max_hold(),
+            may_have_shared_lock: self.args.options().may_have_shared_lock(),
+        };
 
         let start = |client: &client::Client| self.args.start(client, explanation.as_ref());
         match client.get().with(py, start)? {
             Ok(acquiring) => Ok((
                 acquiring,
-                Diagnostics {
+                Call {
                     client,
+                    origin,
                     explanation,
                 },
             )),
@@ -80,33 +90,40 @@ impl Request {
         }
     }
 
+    fn error_context(&self, call: &Call) -> ErrorContext {
+        let client = call.client.get();
+        ErrorContext {
+            exceeded_rate: self.args.exceeded_rate(|key| client.rate_of(key)),
+            ..self.args.error_context()
+        }
+    }
+
     /// Acquires, blocking the thread.
     fn wait(slf: &Bound<'_, Self>) -> PyResult<Option<Py<Slots>>> {
         let py = slf.py();
         let this = slf.get();
 
-        let (mut acquiring, diagnostics) = this.start(py)?;
+        let (mut acquiring, call) = this.start(py)?;
         let acquired = match poll_once(Pin::new(&mut acquiring)) {
             Poll::Ready(acquired) => acquired,
             Poll::Pending => {
-                deadlock::warn_if_held_by_caller(slf.as_any(), &this.args)?;
-                deadlock::wait_watching_loop(py, &this.args, diagnostics.client.get(), acquiring)?
+                deadlock::wait_checked(slf.as_any(), &this.args, call.client.get(), acquiring)?
             }
         };
 
-        held(py, acquired, || this.args.error_context(), &diagnostics)
+        held(py, acquired, || this.error_context(&call), &call)
     }
 
     /// Returns a [`Pending`] for the acquired slots. `hand_over` is called just before they are returned.
     fn pending(
         &self,
         acquiring: Acquiring,
-        diagnostics: Diagnostics,
+        call: Call,
         hand_over: impl FnOnce(&Bound<'_, Slots>) -> PyResult<()> + Send + 'static,
     ) -> Pending {
-        let context = self.args.error_context();
+        let context = self.error_context(&call);
         pending(acquiring, move |py, acquired| {
-            let Some(slots) = held(py, acquired, || context, &diagnostics)? else {
+            let Some(slots) = held(py, acquired, || context, &call)? else {
                 return Ok(py.None());
             };
             hand_over(slots.bind(py))?;
@@ -131,21 +148,20 @@ impl Request {
         let py = slf.py();
         let this = slf.get();
 
-        let (mut acquiring, diagnostics) = this.start(py)?;
+        let (mut acquiring, call) = this.start(py)?;
         let Poll::Ready(acquired) = poll_once(Pin::new(&mut acquiring)) else {
-            let overlaps = deadlock::held_by_enclosing_blocks(py, &this.args);
-            let pending = this.pending(acquiring, diagnostics, move |slots| {
-                entering.register(slots)
-            });
-            return if overlaps.is_empty() {
-                settled(py, pending)
-            } else {
-                py.import("sluice._deadlock")?
-                    .call_method1("awarn_and_wait", (slf, overlaps, pending))
-            };
+            let client = call.client.clone_ref(py);
+            let pending = this.pending(acquiring, call, move |slots| entering.register(slots));
+            return deadlock::settled_checked(
+                slf.as_any(),
+                &this.args,
+                client,
+                pending,
+                Wait::Block,
+            );
         };
 
-        let slots = held(py, acquired, || this.args.error_context(), &diagnostics)?;
+        let slots = held(py, acquired, || this.error_context(&call), &call)?;
         if let Some(slots) = &slots {
             entering.register(slots.bind(py))?;
         }
@@ -159,23 +175,22 @@ fn held(
     py: Python<'_>,
     acquired: AcquireResult,
     context: impl FnOnce() -> ErrorContext,
-    diagnostics: &Diagnostics,
+    call: &Call,
 ) -> PyResult<Option<Py<Slots>>> {
     logs::flush(py);
     match acquired {
         Ok(None) => Ok(None),
-        Ok(Some(slots)) => Py::new(py, Slots::new(slots)).map(Some),
+        Ok(Some(slots)) => {
+            let slots = Slots::new(slots);
+            slots.held().origin.get_or_init(|| call.origin);
+            Py::new(py, slots).map(Some)
+        }
         Err(error) => {
             let context = ErrorContext {
-                has_login_failed: diagnostics.client.get().has_login_failed(),
+                has_login_failed: call.client.get().has_login_failed(),
                 ..context()
             };
-            Err(not_granted(
-                py,
-                error,
-                context,
-                diagnostics.explanation.as_ref(),
-            ))
+            Err(not_granted(py, error, context, call.explanation.as_ref()))
         }
     }
 }
@@ -237,15 +252,25 @@ impl Request {
     }
 
     /// Like `acquire()`, for asyncio.
-    fn aacquire<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyAny>> {
-        let (acquiring, diagnostics) = self.start(py)?;
+    fn aacquire<'py>(slf: &Bound<'py, Self>) -> PyResult<Bound<'py, PyAny>> {
+        let py = slf.py();
+        let this = slf.get();
+
+        let (acquiring, call) = this.start(py)?;
+        let client = call.client.clone_ref(py);
         let site = Site::of_application(py);
         let hand_over = move |slots: &Bound<'_, Slots>| {
             thread_holds::record_awaited(slots.get());
             slots.get().held().set_site(site);
             Ok(())
         };
-        settled(py, self.pending(acquiring, diagnostics, hand_over))
+        let pending = this.pending(acquiring, call, hand_over);
+        deadlock::settled_checked(slf.as_any(), &this.args, client, pending, Wait::Call)
+    }
+
+    /// Raises `Denied` if the slots of the running task provably block this request.
+    fn _prove_deadlock(&self, py: Python<'_>, client: &Client) -> PyResult<Pending> {
+        deadlock::prove_for_task(py, &self.args, client)
     }
 
     /// Decorates a function so that each call holds the slots while it runs.

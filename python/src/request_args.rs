@@ -9,7 +9,7 @@ use pyo3::exceptions::PyTypeError;
 use pyo3::prelude::*;
 use pyo3::sync::PyOnceLock;
 use pyo3::types::{PyDict, PyMapping, PyString};
-use sluice_api::{ClaimIfMissing, LockMode};
+use sluice_api::{ClaimIfMissing, LockMode, Rate};
 use sluice_client::{
     self as client, AcquireError, Acquisition, Explanation, IfUnavailable, LimitTemplate,
     OnDemandLock, OnLoss, RateLimit, Request, Token, TryAcquireError, limit_entries, lock_entries,
@@ -18,7 +18,7 @@ use sluice_client::{
 use crate::errors::ErrorContext;
 use crate::exception::{invalid, of_option};
 use crate::site::warn;
-use crate::spec::template;
+use crate::spec::{rate, template};
 use crate::time;
 use crate::util::with;
 
@@ -34,6 +34,8 @@ pub(crate) struct RequestArgs {
 pub(crate) struct RequestOptions {
     pub(crate) lock: Vec<String>,
     pub(crate) shared: Vec<String>,
+    /// Whether `lock` or `shared` was passed, even as an empty list.
+    names_locks: bool,
     /// Whether `lock` and `shared` are the names of locks that are created on demand.
     create_lock: bool,
     timeout: Option<Duration>,
@@ -47,6 +49,8 @@ pub(crate) struct RequestOptions {
     if_unavailable: Option<IfUnavailable>,
     on_loss: Option<OnLoss>,
     create: Option<LimitTemplate>,
+    /// The rate string that `create` came from.
+    create_rate: Option<Rate>,
     id: Option<String>,
     holder: Option<String>,
     priority: Option<i32>,
@@ -122,6 +126,7 @@ impl RequestOptions {
                 continue;
             }
 
+            options.names_locks |= matches!(name.as_str(), "lock" | "shared");
             let is_known = options.set(&name, &value);
             if !is_known.map_err(|error| of_option(kwargs.py(), &name, error))? {
                 let why: String = kwargs
@@ -157,7 +162,10 @@ impl RequestOptions {
             "if_missing" => self.if_missing = Some(if_missing(value)?),
             "if_unavailable" => self.if_unavailable = Some(if_unavailable(value)?),
             "on_loss" => self.on_loss = Some(on_loss(value)?),
-            "create" => self.create = Some(template(value)?),
+            "create" => {
+                self.create = Some(template(value)?);
+                self.create_rate = rate(value);
+            }
             "id" => self.id = Some(value.extract()?),
             "holder" => self.holder = Some(value.extract()?),
             "priority" => self.priority = Some(value.extract()?),
@@ -168,6 +176,20 @@ impl RequestOptions {
             _ => return Ok(false),
         }
         Ok(true)
+    }
+
+    fn has_locks(&self) -> bool {
+        !self.lock.is_empty() || !self.shared.is_empty()
+    }
+
+    /// Returns whether a lock may be requested as shared. Cheaper than [`Self::locks`].
+    pub(crate) fn may_have_shared_lock(&self) -> bool {
+        !self.shared.is_empty() || self.lock.iter().any(|text| text.contains(":shared"))
+    }
+
+    /// Returns whether the slots are revoked after a time.
+    pub(crate) fn has_max_hold(&self) -> bool {
+        self.max_hold.is_some()
     }
 
     /// Returns the key and mode of each requested lock.
@@ -242,6 +264,7 @@ impl RequestArgs {
             options: options.map(RequestOptions::read).transpose()?.map(Box::new),
         };
 
+        args.reject_unset(names)?;
         if occupy != 1 || args.options.is_some() {
             let is_mapping = names.is_some_and(|names| names.cast::<PyMapping>().is_ok());
             for message in args.ignored(occupy, is_mapping) {
@@ -251,10 +274,29 @@ impl RequestArgs {
         Ok(args)
     }
 
+    /// Rejects a request whose key is `None` or empty, as after an unset variable. An empty list
+    /// states that there is nothing to hold.
+    fn reject_unset(&self, names: Option<&Bound<'_, PyAny>>) -> PyResult<()> {
+        let options = self.options();
+        if !self.slots.is_empty() || options.has_locks() {
+            return Ok(());
+        }
+
+        let key = match names {
+            None if !options.names_locks => "None",
+            Some(names) if names.is_instance_of::<PyString>() => "''",
+            _ => return Ok(()),
+        };
+        Err(invalid(format!(
+            "invalid key {key}: the call would hold nothing; pass the key of a limit or lock, or [] \
+             to run without one"
+        )))
+    }
+
     /// Returns a message for each option that has no effect together with the others.
     fn ignored(&self, occupy: u32, is_mapping: bool) -> impl Iterator<Item = &'static str> {
         let options = self.options();
-        let has_locks = !options.lock.is_empty() || !options.shared.is_empty();
+        let has_locks = options.has_locks();
         let has_only_locks = has_locks && self.slots.is_empty();
         let has_timeout =
             options.waits_indefinitely || options.timeout.is_some_and(|timeout| !timeout.is_zero());
@@ -308,6 +350,35 @@ impl RequestArgs {
         !tries_once && options.max_retries.is_none()
     }
 
+    /// Returns whether the wait ends only when the requested slots are free. A refund can lower the
+    /// slots of a rate limit's take, and a request with an ID can get an existing claim.
+    pub(crate) fn waits_until_free(&self, has_default_timeout: bool) -> bool {
+        let options = self.options();
+        let has_timeout =
+            self.can_time_out() || (has_default_timeout && !options.waits_indefinitely);
+        !has_timeout && !options.takes && options.id.is_none()
+    }
+
+    /// Returns whether the request is for this limit or lock, in any amount or mode.
+    pub(crate) fn requests(&self, held: &Token) -> bool {
+        if held.lock {
+            let locks = self.options().locks();
+            locks.iter().any(|(key, _)| *key == held.key)
+        } else {
+            self.slots_needed(held).is_some()
+        }
+    }
+
+    /// Returns the rate string whose burst the request exceeds. `defined` returns the one that
+    /// defines a limit, which otherwise is that of `create`.
+    pub(crate) fn exceeded_rate(&self, defined: impl Fn(&str) -> Option<Rate>) -> Option<Rate> {
+        self.slots.iter().find_map(|(key, slots)| {
+            let rate = defined(key).or(self.options().create_rate)?;
+            let burst = rate.bucket().ok()?.slots;
+            (i64::from(*slots) > i64::from(burst)).then_some(rate)
+        })
+    }
+
     /// Returns how many slots the request needs of a limit or lock that is already held. Shared
     /// locks can be held twice and do not count.
     pub(crate) fn slots_needed(&self, held: &Token) -> Option<u32> {
@@ -339,6 +410,7 @@ impl RequestArgs {
             is_lock: self.slots.is_empty() && options.lock.len() + options.shared.len() == 1,
             creates_locks: options.create_lock,
             has_login_failed: false,
+            exceeded_rate: None,
         }
     }
 

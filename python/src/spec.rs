@@ -1,7 +1,9 @@
 //! Parses the spec of a limit, and rejects unknown fields. Tested by `tests/test_options.py`.
 
 use pyo3::prelude::*;
+use pyo3::types::PyString;
 use serde_json::Value;
+use sluice_api::Rate;
 use sluice_api::slot_names::BadSlotNames;
 use sluice_client::LimitTemplate;
 
@@ -34,6 +36,11 @@ pub(crate) fn template(value: &Bound<'_, PyAny>) -> PyResult<LimitTemplate> {
             )))
         }
     }
+}
+
+/// Returns the rate if the spec is a rate string.
+pub(crate) fn rate(value: &Bound<'_, PyAny>) -> Option<Rate> {
+    value.cast::<PyString>().ok()?.to_str().ok()?.parse().ok()
 }
 
 /// Validates the slot names, and gives the limit one slot for each unless `input` sets `slots`.

@@ -1,5 +1,5 @@
 //! Tracks the slots that each thread holds from `acquire()` or `aacquire()` rather than a `with`
-//! block, for self-deadlock warnings.
+//! block, for self-deadlock detection.
 //!
 //! Tested by `tests/test_nested.py` and `tests/test_blocked_loop.py`.
 
@@ -104,6 +104,13 @@ pub(crate) fn of_this_thread(py: Python<'_>) -> PyResult<Holds> {
         }
     }
     Ok(holds)
+}
+
+/// Returns the slots that any thread or task has acquired, and whether that was with `aacquire()`.
+pub(crate) fn all() -> Vec<(Arc<Held>, bool)> {
+    let upgraded =
+        |hold: &ThreadHold| Some((hold.held.upgrade()?, matches!(hold.call, Call::Awaited(_))));
+    locked(&THREAD_HOLDS).iter().filter_map(upgraded).collect()
 }
 
 /// Returns whether this is another unfinished task of the running event loop. A notebook's

@@ -63,7 +63,10 @@ def test_invalid_limit_is_rejected(local: sluice.Client, spec: Any, message: str
         (2.0, 2, None),
         ({"slots": 3, "decay": None, "allowedNamespaces": {}}, 3, None),
         ("1/d", 1, (1, 86400)),
-        ("7/d", 7, (7, 86400)),
+        ("7/d", 1, (7, 86400)),
+        ("100/h", 10, (91, 3600)),
+        ("0.0333/s", 1, (333, 10000)),
+        (sluice.Rate.parse("0.0333/s"), 1, (333, 10000)),
         ("1/2h", 1, (1, 7200)),
         (sluice.Rate(1, per=0.1), 1, (10, 1)),
     ],
@@ -85,7 +88,7 @@ def test_valid_limit_is_exact(local: sluice.Client, spec: Any, slots: int, decay
         (lambda: api.concurrency({"gpu": 1}, 2), "occupy is ignored"),
         (lambda: api.lock("deploy", occupy=2), "occupy is ignored"),
         (lambda: api.lock("deploy", create=1), "create is ignored"),
-        (lambda: api.lock(None), "locks nothing"),
+        (lambda: api.lock([]), "locks nothing"),
         (lambda: api.concurrency("gpu", wait=False, timeout=5), "timeout is ignored"),
         (lambda: api.concurrency("gpu", wait=False, max_retries=2), "max_retries is ignored"),
         (lambda: api.concurrency("gpu", timeot=None), "Did you mean 'timeout'"),
@@ -110,6 +113,13 @@ def test_option_without_its_exact_effect_warns(call: Callable[[], object], messa
     [
         (lambda: api.rate_limit("api", lock="deploy"), TypeError, "holds nothing"),
         (lambda: asyncio.run(api.arate_limit("api", shared="deploy")), TypeError, "holds nothing"),
+        (lambda: api.lock(None), ValueError, "would hold nothing"),
+        (lambda: api.lock(None, shared=True, create=True), ValueError, "would hold nothing"),
+        (lambda: api.concurrency(None), ValueError, "would hold nothing"),
+        (lambda: api.concurrency(lock=None), ValueError, "would hold nothing"),
+        (lambda: api.concurrency("", lock=[]), ValueError, "would hold nothing"),
+        (lambda: api.worker("a").concurrency(""), ValueError, "would hold nothing"),
+        (lambda: api.rate_limit(None), ValueError, "would hold nothing"),
         (lambda: api.rate_limit("api", timeot=1), TypeError, r"rate_limit\(\) got an unexpected"),
         (lambda: api.concurrency("gpu", 1.5), TypeError, "integer"),
         (lambda: api.concurrency("gpu", priority=1.5), TypeError, "integer"),
@@ -123,6 +133,13 @@ def test_option_without_its_exact_effect_warns(call: Callable[[], object], messa
 def test_invalid_option_is_rejected(call: Callable[[], object], error: type[Exception], message: str) -> None:
     with pytest.raises(error, match=message):
         call()
+
+
+def test_empty_list_holds_nothing() -> None:
+    for request in sluice.concurrency([]), sluice.concurrency({}), sluice.concurrency(lock=[]):
+        with request as slots:
+            assert slots.grants == ()
+    sluice.rate_limit([])
 
 
 @pytest.mark.parametrize("forever", [math.inf, threading.TIMEOUT_MAX, timedelta.max], ids=["inf", "max", "timedelta"])

@@ -76,9 +76,44 @@ def test_forked_child_inherits_no_debt(backend: Backend, client: sluice.Client) 
 
 def test_rate_limit_creates_its_limit(backend: Backend, client: sluice.Client) -> None:
     backend.create({})
-    sluice.rate_limit("api", 2, create="2/h", timeout=TIMEOUT)
+    for _ in range(2):
+        sluice.rate_limit("api", create="20/d", timeout=TIMEOUT)
     with pytest.raises(sluice.NotFree):
         sluice.rate_limit("api", wait=False)
+    with pytest.raises(sluice.Denied, match=r"Rate\(20, per=86400\)"):
+        sluice.rate_limit("api", 3, create="20/d", timeout=TIMEOUT)
+    sluice.rate_limit("bulk", 20, create=sluice.Rate(20, per=86400), timeout=TIMEOUT)
+
+
+def test_request_above_an_embedded_burst_names_the_rate() -> None:
+    with sluice.embedded({"api": "100/h", "host:*": "100/h", "gpu": 1}) as client:
+        for call in client.rate_limit, lambda key, slots: asyncio.run(client.arate_limit(key, slots)):
+            for key in "api", "host:a":
+                with pytest.raises(sluice.Denied, match=r"Rate\(100, per=3600\)"):
+                    call(key, 11)
+        with pytest.raises(sluice.Denied) as raised:
+            sluice.concurrency({"api": 1, "gpu": 2}).acquire()
+        assert "Rate(" not in str(raised.value)
+
+
+def test_limit_that_admits_more_than_create_is_logged_once(
+    backend: Backend, client: sluice.Client, caplog: pytest.LogCaptureFixture
+) -> None:
+    stricter = {"slots": 5, "decay": {"slots": 90, "perSeconds": 60}}
+    backend.create({"faster": "10/s", "equal": "100/min", "stricter": stricter})
+
+    async def main() -> None:
+        for key in "equal", "stricter", "faster":
+            await asyncio.gather(*(sluice.arate_limit(key, create="100/min", timeout=TIMEOUT) for _ in range(3)))
+
+    asyncio.run(main())
+    deadline = time.monotonic() + TIMEOUT
+    while not caplog.messages:
+        assert time.monotonic() < deadline, "nothing was logged"
+        time.sleep(0.03)
+    client.close()
+    [message] = caplog.messages
+    assert "limit faster already exists with 10 slots and a refill of 10/1s, so it admits more" in message
 
 
 def test_spent_rejects_invalid_arguments() -> None:

@@ -1,7 +1,10 @@
-//! Self-deadlock detection: finds the slots that a waiting request needs and that cannot be
-//! released while it waits. `sluice._deadlock` compares them with the limit's size, and warns.
+//! Self-deadlock detection: finds the slots that a waiting request needs and that its caller holds.
+//! `sluice._deadlock` compares them with the limit's size, and warns. With a [`proof`] that the wait
+//! cannot end, the call raises instead.
 //!
-//! Tested by `tests/test_nested.py` and `tests/test_blocked_loop.py`.
+//! Tested by `tests/test_nested.py`, `tests/test_blocked_loop.py` and `tests/test_self_deadlock.py`.
+
+mod proof;
 
 use std::collections::HashMap;
 use std::future::poll_fn;
@@ -12,17 +15,19 @@ use futures::future::{Either, select};
 use pyo3::prelude::*;
 use sluice_client::{AcquireError, LookupKind, Token, TryAcquireError};
 
+use self::proof::{Suspects, Waiter};
 use crate::cancel_on_loss::running_loop;
 use crate::client::Client;
 use crate::gevent::gevent_waker;
+use crate::pending::{Pending, pending, settled};
 use crate::request_args::{AcquireResult, Acquiring, RequestArgs};
 use crate::thread_holds;
 use crate::wait::wait;
 use crate::with_blocks::{enclosing_tokens, suspended};
 
-/// How long a synchronous call waits before it inspects its event loop. On a cluster, even a
+/// How long a synchronous call waits before it tries a proof or inspects its event loop. On a cluster, even a
 /// request for free slots waits for a round trip, and must not pay for a read of the limit.
-const LOOP_CHECK_DELAY: Duration = Duration::from_millis(500);
+const CHECK_DELAY: Duration = Duration::from_millis(500);
 
 /// How long a synchronous call can block a loop whose tasks hold any of the same limit without a
 /// warning. Other processes may hold the rest and be blocked in the same way, which only the
@@ -44,7 +49,7 @@ enum Holder {
 /// A limit or lock that a request is waiting for and its caller already holds. The field names
 /// match `sluice._deadlock.HeldEntry`.
 #[derive(IntoPyObject)]
-pub(super) struct Overlap {
+struct Overlap {
     is_lock: bool,
     key: String,
     /// The slots of all holders together.
@@ -98,16 +103,103 @@ fn overlaps<const N: usize>(args: &RequestArgs, held: [(Holder, Vec<Token>); N])
     found
 }
 
-/// Returns the overlaps with the `with` statements that enclose this call.
-pub(super) fn held_by_enclosing_blocks(py: Python<'_>, args: &RequestArgs) -> Vec<Overlap> {
-    overlaps(args, [(Holder::EnclosingBlock, enclosing_tokens(py))])
+/// The form of an asynchronous wait.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Wait {
+    /// `async with`.
+    Block,
+    /// `aacquire()`, whose result another task may await, so that an enclosing block is no reason
+    /// for a warning.
+    Call,
+}
+
+/// Returns a coroutine that awaits an acquisition, and raises or warns if its task holds the slots.
+pub(super) fn settled_checked<'py>(
+    request: &Bound<'py, PyAny>,
+    args: &RequestArgs,
+    client: Py<Client>,
+    acquisition: Pending,
+    form: Wait,
+) -> PyResult<Bound<'py, PyAny>> {
+    let py = request.py();
+    let warns = form == Wait::Block && args.waits();
+    if !warns && !args.waits_until_free(client.get().has_timeout()) {
+        return settled(py, acquisition);
+    }
+
+    let held = enclosing_tokens(py);
+    if !held.iter().any(|token| args.requests(token)) {
+        return settled(py, acquisition);
+    }
+
+    let overlaps = overlaps(args, [(Holder::EnclosingBlock, held)]);
+    let arguments = (request, client, overlaps, acquisition, warns);
+    py.import("sluice._deadlock")?
+        .call_method1("acheck_and_wait", arguments)
+}
+
+/// Returns an operation that fails if the slots of the running task provably block the request.
+pub(super) fn prove_for_task(
+    py: Python<'_>,
+    args: &RequestArgs,
+    client: &Client,
+) -> PyResult<Pending> {
+    let suspects = Suspects::find(py, args, client, Waiter::Task)?;
+    let keys = args.error_context().keys;
+    Ok(pending(suspects.prove(), |py, deadlock| match deadlock {
+        Some(deadlock) => Err(deadlock.error(py, keys)),
+        None => Ok(py.None()),
+    }))
+}
+
+/// Blocks until the acquisition finishes, and raises or warns if its caller holds the slots.
+pub(super) fn wait_checked(
+    request: &Bound<'_, PyAny>,
+    args: &RequestArgs,
+    client: &Client,
+    mut acquiring: Acquiring,
+) -> PyResult<AcquireResult> {
+    let py = request.py();
+    if args.waits_until_free(client.has_timeout())
+        && let Some(acquired) = raise_if_proven(py, args, client, &mut acquiring)?
+    {
+        return Ok(acquired);
+    }
+
+    warn_if_held_by_caller(request, args)?;
+    wait_watching_loop(py, args, client, acquiring)
+}
+
+/// Raises if a synchronous call provably cannot succeed. Returns its result if it finishes meanwhile.
+fn raise_if_proven(
+    py: Python<'_>,
+    args: &RequestArgs,
+    client: &Client,
+    acquiring: &mut Acquiring,
+) -> PyResult<Option<AcquireResult>> {
+    // A greenlet's wait is not polled periodically, so its delay would never elapse.
+    if gevent_waker(py)?.is_none() {
+        let delay = elapsed(Instant::now(), CHECK_DELAY);
+        if let Either::Left((acquired, _)) = wait(py, select(&mut *acquiring, delay))? {
+            return Ok(Some(acquired));
+        }
+    }
+
+    let waiter = if is_blocking_loop(py)? {
+        Waiter::EventLoop
+    } else {
+        Waiter::Thread
+    };
+    let proving = Box::pin(Suspects::find(py, args, client, waiter)?.prove());
+    match wait(py, select(acquiring, proving))? {
+        Either::Left((acquired, _)) => Ok(Some(acquired)),
+        Either::Right((Some(deadlock), _)) => Err(deadlock.error(py, args.error_context().keys)),
+        Either::Right((None, _)) => Ok(None),
+    }
 }
 
 /// Warns if a synchronous call of `request` is waiting for slots that its caller holds.
-pub(super) fn warn_if_held_by_caller(
-    request: &Bound<'_, PyAny>,
-    args: &RequestArgs,
-) -> PyResult<()> {
+fn warn_if_held_by_caller(request: &Bound<'_, PyAny>, args: &RequestArgs) -> PyResult<()> {
     let py = request.py();
     let held_by_caller = || -> PyResult<_> {
         let held = [
@@ -132,17 +224,14 @@ pub(super) fn warn_if_held_by_caller(
 
 /// Blocks until the acquisition finishes. Warns at most once: if it is overdue or times out because
 /// tasks of this thread's event loop hold the slots, or else after [`LONG_WAIT`] if they hold any.
-pub(super) fn wait_watching_loop(
+fn wait_watching_loop(
     py: Python<'_>,
     args: &RequestArgs,
     client: &Client,
     mut acquiring: Acquiring,
 ) -> PyResult<AcquireResult> {
     let started = Instant::now();
-    match wait(
-        py,
-        select(&mut acquiring, elapsed(started, LOOP_CHECK_DELAY)),
-    )? {
+    match wait(py, select(&mut acquiring, elapsed(started, CHECK_DELAY)))? {
         Either::Left((
             timed_out @ Err(TryAcquireError::Acquire(AcquireError::Timeout { .. })),
             _,
@@ -235,18 +324,10 @@ fn warn_of_long_wait(py: Python<'_>, args: &RequestArgs) -> PyResult<()> {
         return Ok(());
     }
 
-    let locks = args.options().locks();
-    let is_requested = |token: &Token| {
-        if token.lock {
-            locks.iter().any(|(key, _)| *key == token.key)
-        } else {
-            args.slots_needed(token).is_some()
-        }
-    };
     let mut held = suspended(py)?.by_other_tasks;
     held.extend(thread_holds::of_this_thread(py)?.by_tasks);
 
-    if let Some(token) = held.into_iter().find(is_requested) {
+    if let Some(token) = held.into_iter().find(|token| args.requests(token)) {
         let arguments = (token.lock, token.key, LONG_WAIT.as_secs());
         py.import("sluice._deadlock")?
             .call_method1("warn_of_long_wait", arguments)?;
