@@ -17,6 +17,7 @@ use crate::errors::{ErrorContext, not_granted};
 use crate::exit::{Entering, ExitDescriptor, OwnerKind};
 use crate::held::Origin;
 use crate::logs;
+use crate::own_blocks;
 use crate::pending::{Pending, pending};
 use crate::ready::resolved;
 use crate::request_args::{AcquireResult, Acquiring, RequestArgs};
@@ -61,6 +62,10 @@ impl Request {
 
     /// Starts the acquisition.
     fn start(&self, py: Python<'_>) -> PyResult<(Acquiring, Call)> {
+        let is_requested =
+            |held: &client::Slots| held.tokens().iter().any(|token| self.args.requests(token));
+        own_blocks::release_lost(py, is_requested)?;
+
         let client = self.client(py)?;
         let can_time_out = self.args.can_time_out() || client.get().has_timeout();
         let explanation = can_time_out.then(Explanation::default);
