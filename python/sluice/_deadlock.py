@@ -7,6 +7,8 @@ call site.
 from __future__ import annotations
 
 import asyncio
+import gc
+import math
 import sys
 import threading
 from collections.abc import Iterator
@@ -14,7 +16,7 @@ from contextlib import suppress
 from types import FrameType
 from typing import Any, Literal, NamedTuple, TypeAlias
 
-from ._aio import settled
+from ._aio import loop_waker, settled
 from ._errors import AcquireError, Denied
 from ._limits import Limit
 from ._sluice import Client, Pending, Request, Slots, _warn
@@ -64,7 +66,7 @@ def suspension_of_loop() -> Suspension:
 
 
 def suspension_of_task() -> Suspension:
-    """Returns what an `await` of the running task suspends. The frames that run the loop or started the task go on."""
+    """Returns what an `await` of the running task suspends. That excludes the frames that run or started it."""
     task = asyncio.current_task()
     outermost = getattr(task and task.get_coro(), "cr_frame", None)
     frames = []
@@ -188,17 +190,40 @@ async def acheck_and_wait(
 ) -> Slots:
     """Raises or warns if a waiting task is blocked by slots that it holds, and then awaits the acquisition."""
     try:
-        found = [HeldEntry(**entry) for entry in entries]
-        limits: Limits = ()
-        with suppress(AcquireError):
-            limits = await settled(client._look(_limits(found), False))
-        # A shared request for a lock has no entry.
-        if request._locks or _blocking(found, _sizes(limits)):
-            # Sluice's own callback for the enclosing block must run first, or the loop is not idle.
-            await asyncio.sleep(0)
-            await settled(request._prove_deadlock(client))
-        if warns:
-            _check(found, _sizes(limits))
-        return await settled(pending)
+        # The check must not delay the request.
+        finished = pending.start(asyncio.get_running_loop(), loop_waker())
+        if finished is not None:
+            await _acheck(request, client, [HeldEntry(**entry) for entry in entries], warns)
+            await finished
+        return pending.take()
     finally:
         pending.close()
+
+
+async def _acheck(request: Request, client: Client, entries: list[HeldEntry], warns: bool) -> None:
+    limits: Limits = ()
+    with suppress(AcquireError):
+        limits = await settled(client._look(_limits(entries), False))
+
+    # A shared request for a lock has no entry.
+    if request._locks or _blocking(entries, _sizes(limits)):
+        # Sluice's own callback for the enclosing block must run first, or the loop is not idle.
+        await asyncio.sleep(0)
+        try:
+            await settled(request._prove_deadlock(client))
+        except Denied:
+            if not _has_deadline():
+                raise
+
+    if warns:
+        _check(entries, _sizes(limits))
+
+
+def _has_deadline() -> bool:
+    """Returns whether the running task is inside a timeout of asyncio or AnyIO. Slow, so it comes after the proof."""
+    if (anyio := sys.modules.get("anyio")) and anyio.current_effective_deadline() < math.inf:
+        return True
+    # A task has no list of its timeouts.
+    timeouts: list[Any] = [found for found in gc.get_objects() if type(found) is asyncio.Timeout]
+    task = asyncio.current_task()
+    return any(timeout._task is task and timeout._timeout_handler for timeout in timeouts)

@@ -10,6 +10,7 @@ from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
+import anyio
 import pytest
 
 import sluice
@@ -46,14 +47,17 @@ def test_nested_block_raises(backend: Backend, client: sluice.Client, kind: str)
     outer, inner = LIMITERS[kind]
 
     async def main() -> None:
-        async with asyncio.timeout(TIMEOUT), outer():
+        async with outer():
             with pytest.raises(sluice.Denied, match="an enclosing block holds"):
                 async with inner():
                     pass
             with pytest.raises(sluice.Denied, match="an enclosing block holds"):
                 await inner().aacquire()
 
-    asyncio.run(main())
+    async def supervise() -> None:
+        await asyncio.wait_for(asyncio.create_task(main()), TIMEOUT)
+
+    asyncio.run(supervise())
     with outer(), pytest.raises(sluice.Denied, match=r"^deadlock: waiting for .*exit the outer block") as raised:
         enter(inner())
     assert raised.value.keys in (("gpu",), ("deploy",))
@@ -143,6 +147,21 @@ def test_default_timeout_of_the_client_applies() -> None:
     client = sluice.Client(_embedded=sluice.embedded({"gpu": 1}), timeout=CHECKED_AFTER)
     with client, sluice.concurrency("gpu"), pytest.raises(sluice.AcquireTimeout):
         enter(sluice.concurrency("gpu"))
+
+
+def test_timeout_of_the_task_applies_until_it_is_left() -> None:
+    async def main() -> None:
+        async with sluice.concurrency("gpu"):
+            with pytest.raises(TimeoutError):
+                async with asyncio.timeout(CHECKED_AFTER) as _retained:
+                    await sluice.concurrency("gpu").aacquire()
+            with pytest.raises(TimeoutError), anyio.fail_after(CHECKED_AFTER):
+                await sluice.concurrency("gpu").aacquire()
+            with pytest.raises(sluice.Denied):
+                await sluice.concurrency("gpu").aacquire()
+
+    with sluice.embedded({"gpu": 1}):
+        asyncio.run(main())
 
 
 def test_lowered_limit_does_not_raise() -> None:

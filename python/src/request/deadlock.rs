@@ -177,12 +177,17 @@ fn raise_if_proven(
     client: &Client,
     acquiring: &mut Acquiring,
 ) -> PyResult<Option<AcquireResult>> {
-    // A greenlet's wait is not polled periodically, so its delay would never elapse.
-    if gevent_waker(py)?.is_none() {
-        let delay = elapsed(Instant::now(), CHECK_DELAY);
-        if let Either::Left((acquired, _)) = wait(py, select(&mut *acquiring, delay))? {
-            return Ok(Some(acquired));
-        }
+    // A greenlet can be inside a `gevent.Timeout`, which nothing reveals.
+    if gevent_waker(py)?.is_some() {
+        return Ok(None);
+    }
+
+    let delay = elapsed(Instant::now(), CHECK_DELAY);
+    if let Either::Left((acquired, _)) = wait(py, select(&mut *acquiring, delay))? {
+        return Ok(Some(acquired));
+    }
+    if !is_held_on_this_thread(py, args)? {
+        return Ok(None);
     }
 
     let waiter = if is_blocking_loop(py)? {
@@ -196,6 +201,20 @@ fn raise_if_proven(
         Either::Right((Some(deadlock), _)) => Err(deadlock.error(py, args.error_context().keys)),
         Either::Right((None, _)) => Ok(None),
     }
+}
+
+/// Returns whether this thread or one of its tasks holds a requested limit or lock.
+fn is_held_on_this_thread(py: Python<'_>, args: &RequestArgs) -> PyResult<bool> {
+    let holds = thread_holds::of_this_thread(py)?;
+    let suspended = suspended(py)?;
+    let held = [
+        enclosing_tokens(py),
+        holds.by_caller,
+        holds.by_tasks,
+        suspended.by_caller,
+        suspended.by_other_tasks,
+    ];
+    Ok(held.iter().flatten().any(|token| args.requests(token)))
 }
 
 /// Warns if a synchronous call of `request` is waiting for slots that its caller holds.

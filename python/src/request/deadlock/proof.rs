@@ -25,7 +25,7 @@ use crate::with_blocks::{self, Entry};
 /// What a wait suspends.
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum Waiter {
-    /// A thread or greenlet.
+    /// A thread.
     Thread,
     /// A thread, and so all tasks of its event loop.
     EventLoop,
