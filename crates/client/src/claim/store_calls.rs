@@ -8,53 +8,147 @@ use tokio::time::Instant;
 use super::events::{StoreCall, StoreResponse};
 use crate::data::{Plan, Wanted};
 use crate::engine::Engine;
-use crate::store::{HEDGE_AFTER, NewClaim, RESPONSE_TIMEOUT_MIN, Store, StoreError, with_timeout};
+use crate::holder::{HolderState, Intent};
+use crate::store::{
+    ClaimVersion, HEDGE_AFTER, NewClaim, Priority, RESPONSE_TIMEOUT_MIN, RequestPermit, Store,
+    StoreError, with_timeout,
+};
 use sluice_api::claim::SlotClaimSpec;
 use sluice_api::limit::{ConcurrencyLimitSpec, Decay};
 use sluice_api::rate::Bucket;
 
-/// Sends a request for the named claim and waits for the response, up to the request's timeout.
+/// Sends a request for the named claim and waits for the response. The request's timeout starts once
+/// it has a permit.
 pub(super) async fn send(
     engine: &Engine,
     name: &str,
     plan: &Plan,
     request: StoreCall,
 ) -> Result<StoreResponse, StoreError> {
-    let timeout = match request {
-        StoreCall::Renew(_, renewal) | StoreCall::Confirm(renewal) => renewal.timeout,
-        // A server that has never responded must not block a try-once caller for long.
-        StoreCall::User if plan.timeout == Some(Duration::ZERO) => RESPONSE_TIMEOUT_MIN,
-        _ => engine.store().request_timeout(),
-    };
+    let holder_state = engine.holder_state(name);
+    let holder_state = holder_state.as_deref();
     // The user name usually comes from a cache, which says nothing about the server.
     let is_user = request == StoreCall::User;
-    let is_create = matches!(request, StoreCall::Create(_));
-    let is_watched = is_create || matches!(request, StoreCall::Renew(..));
-    let position = engine.watch.position();
 
-    let sent = Instant::now();
-    if is_create {
-        engine
-            .responsiveness()
-            .on_create_sent(engine.now().monotonic);
+    let response = match request {
+        StoreCall::User => query_user(engine, plan).await,
+        StoreCall::Read if holder_state.is_some_and(has_pending_claim) => {
+            let polled = engine.store().poll(engine.session(), name).await;
+            polled.map(|claim| read_response(engine, claim))
+        }
+        StoreCall::Create(_) => {
+            // The wait for a permit must not count against the controller either.
+            let started = Instant::now();
+            let now = engine.now().monotonic;
+            engine.responsiveness().on_create_sent(now);
+            let response = send_with_permit(engine, name, plan, request, holder_state).await;
+            engine
+                .responsiveness()
+                .on_create_finished(started.elapsed());
+            response
+        }
+        _ => send_with_permit(engine, name, plan, request, holder_state).await,
+    };
+    if matches!(response, Err(StoreError::Queued)) {
+        return response;
     }
-    let response = with_timeout(timeout, call_store(engine, name, plan, request)).await;
 
     let is_unknown = response.as_ref().is_err_and(StoreError::is_outage);
     engine.responsiveness().on_request_finished(!is_unknown);
-    if is_create {
-        engine.responsiveness().on_create_finished(sent.elapsed());
-    }
-    if is_create && (is_unknown || sent.elapsed() >= HEDGE_AFTER) {
-        engine.record_in_doubt(name);
-    }
     if !is_user || response.is_err() {
         engine.record_request(&response);
+    }
+    response
+}
+
+async fn query_user(engine: &Engine, plan: &Plan) -> Result<StoreResponse, StoreError> {
+    let timeout = match plan.timeout {
+        // A server that has never responded must not block a try-once caller for long.
+        Some(Duration::ZERO) => RESPONSE_TIMEOUT_MIN,
+        _ => engine.store().request_timeout(),
+    };
+    with_timeout(timeout, call_store(engine, "", plan, StoreCall::User)).await
+}
+
+async fn send_with_permit(
+    engine: &Engine,
+    name: &str,
+    plan: &Plan,
+    request: StoreCall,
+    holder_state: Option<&HolderState>,
+) -> Result<StoreResponse, StoreError> {
+    let timeout = match request {
+        StoreCall::Renew(_, renewal) | StoreCall::Confirm(renewal) => renewal.timeout,
+        _ => engine.store().request_timeout(),
+    };
+    let is_create = matches!(request, StoreCall::Create(_));
+    let is_watched = is_create || matches!(request, StoreCall::Renew(..));
+    // The state machine never abandons these writes, because it considers them sent.
+    let is_awaited = is_create || matches!(request, StoreCall::Limit(_));
+
+    let priority = priority(&request, holder_state);
+    let permit = tokio::select! {
+        biased;
+        permit = RequestPermit::acquire(engine.store().as_ref(), priority) => permit,
+        () = guard_dropped(holder_state), if is_awaited => return Err(StoreError::Queued),
+    };
+
+    if let StoreCall::Renew(_, renewal) | StoreCall::Confirm(renewal) = &request
+        && let Some(holder_state) = holder_state
+    {
+        holder_state.lease(|lease, now| lease.on_dequeued(renewal.seq, now));
+    }
+    let position = engine.watch.position();
+    let sent = Instant::now();
+    let response = permit
+        .send(timeout, call_store(engine, name, plan, request))
+        .await;
+
+    let is_unknown = response.as_ref().is_err_and(StoreError::is_outage);
+    if is_create && (is_unknown || sent.elapsed() >= HEDGE_AFTER) {
+        engine.record_in_doubt(name);
     }
     if is_watched && response.is_ok() {
         engine.watch.on_write(position);
     }
     response
+}
+
+/// Returns the priority of a request. A holder's read has that of a renewal, which must wait for it.
+fn priority(request: &StoreCall, holder_state: Option<&HolderState>) -> Priority {
+    let is_running = holder_state.is_some_and(|holder_state| {
+        holder_state.intent() == Intent::Keep
+            && holder_state.lease(|lease, _| lease.was_valid()) == Some(true)
+    });
+    let is_claiming = holder_state.is_some_and(|holder_state| holder_state.uid().is_empty());
+    match request {
+        StoreCall::Renew(..) | StoreCall::Confirm(_) | StoreCall::Read if is_running => {
+            Priority::Renewal
+        }
+        StoreCall::Create(_) | StoreCall::Limit(_) => Priority::Ordinary,
+        StoreCall::Read if is_claiming => Priority::Ordinary,
+        _ => Priority::Release,
+    }
+}
+
+fn has_pending_claim(holder_state: &HolderState) -> bool {
+    holder_state.is_waiting() && !holder_state.uid().is_empty()
+}
+
+/// Waits until the acquisition's guard is dropped. Never completes if there is no acquisition.
+async fn guard_dropped(holder_state: Option<&HolderState>) {
+    let Some(mut intents) = holder_state.map(HolderState::intents) else {
+        return std::future::pending().await;
+    };
+    // The holder state owns the sender, so this cannot fail.
+    let _ = intents.wait_for(|intent| *intent != Intent::Keep).await;
+}
+
+fn read_response(engine: &Engine, claim: Option<ClaimVersion>) -> StoreResponse {
+    claim.map_or(StoreResponse::Missing, |claim| StoreResponse::Found {
+        is_excluded: engine.is_excluded(&claim.uid),
+        claim: Arc::new(claim),
+    })
 }
 
 async fn call_store(
@@ -102,13 +196,7 @@ async fn call_store(
             }
         }
         StoreCall::Read | StoreCall::Confirm(_) => {
-            let found = store.get(name).await?;
-            Ok(
-                found.map_or(StoreResponse::Missing, |claim| StoreResponse::Found {
-                    is_excluded: engine.is_excluded(&claim.uid),
-                    claim: Arc::new(claim),
-                }),
-            )
+            Ok(read_response(engine, store.get(name).await?))
         }
         StoreCall::TakeOver(swap) => store.adopt(&swap).await.map(written),
         StoreCall::Release(at, after) => store.release_after(&at, after).await.map(written),

@@ -12,6 +12,7 @@ use super::Engine;
 use super::claim_update::ClaimUpdate;
 use super::registry::RegistryEntry;
 use crate::data::{Stamp, Wanted};
+use crate::holder::HolderState;
 
 /// Maximum number of limits cached as existing, for `create_if_missing`.
 const KNOWN_LIMITS_MAX: usize = 4_096;
@@ -53,6 +54,15 @@ impl Engine {
             .names
             .get(name)
             .map(|entry| Arc::clone(&entry.updates))
+    }
+
+    /// Returns the state of the acquisition that owns the named claim, if any.
+    pub(crate) fn holder_state(&self, name: &str) -> Option<Arc<HolderState>> {
+        let inner = self.inner();
+        inner
+            .names
+            .get(name)
+            .map(|entry| Arc::clone(&entry.holder_state))
     }
 
     /// Wakes the named claim's task because it has something to send.
