@@ -21,9 +21,9 @@ use super::translate;
 use super::transport::{Address, Failure, Kind, Object, Subresource};
 use super::watches::context::{ReconcilerMessage, Scope};
 use crate::ledger::{
-    ChildOutcome, ChildWrite, ClaimDeletion, Command, Effect, End, Found, HolderKind, Ledger,
-    LimitConditions, LimitKey, Name, PatchOutcome, RequestPatch, RequestView, Stall, StatusWrite,
-    Uid, WriteOutcome,
+    ChildOutcome, ChildWrite, ClaimDeletion, Command, Effect, Found, HolderKind, JobPodList,
+    Ledger, LimitConditions, LimitKey, Name, PatchOutcome, RequestPatch, RequestView, Stall,
+    StatusWrite, Uid, WriteOutcome,
 };
 
 /// Spawns and owns the tasks that execute effects.
@@ -157,7 +157,11 @@ impl EffectRunner {
                 pod,
             } => self.read_holder_pod(uid, &namespace, &name, &pod).await,
             Effect::DiagnoseJob { job, namespace } => self.diagnose_job(job, &namespace).await,
-            Effect::ReadJobPods { job, namespace } => self.read_job_pods(job, &namespace).await,
+            Effect::ReadJobPods {
+                job,
+                namespace,
+                previous,
+            } => self.read_job_pods(job, &namespace, &previous).await,
             Effect::DeleteClaim(deletion) => self.delete_claim(*deletion).await,
             Effect::ListRequests { ticket } => self.list_requests(ticket, scopes).await,
             Effect::ReadNode(node) => self.read_node(node).await,
@@ -279,20 +283,22 @@ impl EffectRunner {
         Command::HolderPodRead { uid, found, stall }
     }
 
-    async fn read_job_pods(&self, job: Uid, namespace: &Name) -> Command {
-        let listed = self.transport.list_job_pods(namespace, &job).await;
-        let may_run = |pods: Vec<RequestView>| pods.iter().any(|pod| pod.end() == End::Live);
-        let running = listed.map(may_run).ok();
-        Command::JobPodsRead { job, running }
+    async fn read_job_pods(&self, job: Uid, namespace: &Name, previous: &JobPodList) -> Command {
+        let pods = self
+            .transport
+            .list_job_pods(namespace, &job, previous)
+            .await
+            .ok();
+        Command::JobPodsRead { job, pods }
     }
 
     async fn diagnose_job(&self, job: Uid, namespace: &Name) -> Command {
         let stall = self
             .transport
-            .list_job_pods(namespace, &job)
+            .list_job_pods(namespace, &job, &JobPodList::default())
             .await
             .ok()
-            .and_then(|pods| Stall::of_pods(pods.iter()));
+            .and_then(|pods| Stall::of_pods(pods.versions.iter()));
         Command::JobDiagnosed { job, stall }
     }
 

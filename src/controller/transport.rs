@@ -18,8 +18,8 @@ use super::config::POLICY_CHECK_INTERVAL;
 pub use super::event_time::EventTime;
 use crate::election::{LeaseNews, LeaseObject, Record};
 use crate::ledger::{
-    ChildWrite, ClaimDeletion, HolderKind, LimitKey, LimitKind, LimitObject, Micros, Name,
-    RequestView, StatusWrite, Uid,
+    ChildWrite, ClaimDeletion, HolderKind, JobPodList, JobPods, LimitKey, LimitKind, LimitObject,
+    Micros, Name, RequestView, StatusWrite, Uid,
 };
 
 /// The kinds of object that the controller reads.
@@ -375,13 +375,15 @@ pub trait Transport: Send + Sync + 'static {
         Ok((Vec::new(), None))
     }
 
-    /// Performs a consistent list of a Job's pods. Terminated pods may be omitted.
+    /// Performs a consistent list of a Job's pods, and finds the last versions of those that were
+    /// removed since `previous`.
     async fn list_job_pods(
         &self,
         _namespace: &Name,
         _job: &Uid,
-    ) -> Result<Vec<RequestView>, Failure> {
-        Ok(Vec::new())
+        _previous: &JobPodList,
+    ) -> Result<JobPods, Failure> {
+        Ok(JobPods::default())
     }
 
     /// Returns a human-readable list of the required fields that the installed CRDs lack, or an

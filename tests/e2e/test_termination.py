@@ -3,6 +3,7 @@
 In every scenario a holder and a successor share one slot. The scenarios run concurrently, and each test reports one.
 """
 
+import re
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
@@ -191,7 +192,8 @@ def play(namespace: Namespace, name: str, policy: str) -> None:
 def outcomes(installation, new_namespace, request):
     installation.ensure()
     namespace = new_namespace()
-    selected = [tuple(item.callspec.params.values()) for item in request.session.items if item.module is request.module]
+    tests = [item for item in request.session.items if item.module is request.module]
+    selected = [tuple(item.callspec.params.values()) for item in tests if "outcomes" in item.fixturenames]
     with ThreadPoolExecutor(CONCURRENCY) as pool:
         slowest_first = sorted(selected, key=lambda case: not case[0].endswith("mounting-deadline"))
         futures = {case: pool.submit(play, namespace, *case) for case in slowest_first}
@@ -216,3 +218,54 @@ def test_the_slot_passes_on_after_the_containers_have_stopped(outcomes, name, po
         wait_for("the event PresumedRelease", presumed)
     else:
         assert not presumed()
+
+
+def start_job(namespace: Namespace, name: str, **pod) -> str:
+    """Starts a whole Job that holds the limit of the same name, and returns the name of its pod."""
+    metadata = {"name": name, "annotations": {"sluice.dev/slots": name}}
+    spec = {"template": {"spec": namespace.pod_spec(**pod)}}
+    namespace.apply({"apiVersion": "batch/v1", "kind": "Job", "metadata": metadata, "spec": spec})
+    return wait_for(f"the pod of {name} to start", lambda: next(namespace.directory.glob(f"{name}-*"), None)).name
+
+
+def test_force_deletion_of_a_terminating_pod_causes_no_overlap(installation, namespace):
+    installation.ensure()
+    # These containers work until the kubelet kills them, at the end of the first grace period.
+    stubborn = {"containers": [container(command=script(shutdown=3600))], "terminationGracePeriodSeconds": 60}
+    jobs = ["background", "foreground", "failing"]
+    for name in ["pod", "ordinary", *jobs]:
+        namespace.create_limit(name)
+    namespace.create_pod("pod", "pod", **stubborn)
+    forced = {"pod": "pod"} | {name: start_job(namespace, name, **stubborn) for name in jobs}
+    ordinary = start_job(namespace, "ordinary", containers=[MAIN], terminationGracePeriodSeconds=3600)
+    namespace.wait_for_start("pod")
+    for name in ["ordinary", *forced]:
+        namespace.create_successor(f"next-{name}", name)
+
+    namespace.delete_pod("pod")
+    namespace.run("kubectl delete job background ordinary")
+    namespace.run("kubectl delete job foreground --cascade=foreground --wait=false")
+    namespace.run("""kubectl patch job failing --patch '{"spec": {"activeDeadlineSeconds": 1}}'""")
+    for pod in forced.values():
+        wait_for(f"{pod} to be deleted", lambda pod=pod: "deletionTimestamp" in namespace.pod(pod)["metadata"])
+    namespace.wait_for_work("pod", 5)
+    for pod in forced.values():
+        namespace.delete_pod(pod, force=True)
+    forced_at = now()
+
+    def is_reported(holder: str) -> bool:
+        pattern = rf"{holder}, but may run until its grace period ends; released within \d+"
+        return any(re.search(pattern, event["message"]) for event in namespace.events("WaitingForSlots"))
+
+    wait_for("the event about the pod", lambda: is_reported(r"by pod \(deleted"))
+    wait_for("the event about the Job", lambda: is_reported(f"its pod {forced['background']} was deleted"))
+    why = namespace.run("sluice why next-pod", check=False)
+    assert re.search(rf"pod {namespace.name}/pod holds .* \(released within \d+", " ".join(why.split())), why
+    # This Job's pod has terminated, so its hour of grace does not count.
+    namespace.assert_handover(ordinary, "next-ordinary")
+
+    installation.kill_leader()
+    for name, pod in forced.items():
+        namespace.assert_handover(pod, f"next-{name}")
+        assert namespace.interval(pod).end > forced_at + SETTLE_SECONDS, "the kubelet shortened the grace period"
+    installation.wait_for_rollout()

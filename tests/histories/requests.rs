@@ -58,10 +58,12 @@ fn pod(view: &RequestView) -> objects::Pod {
         gated: !view.is_gate_open(),
         other_gates: view.gates.others,
         deleting: view.deleting,
+        grace_seconds: number(view.progress.grace.0 / 1_000),
         node: node.or_else(|| is_started_job(view).then(|| "any".to_owned())),
         phase: if is_terminal { "Failed" } else { "Running" }.to_owned(),
         ready: view.progress.ready,
         stopped: is_stopped && !view.progress.by_pod_gc,
+        collected: view.progress.by_pod_gc,
         priority: view.priority.into(),
         created: view.arrival.0.to_string(),
     }

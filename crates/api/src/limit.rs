@@ -150,7 +150,8 @@ pub struct ConcurrencyLimitSpec {
     #[serde(default)]
     pub release_policy: ReleasePolicy,
     /// Seconds to wait before releasing the slots of a pod that is gone, if its termination is
-    /// unconfirmed. Applies only to `releasePolicy: Presumed`.
+    /// unconfirmed. If the pod was already terminating, they start when its grace period ends, or
+    /// after one hour. Applies only to `releasePolicy: Presumed`.
     #[serde(default = "default_settle_seconds")]
     #[schemars(range(min = 0, max = MAX_SECONDS))]
     pub settle_seconds: i32,

@@ -61,7 +61,8 @@ pub struct LockSpec {
     /// not gone yet, and retains the lock; see `terminatingTimeoutSeconds`.
     pub release_policy: ReleasePolicy,
     /// Seconds to wait before releasing the lock of a pod that is gone, if its termination is
-    /// unconfirmed. Applies only to `releasePolicy: Presumed`.
+    /// unconfirmed. If the pod was already terminating, they start when its grace period ends, or
+    /// after one hour. Applies only to `releasePolicy: Presumed`.
     #[schemars(range(min = 0, max = MAX_SECONDS))]
     pub settle_seconds: i32,
     /// Maximum and default number of seconds that a claim's grant lasts without a renewal. A dead

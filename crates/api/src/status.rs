@@ -238,8 +238,8 @@ pub struct Lease<A> {
     pub attempt: i64,
     /// Time at which the lease was granted.
     pub granted_at: Time,
-    /// Seconds that the slots remain in use after the claim is deleted without being released. Once
-    /// the holder is gone, the number of seconds remaining.
+    /// Seconds that the slots remain in use after the claim is deleted without being released, or after
+    /// a terminating pod is force-deleted. Once the holder is gone, the number of seconds remaining.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 0, max = MAX_LINGER_SECONDS))]
     pub linger_seconds: Option<i32>,

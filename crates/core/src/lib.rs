@@ -113,14 +113,14 @@ pub use data::{
     About, Admits, Amount, Ask, Attempt, Batch, ChildOutcome, ChildWrite, ClaimAction,
     ClaimDeletion, ClaimOptions, ClaimPhase, ClaimView, Command, Condition, Containers, Decay,
     Effect, End, Epoch, Event, ExternalUsage, Extra, FamilyRef, FamilySpec, Found, Gates, Granted,
-    GrantedLease, Guard, HolderKind, JobView, LOCK_UNITS, Labels, Lease, LeaseSlotNames,
-    LeaseTerms, Level, LimitConditions, LimitKey, LimitKeyParts, LimitKind, LimitObject, LimitSpec,
-    LimitState, MemoryBounds, Mention, Micros, Mode, NAMES_SCHEMA, Name, NamedSlot, NamedSlots,
-    NamespaceAccess, Now, OpenGate, Operator, Options, Order, Owner, Parsed, ParsedRequest,
-    PatchKind, PatchOutcome, PodPhase, Progress, ReleasePolicy, RequestAction, RequestPatch,
-    RequestText, RequestView, Requirement, Reuse, ReusePurpose, RevokeReason, SEGMENT_SEPARATOR,
-    Sharing, Span, Stats, StatusWrite, Tick, Token, Uid, Units, Version, WorkerLabels, Workload,
-    WriteOutcome, is_misspelt, later_format,
+    GrantedLease, Guard, HolderKind, JobPodList, JobPods, JobView, LOCK_UNITS, Labels, Lease,
+    LeaseSlotNames, LeaseTerms, Level, LimitConditions, LimitKey, LimitKeyParts, LimitKind,
+    LimitObject, LimitSpec, LimitState, MemoryBounds, Mention, Micros, Mode, NAMES_SCHEMA, Name,
+    NamedSlot, NamedSlots, NamespaceAccess, Now, OpenGate, Operator, Options, Order, Owner, Parsed,
+    ParsedRequest, PatchKind, PatchOutcome, PodPhase, Progress, ReleasePolicy, RequestAction,
+    RequestPatch, RequestText, RequestView, Requirement, Reuse, ReusePurpose, RevokeReason,
+    SEGMENT_SEPARATOR, Sharing, Span, Stats, StatusWrite, Tick, Token, Uid, Units, Version,
+    WorkerLabels, Workload, WriteOutcome, is_misspelt, later_format,
 };
 pub use data::{HistoryEntry, ReleaseCause, Stall, Transition, TransitionKind, Via};
 pub use data::{LimitGroup, Timing, TimingKind};

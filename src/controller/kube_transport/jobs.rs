@@ -1,18 +1,18 @@
-//! Reads, watches and lists Jobs that request slots as a whole, and the pods left behind by a
-//! deleted Job.
+//! Reads, watches and lists Jobs that request slots as a whole, and their pods.
 //!
 //! Unlike a pod, a Job has only a PriorityClass name and no numeric priority, so the classes are
 //! cached in [`Priorities`]. Tested by `tests/it/scenarios/jobs.rs`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::pin::pin;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use futures::StreamExt as _;
 use futures::stream::BoxStream;
-use futures::{StreamExt as _, TryStreamExt as _};
 use k8s_openapi::api::scheduling::v1::PriorityClass;
 use kube::api::ListParams;
-use kube::runtime::watcher::{Config, Event};
+use kube::runtime::watcher::{self, Config, Event};
 use kube::{Api, Client, ResourceExt as _};
 use tokio::time::Instant;
 use tracing::{debug, warn};
@@ -23,10 +23,13 @@ use crate::controller::lists::{self, Method};
 use crate::controller::translate::{self, JobWire, ParseGuard, PodWire};
 use crate::controller::transport::{ByteCount, Failure, Kind, Object, ObjectStream, Watched};
 use crate::controller::wire::watched;
-use crate::ledger::{End, Name, RequestView, Uid};
+use crate::ledger::{End, JobPodList, JobPods, Name, RequestView, Uid, Version};
 
 /// The label that Kubernetes sets on a Job's pods.
 const CONTROLLER_UID: &str = "batch.kubernetes.io/controller-uid";
+/// How long a watch may take to replay the deletions of a Job's pods. A pod whose last version is
+/// missing by then counts as force-deleted.
+const REPLAY_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl KubeTransport {
     /// Converts a Job to a request, looking up the priority of its pods.
@@ -94,20 +97,69 @@ impl KubeTransport {
         &self,
         namespace: &Name,
         job: &Uid,
-    ) -> Result<Vec<RequestView>, Failure> {
+        previous: &JobPodList,
+    ) -> Result<JobPods, Failure> {
         let api: Api<ParseGuard<PodWire>> = self.api(Kind::Pod, Some(namespace));
         let of_job = Config::default().labels(&format!("{CONTROLLER_UID}={job}"));
+
+        let mut live = BTreeSet::new();
+        let mut removed = previous.live.clone();
+        let mut versions = Vec::new();
         // A streaming list would make the server visit every pod in the cluster.
-        let mut pods = lists::list(&api, of_job, Method::Unpaged, ByteCount::default());
-        let mut live = Vec::new();
-        while let Some(pod) = pods.try_next().await? {
+        let version = lists::visit(&api, of_job.clone(), |pod| {
             // A pod that fails to parse may still be running, so fail the whole list.
             let view = self.pod(pod.read().map_err(Failure::Unknown)?);
-            if view.end() == End::Live {
-                live.push(view);
+            let was_live = removed.remove(&view.uid);
+            let is_live = view.end() == End::Live;
+            if is_live {
+                live.insert(view.uid.clone());
+            }
+            if is_live || was_live {
+                versions.push(view);
+            }
+            Ok(())
+        })
+        .await?;
+        let version = Version(version.parse().unwrap_or_default());
+
+        if !removed.is_empty() {
+            let changes = lists::changes_since(api, &of_job, previous.version.0.to_string());
+            versions.extend(self.last_versions(changes, removed).await);
+        }
+        Ok(JobPods {
+            list: Arc::new(JobPodList { version, live }),
+            versions,
+        })
+    }
+
+    /// Returns the versions of the `removed` pods in `changes`, up to their deletions.
+    ///
+    /// A pod is absent from a list whether it terminated or was force-deleted. Only its last version
+    /// distinguishes the two, and the server retains that for watches for at least 75 seconds.
+    async fn last_versions(
+        &self,
+        changes: BoxStream<'static, watcher::Result<Event<ParseGuard<PodWire>>>>,
+        mut removed: BTreeSet<Uid>,
+    ) -> Vec<RequestView> {
+        let mut changes = pin!(changes.take_until(tokio::time::sleep(REPLAY_TIMEOUT)));
+        let mut versions = Vec::new();
+        while !removed.is_empty()
+            && let Some(change) = changes.next().await
+        {
+            let is_deletion = matches!(change, Ok(Event::Delete(_)));
+            let Ok(Event::Apply(pod) | Event::Delete(pod)) = change else {
+                continue;
+            };
+            if let Ok(view) = pod.read().map(|pod| self.pod(pod))
+                && removed.contains(&view.uid)
+            {
+                if is_deletion {
+                    removed.remove(&view.uid);
+                }
+                versions.push(view);
             }
         }
-        Ok(live)
+        versions
     }
 }
 

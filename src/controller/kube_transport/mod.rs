@@ -39,8 +39,8 @@ use crate::apiserver::{self, JSON, JSON_PATCH};
 use crate::client::ServerClock;
 use crate::election::{self, LeaseNews, LeaseObject, Record};
 use crate::ledger::{
-    ChildWrite, ClaimDeletion, Guard, HolderKind, Micros, Name, RequestView, StatusWrite, Uid,
-    Version,
+    ChildWrite, ClaimDeletion, Guard, HolderKind, JobPodList, JobPods, Micros, Name, RequestView,
+    StatusWrite, Uid, Version,
 };
 
 mod jobs;
@@ -442,9 +442,12 @@ impl Transport for KubeTransport {
         &self,
         namespace: &Name,
         job: &Uid,
-    ) -> Result<Vec<RequestView>, Failure> {
-        match self.pods_of_job(namespace, job).await {
-            Err(Failure::Refused(_)) if self.is_absent(Some(namespace)).await => Ok(Vec::new()),
+        previous: &JobPodList,
+    ) -> Result<JobPods, Failure> {
+        match self.pods_of_job(namespace, job, previous).await {
+            Err(Failure::Refused(_)) if self.is_absent(Some(namespace)).await => {
+                Ok(JobPods::default())
+            }
             listed => listed,
         }
     }

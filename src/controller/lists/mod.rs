@@ -91,6 +91,35 @@ fn watch_params(selector: &Config, params: WatchParams) -> WatchParams {
     }
 }
 
+/// Passes each object of an ordinary list to `visit`, and returns the list's version. Objects of an
+/// interrupted attempt may precede the complete list.
+pub(super) async fn visit<K: Listable>(
+    api: &Api<K>,
+    selector: Config,
+    mut visit: impl FnMut(K) -> Result<(), Failure>,
+) -> Result<String, Failure> {
+    let mut lister = Lister::new(api, selector, Method::Unpaged, ByteCount::default());
+    loop {
+        match lister.next().await {
+            Ok(Listed::Start) => {}
+            Ok(Listed::Object(object)) => visit(object)?,
+            Ok(Listed::End(version)) => return Ok(version),
+            Err(error) => return Err(after_retry_delay(error).await),
+        }
+    }
+}
+
+/// Streams the changes since a list's version. Ends if the server no longer has them.
+pub(super) fn changes_since<K: Listable>(
+    api: Api<K>,
+    selector: &Config,
+    version: String,
+) -> BoxStream<'static, watcher::Result<Event<K>>> {
+    let params = watch_params(selector, WatchParams::default());
+    let changes = short_watch::changes(api, params, version, WatchSeconds::shortest());
+    with_backoff(changes.boxed()).boxed()
+}
+
 /// The objects of a list, which is complete if the stream ends without an error.
 pub(super) type Objects<K> = BoxStream<'static, Result<K, Failure>>;
 

@@ -14,7 +14,7 @@ use crate::controller::transport::{
     PodMetadata, Subresource, Transport, Watched,
 };
 use crate::election::{LeaseNews, LeaseObject, Record};
-use crate::ledger::{ChildWrite, ClaimDeletion, Name, RequestView, StatusWrite, Uid};
+use crate::ledger::{ChildWrite, ClaimDeletion, JobPodList, JobPods, Name, StatusWrite, Uid};
 
 /// The kind of an intercepted write.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -146,8 +146,9 @@ impl<I: Interceptor> Transport for Intercepted<I> {
         &self,
         namespace: &Name,
         job: &Uid,
-    ) -> Result<Vec<RequestView>, Failure> {
-        self.transport.list_job_pods(namespace, job).await
+        previous: &JobPodList,
+    ) -> Result<JobPods, Failure> {
+        self.transport.list_job_pods(namespace, job, previous).await
     }
 
     async fn get_lease(&self, at: &Address) -> Result<Option<LeaseObject>, Failure> {

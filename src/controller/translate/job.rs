@@ -259,6 +259,7 @@ pub fn job(wire: JobWire, own_priority: i32, priority_max: Option<i32>) -> Reque
                     .status
                     .ready
                     .is_some_and(|ready| ready < wire.status.active),
+            terminating: u32::try_from(wire.status.terminating).unwrap_or(0),
             failing: is_gated && failing,
         }),
         ..view

@@ -99,6 +99,19 @@ pub(super) struct Holder {
     pub(super) granted_at: Option<i64>,
     /// Whether any version without our gate was Ready.
     pub(super) was_ready: bool,
+    /// Its first deletion, if it had a node by then.
+    pub(super) deletion: Option<Deletion>,
+}
+
+/// The first deletion of a pod. A later one does not shorten the time that its kubelet waits.
+#[derive(Debug)]
+pub(super) struct Deletion {
+    pub(super) at: i64,
+    pub(super) grace_seconds: i64,
+    /// The leaders that the statuses named at the time. One that still leads later has observed it.
+    pub(super) leaders: BTreeSet<String>,
+    /// The UIDs of the limits that recorded a `lingerSeconds` while the pod still existed.
+    pub(super) recorded_by: BTreeSet<String>,
 }
 
 impl ClusterState {
@@ -245,10 +258,21 @@ impl ClusterState {
         pods.chain(claims.map(|(uid, claim)| (uid, Candidate::Claim(claim))))
     }
 
+    fn record_grace_periods(&mut self, limit: &Limit) {
+        let entries = limit.status.entries();
+        for entry in entries.filter(|it| it.linger_seconds > Some(0)) {
+            let holder = self.pods.get_mut(&entry.uid).filter(|it| !it.gone);
+            if let Some(deletion) = holder.and_then(|it| it.deletion.as_mut()) {
+                deletion.recorded_by.insert(limit.uid.clone());
+            }
+        }
+    }
+
     fn apply_limit(&mut self, object_ref: ObjectRef, limit: Option<Limit>) -> LimitChange {
         let new = limit.map(Arc::new);
         if let Some(limit) = &new {
             self.record_creation(&limit.uid);
+            self.record_grace_periods(limit);
         }
 
         let fresh = new
@@ -315,12 +339,25 @@ impl ClusterState {
                 node_out: false,
                 granted_at: None,
                 was_ready: false,
+                deletion: None,
             });
             holder.last = Arc::clone(pod);
             holder.gone = new.is_none();
             if !pod.gated {
                 holder.granted_at.get_or_insert(self.now);
                 holder.was_ready |= pod.ready;
+            }
+            if pod.deleting && pod.node.is_some() {
+                holder.deletion.get_or_insert_with(|| Deletion {
+                    at: self.now,
+                    grace_seconds: pod.grace_seconds,
+                    leaders: self
+                        .limits
+                        .values()
+                        .filter_map(|it| it.current.as_ref()?.status.leader.clone())
+                        .collect(),
+                    recorded_by: BTreeSet::new(),
+                });
             }
             holder.end = holder.end.max(End::classify(pod, holder.gone));
             holder.node_out |= pod

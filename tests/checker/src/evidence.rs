@@ -6,6 +6,11 @@ use super::limit::Limit;
 use super::pod::Pod;
 use super::version::ObjectRef;
 
+/// The longest wait for the grace period of a pod that is gone, in seconds.
+const GRACE_WAIT_MAX_SECONDS: i64 = 3_600;
+/// The grace period that every container gets, and that `settleSeconds` has to cover, in seconds.
+const GRACE_MIN_SECONDS: i64 = 2;
+
 /// Evidence that a pod has terminated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum End {
@@ -44,6 +49,25 @@ pub(super) fn has_ended(holder: &Holder, limit: &Limit) -> bool {
         End::Presumed => !limit.confirmed || holder.node_out,
         End::Confirmed => true,
     }
+}
+
+/// Returns `true` if a pod without proof of termination is still in its first grace period, and the
+/// leader that wrote `limit` must know that.
+pub(super) fn is_in_grace_period(cluster: &ClusterState, holder: &Holder, limit: &Limit) -> bool {
+    let Some(deletion) = &holder.deletion else {
+        return false;
+    };
+    let may_run = holder.end == End::Presumed && !holder.node_out && !holder.last.collected;
+    let leader = limit.status.leader.as_ref();
+    let is_known = deletion.recorded_by.contains(&limit.uid)
+        || leader.is_some_and(|it| deletion.leaders.contains(it));
+    let seconds = deletion.grace_seconds.min(GRACE_WAIT_MAX_SECONDS);
+    let is_timed = deletion.at > 0 && seconds > GRACE_MIN_SECONDS;
+    may_run
+        && is_known
+        && is_timed
+        && limit.startup_seconds.is_none()
+        && cluster.passed_ms(deletion.at) < cluster.at_least(seconds.saturating_mul(1000))
 }
 
 /// Returns `true` if this is a startup limit, and the pod has been Ready or may have timed out.

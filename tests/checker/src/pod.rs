@@ -53,12 +53,16 @@ pub struct Pod {
     pub gated: bool,
     pub other_gates: bool,
     pub deleting: bool,
+    /// The grace period of its deletion, or 0.
+    pub grace_seconds: i64,
     pub node: Option<String>,
     pub phase: String,
     /// Whether its `Ready` condition is true.
     pub ready: bool,
     /// Whether its kubelet reports that all its containers have stopped.
     pub stopped: bool,
+    /// Whether the pod garbage collector has failed it, because its Node is gone.
+    pub collected: bool,
     /// Higher priorities go first.
     pub priority: i64,
     pub created: String,
@@ -97,12 +101,14 @@ impl Pod {
             gated: list(&spec["schedulingGates"]).iter().any(is_ours),
             other_gates: !list(&spec["schedulingGates"]).iter().all(is_ours),
             deleting: metadata["deletionTimestamp"].is_string(),
+            grace_seconds: metadata["deletionGracePeriodSeconds"].as_i64().unwrap_or(0),
             node: node.map(ToOwned::to_owned),
             phase: text(&object["status"]["phase"]),
             ready: list(&object["status"]["conditions"])
                 .iter()
                 .any(|it| it["type"] == "Ready" && it["status"] == "True"),
             stopped: is_over(object) && !by_pod_gc(object),
+            collected: by_pod_gc(object),
             priority: priority(object, annotation(PRIORITY)),
             created: text(&metadata["creationTimestamp"]),
         }

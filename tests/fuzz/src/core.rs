@@ -10,9 +10,9 @@ use serde_json::{Value, json};
 use sluice::controller::translate;
 use sluice::ledger::audit;
 use sluice::ledger::{
-    ChildOutcome, ClaimOptions, Command, Effect, Epoch, Found, HolderKind, Ledger, LimitKind,
-    LimitObject, MemoryBounds, Micros, Now, Options, PatchOutcome, RequestView, Tick, Uid,
-    WriteOutcome,
+    ChildOutcome, ClaimOptions, Command, Effect, Epoch, Found, HolderKind, JobPodList, JobPods,
+    Ledger, LimitKind, LimitObject, MemoryBounds, Micros, Now, Options, PatchOutcome, RequestView,
+    Tick, Uid, WriteOutcome,
 };
 
 /// A single event that produces this many effects indicates a livelock.
@@ -199,7 +199,17 @@ fn respond(effect: Effect, choices: &mut Choices<'_>, version: u64) -> Option<Co
         Effect::DiagnoseJob { job, .. } => Command::JobDiagnosed { job, stall: None },
         Effect::ReadJobPods { job, .. } => Command::JobPodsRead {
             job,
-            running: choices.one([None, Some(false), Some(true)]),
+            pods: choices.one([None, Some(false), Some(true)]).map(|is_live| {
+                let live = is_live.then(|| "pod".into()).into_iter().collect();
+                JobPods {
+                    list: JobPodList {
+                        live,
+                        ..JobPodList::default()
+                    }
+                    .into(),
+                    versions: Vec::new(),
+                }
+            }),
         },
         Effect::Event(_) | Effect::DescribeLimit(_) => return None,
     })

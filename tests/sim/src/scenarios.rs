@@ -170,6 +170,9 @@ fn change_pod(
             ended.insert(uid);
             return;
         }
+        ("stop", [seconds]) => &|pod| {
+            (pod.deleting, pod.grace_seconds) = (true, Some(number(seconds)));
+        },
         ("end-by-gc", _) => return sim.server.edit_pod_as_node(&uid, Pod::end_by_gc),
         ("delete", _) => return sim.server.force_delete_pod(&uid),
         _ => crate::bug(&format!("no command {verb}")),

@@ -180,12 +180,12 @@ pub enum Command {
         /// The pod's stall, and the time from which it applies.
         stall: Option<(super::Stall, super::Micros)>,
     },
-    /// A list of a deleted Job's pods completed.
+    /// A list of a Job's pods completed.
     JobPodsRead {
         /// The UID of the Job.
         job: Uid,
-        /// Whether any pod may still be running. `None` if the list failed.
-        running: Option<bool>,
+        /// The pods, or `None` if the list failed.
+        pods: Option<super::JobPods>,
     },
     /// A list of the pods of a Job that may be stuck completed.
     JobDiagnosed {

@@ -57,12 +57,15 @@ pub enum Effect {
         /// The UID of the pod. A pod with the same name but another UID counts as absent.
         pod: Uid,
     },
-    /// Lists the pods of a deleted Job. Completed by [`super::Command::JobPodsRead`].
+    /// Lists the pods of a Job that was deleted, or whose pods are stopping. Completed by
+    /// [`super::Command::JobPodsRead`].
     ReadJobPods {
         /// The UID of the Job, which its pods carry in a label.
         job: Uid,
         /// The namespace of the Job.
         namespace: Name,
+        /// The previous list, which is empty if there was none.
+        previous: Arc<super::JobPodList>,
     },
     /// Lists the pods of a Job to find out whether it is stuck. Completed by
     /// [`super::Command::JobDiagnosed`].

@@ -110,7 +110,7 @@ text! {
 }
 
 /// The resource version of an object. Comparable within one kind (KEP-5504).
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct Version(pub u128);
 
 /// The kind of object behind a request.

@@ -1,4 +1,9 @@
-//! The Job-specific part of a request.
+//! The Job-specific part of a request, and lists of a Job's pods.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use super::{RequestView, Uid, Version};
 
 /// The fields of a request that only a whole Job has.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
@@ -10,7 +15,28 @@ pub struct JobView {
     pub lacks_pods: bool,
     /// Whether one of its pods is terminating or not ready.
     pub is_unready: bool,
+    /// The number of its pods that are being deleted.
+    pub terminating: u32,
     /// The Job has stopped waiting and was resumed without pods, so that the Job controller fails
     /// it.
     pub failing: bool,
+}
+
+/// The summary of a consistent list of a Job's pods.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct JobPodList {
+    /// The version of the list.
+    pub version: Version,
+    /// The pods that may be running.
+    pub live: BTreeSet<Uid>,
+}
+
+/// A list of a Job's pods, and the fate of the live pods of the previous list.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct JobPods {
+    /// The summary, which the next [`super::Effect::ReadJobPods`] repeats.
+    pub list: Arc<JobPodList>,
+    /// The pods that are live in either list. One that was removed in between appears with each of
+    /// its last versions, oldest first, as far as the server still has them.
+    pub versions: Vec<RequestView>,
 }

@@ -50,6 +50,11 @@ impl Span {
         Self(self.0.saturating_add(more.0))
     }
 
+    /// Rounds up to whole seconds.
+    pub(crate) const fn rounded_up(self) -> Self {
+        Self::seconds(self.0.div_ceil(1000))
+    }
+
     /// Subtracts a duration, saturating at zero.
     pub const fn minus(self, less: Self) -> Self {
         Self(self.0.saturating_sub(less.0))

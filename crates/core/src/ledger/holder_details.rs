@@ -15,7 +15,13 @@ impl Ledger {
     pub(super) fn update_holder_details(&mut self, uid: &Uid) {
         let now = self.context.now.server;
         let details = self.requests.get(uid).and_then(|request| {
-            HolderDetails::of(request.view(), request.stuck().map(|(stall, _)| stall), now)
+            let stall = request.stuck().map(|(stall, _)| stall);
+            HolderDetails::of(
+                request.view(),
+                stall,
+                request.deleted_pod(&self.context),
+                now,
+            )
         });
         let index = &mut self.context.holder_details;
         match details {

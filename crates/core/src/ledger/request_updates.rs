@@ -18,7 +18,9 @@ use std::collections::{BTreeSet, VecDeque};
 
 use super::Ledger;
 use crate::data::bounds::READS_IN_FLIGHT;
-use crate::data::{End, Found, HolderKind, Name, PatchKind, PatchOutcome, RequestView, Uid};
+use crate::data::{
+    End, Found, HolderKind, JobPods, Name, PatchKind, PatchOutcome, RequestView, Uid,
+};
 use crate::queue::QueueState;
 use crate::request::{DeletionEvidence, Request, classify};
 
@@ -300,10 +302,10 @@ impl Ledger {
         }
     }
 
-    /// Handles a list of the pods left behind by a deleted Job.
-    pub(super) fn on_job_pods_read(&mut self, job: &Uid, running: Option<bool>) {
+    /// Handles a list of a Job's pods.
+    pub(super) fn on_job_pods_read(&mut self, job: &Uid, pods: Option<JobPods>) {
         if let Some(request) = self.requests.get_mut(job) {
-            request.on_job_pods_read(running, self.context.now.tick);
+            request.on_job_pods_read(pods, self.context.now.tick);
             self.work_queue.enqueue_request(job);
         }
     }

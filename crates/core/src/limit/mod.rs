@@ -33,7 +33,7 @@ use std::sync::Arc;
 use crate::data::bounds::LEASES_MAX;
 use crate::data::{
     Batch, ExternalUsage, HolderKind, Lease, LimitKey, LimitObject, LimitSpec, LimitState, Mode,
-    Name, Tick, Token, Uid, Units, Version,
+    Name, Span, Tick, Token, Uid, Units, Version,
 };
 use crate::messages::Conditions;
 
@@ -137,6 +137,8 @@ pub(crate) struct Limit {
     /// Removal deadlines for the leases of vanished holders that are known only through those
     /// leases.
     settling: BTreeMap<Uid, Tick>,
+    /// The linger times that leases are to get, until the status has them.
+    lingers: BTreeMap<Uid, Option<Span>>,
     /// When the remaining settle times were last written to the status.
     settling_written_at: Option<Tick>,
 }
@@ -168,6 +170,7 @@ impl Limit {
             family: FamilyState::default(),
             named_by: BTreeSet::new(),
             settling: BTreeMap::new(),
+            lingers: BTreeMap::new(),
             settling_written_at: None,
         }
     }

@@ -162,10 +162,15 @@ impl Limit {
             !new.is_unconfirmed || self.held.get(uid).is_none_or(differs)
         });
         self.removes.retain(|uid, release| {
-            self.held
-                .get(uid)
-                .is_some_and(|lease| release.retarget(lease))
+            self.held.get(uid).is_some_and(|lease| {
+                // A pod often terminates while the write of its grace period is in flight.
+                if self.lingers.get(uid) == Some(&lease.linger) {
+                    Arc::make_mut(&mut release.lease).linger = lease.linger;
+                }
+                release.retarget(lease)
+            })
         });
+        self.drop_written_lingers();
         for (uid, previous) in old {
             match self.held.get(&uid) {
                 None => {
@@ -194,6 +199,7 @@ impl Limit {
             .extend(sent.into_iter().flat_map(BTreeMap::into_keys));
         self.removes.clear();
         self.settling.clear();
+        self.lingers.clear();
         self.read.clear_waiters();
         self.recount = RecountPhase::Needed;
         self.is_pass_through_wanted = false;

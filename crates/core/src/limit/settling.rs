@@ -2,11 +2,12 @@
 //!
 //! The remaining time is periodically checkpointed in the status (`lingerSeconds`). The next
 //! controller resumes from there, so the slots are freed even if no single controller runs for the
-//! whole period. `request/release.rs` decides when such a lease is removed.
+//! whole period. `request/release.rs` decides when such a lease is removed. A checkpoint only lowers
+//! the time; `request/grace.rs` sets it for a pod that is being deleted.
 
 use super::{Limit, NextWrite, WriteContext};
 use crate::data::bounds::{SETTLING_LAG_MAX, SETTLING_WRITE_INTERVAL_MIN};
-use crate::data::{LimitState, Span, Tick, Uid};
+use crate::data::{HolderKind, LimitState, ReleasePolicy, Span, Tick, Uid};
 
 /// The checkpoint interval is the shortest remaining time divided by this number.
 const CHECKPOINT_DIVISOR: u64 = 8;
@@ -29,6 +30,21 @@ impl Limit {
         self.settling.remove(uid);
     }
 
+    /// Replaces the linger time of a lease in the next status, and clears its deadline.
+    pub(crate) fn set_linger(&mut self, uid: &Uid, linger: Option<Span>) {
+        self.clear_settling(uid);
+        self.lingers.insert(uid.clone(), linger);
+    }
+
+    /// Forgets the linger times that the status has, or whose lease is gone.
+    pub(super) fn drop_written_lingers(&mut self) {
+        self.lingers.retain(|uid, linger| {
+            self.held
+                .get(uid)
+                .is_some_and(|lease| lease.linger != *linger)
+        });
+    }
+
     /// Returns `true` if a lease overstates its remaining time by much, as that of a hold does when
     /// the hold is deleted.
     fn has_outdated_linger(&self, now: Tick) -> bool {
@@ -38,15 +54,43 @@ impl Limit {
         })
     }
 
-    /// Records the remaining settle times in the next status if a checkpoint is due.
+    /// Updates the linger times in the next status.
     pub(super) fn add_settling(
         &mut self,
         context: &WriteContext<'_>,
         next: &mut LimitState,
         result: &mut NextWrite,
     ) {
+        self.add_checkpoint(context, next, result);
+
+        self.drop_written_lingers();
+        if self.lingers.is_empty() {
+            return;
+        }
+        for lease in next.leases.iter_mut().chain(&mut next.adopted) {
+            if let Some(linger) = self.lingers.get(&lease.uid) {
+                lease.linger = *linger;
+            }
+        }
+    }
+
+    /// Records the remaining settle times in the next status if a checkpoint is due.
+    fn add_checkpoint(
+        &mut self,
+        context: &WriteContext<'_>,
+        next: &mut LimitState,
+        result: &mut NextWrite,
+    ) {
         let now = context.now.tick;
-        self.settling.retain(|uid, _| self.held.contains_key(uid));
+        // On a limit that now requires proof, a pod's time must not reach zero, which would be proof.
+        let requires_proof = self
+            .spec()
+            .is_some_and(|spec| spec.release == ReleasePolicy::Confirmed);
+        self.settling.retain(|uid, _| {
+            self.held
+                .get(uid)
+                .is_some_and(|lease| lease.kind == HolderKind::Claim || !requires_proof)
+        });
         let Some(first) = self.settling.values().min() else {
             self.settling_written_at = None;
             return;
@@ -63,7 +107,7 @@ impl Limit {
         self.settling_written_at = Some(now);
         for lease in next.leases.iter_mut().chain(&mut next.adopted) {
             if let Some(at) = self.settling.get(&lease.uid) {
-                let remaining = Span::seconds(at.since(now).0.div_ceil(1000));
+                let remaining = at.since(now).rounded_up();
                 lease.linger = Some(
                     lease
                         .linger

@@ -4,10 +4,11 @@
 
 use std::collections::BTreeMap;
 
-use super::text::{quoted, timestamp};
+use super::text::{duration, quoted, timestamp};
 use crate::data::bounds::{DESCRIPTION_BYTES_MAX, HOLDERS_LISTED_MAX};
 use crate::data::{
-    Amount, HolderKind, Lease, LimitKey, LimitState, Micros, Name, RequestView, Stall, Uid, Units,
+    Amount, HolderKind, Lease, LimitKey, LimitState, Micros, Name, RequestView, Stall, Tick, Uid,
+    Units,
 };
 
 /// The facts about a holder that its lease does not record.
@@ -15,6 +16,16 @@ use crate::data::{
 pub(crate) struct HolderDetails {
     description: Option<Name>,
     notice: Option<HolderNotice>,
+    deleted_pod: Option<DeletedPod>,
+}
+
+/// A pod that was deleted, and may still be running in its grace period.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct DeletedPod {
+    /// `None` if only another controller has observed the pod.
+    pub(crate) name: Option<Name>,
+    /// When the last limit releases the holder.
+    pub(crate) released_at: Tick,
 }
 
 /// A fact that tells a waiting user when, or whether, a holder will release its slots. The most
@@ -23,6 +34,8 @@ pub(crate) struct HolderDetails {
 pub(crate) enum HolderNotice {
     /// The holder makes no progress.
     Stuck(Stall),
+    /// The holder has ended, and retains its slots for a [`DeletedPod`].
+    GracePeriod,
     /// The hold ends at this time.
     HoldEnds(Micros),
 }
@@ -35,6 +48,7 @@ pub(crate) struct Holders<'a> {
     /// The number of other holders in the namespace.
     more: usize,
     totals: HolderTotals,
+    now: Tick,
 }
 
 /// The sums over all holders of a limit.
@@ -48,17 +62,24 @@ pub(crate) struct HolderTotals {
 
 impl HolderDetails {
     /// Returns the details of a request, or `None` if it has none.
-    pub(crate) fn of(view: &RequestView, stall: Option<Stall>, now: Micros) -> Option<Self> {
+    pub(crate) fn of(
+        view: &RequestView,
+        stall: Option<Stall>,
+        deleted_pod: Option<DeletedPod>,
+        now: Micros,
+    ) -> Option<Self> {
         let claim = view.claim.as_ref();
         // Until its holder confirms the grant, a hold has an end time in the past.
         let hold_end = claim
             .and_then(|claim| claim.hold_end(now))
             .filter(|end| *end > now);
         let stuck = stall.map(HolderNotice::Stuck);
+        let grace = deleted_pod.as_ref().map(|_| HolderNotice::GracePeriod);
 
         let details = Self {
             description: claim.and_then(|claim| claim.description.clone()),
-            notice: stuck.or(hold_end.map(HolderNotice::HoldEnds)),
+            notice: stuck.or(grace).or(hold_end.map(HolderNotice::HoldEnds)),
+            deleted_pod,
         };
         (details != Self::default()).then_some(details)
     }
@@ -70,6 +91,7 @@ impl<'a> Holders<'a> {
         status: &'a LimitState,
         namespace: &Name,
         details: &'a BTreeMap<Uid, HolderDetails>,
+        now: Tick,
     ) -> Self {
         let leases = status
             .entries()
@@ -99,6 +121,7 @@ impl<'a> Holders<'a> {
             listed,
             more,
             totals,
+            now,
         }
     }
 
@@ -133,7 +156,7 @@ impl<'a> Holders<'a> {
         let mut names: Vec<String> = self
             .listed
             .iter()
-            .map(|(lease, details)| holder(lease, *details))
+            .map(|(lease, details)| holder(lease, *details, self.now))
             .collect();
         if self.more > 0 {
             names.push(format!("{} more", self.more));
@@ -144,7 +167,7 @@ impl<'a> Holders<'a> {
 
 /// Formats a holder: its description, or else its name as `sluice why` accepts it, followed by its
 /// amount and notice.
-fn holder(lease: &Lease, details: Option<&HolderDetails>) -> String {
+fn holder(lease: &Lease, details: Option<&HolderDetails>, now: Tick) -> String {
     let name = match (
         details.and_then(|details| details.description.as_ref()),
         lease.kind,
@@ -161,14 +184,17 @@ fn holder(lease: &Lease, details: Option<&HolderDetails>) -> String {
     };
     let notice = details
         .and_then(|details| details.notice)
-        .map(|notice| match notice {
-            HolderNotice::Stuck(stall) => match lease.describe_expiry() {
+        .and_then(|notice| match notice {
+            HolderNotice::Stuck(stall) => Some(match lease.describe_expiry() {
                 Some(expiry) if stall == Stall::ClaimDeleted => {
                     format!("stuck: {}, {expiry}", stall.describe())
                 }
                 _ => format!("stuck: {}", stall.describe()),
-            },
-            HolderNotice::HoldEnds(at) => format!("hold ends at {}", timestamp(at)),
+            }),
+            HolderNotice::GracePeriod => {
+                Some(deleted_pod(lease, details?.deleted_pod.as_ref()?, now))
+            }
+            HolderNotice::HoldEnds(at) => Some(format!("hold ends at {}", timestamp(at))),
         });
 
     let remarks: Vec<String> = amount.into_iter().chain(notice).collect();
@@ -177,6 +203,17 @@ fn holder(lease: &Lease, details: Option<&HolderDetails>) -> String {
     } else {
         format!("{name} ({})", remarks.join(", "))
     }
+}
+
+/// Formats the notice about a deleted pod. It remains true as the event ages.
+fn deleted_pod(lease: &Lease, pod: &DeletedPod, now: Tick) -> String {
+    let subject = match (lease.kind, &pod.name) {
+        (HolderKind::Job, Some(name)) => format!("its pod {name} was deleted"),
+        (HolderKind::Job, None) => "a pod was deleted".to_owned(),
+        (HolderKind::Pod | HolderKind::Claim, _) => "deleted".to_owned(),
+    };
+    let remaining = duration(pod.released_at.since(now).rounded_up());
+    format!("{subject}, but may run until its grace period ends; released within {remaining}")
 }
 
 /// Quotes a description. Backticks are replaced, because in a message they mark a command to run.

@@ -27,7 +27,7 @@ pub(crate) use conditions::{
     ConditionInputs, Conditions, Quarantine, describe, describe_quarantine,
 };
 pub(crate) use events::EventMessage;
-pub(crate) use holders::{HolderDetails, HolderNotice, Holders, request_name};
+pub(crate) use holders::{DeletedPod, HolderDetails, HolderNotice, Holders, request_name};
 pub(crate) use long_running::LongRunningWorkload;
 pub use long_running::{BlockingServices, OldPods};
 pub use manual::manual;

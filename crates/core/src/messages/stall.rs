@@ -3,6 +3,7 @@
 //! An event outlasts the state that it reports, and the ledger has read neither the holder's node
 //! nor its template. Messages therefore refer to `sluice why` for the fix.
 
+use super::text::duration;
 use crate::data::{Lease, LimitKey, LimitKind, Name, Stall};
 
 /// The location of a stall, as far as the caller has read it.
@@ -80,6 +81,13 @@ impl Lease {
             self.uid
         );
         ("make sure that its work has stopped, then", command)
+    }
+
+    /// Returns the longest time for which a pod or Job that is gone retains this lease, such as
+    /// `released within 45s`.
+    pub fn describe_release(&self) -> Option<String> {
+        let linger = self.linger.filter(|linger| linger.0 > 0)?;
+        Some(format!("released within {}", duration(linger)))
     }
 
     /// Returns the longest time for which a deleted claim retains this lease, such as

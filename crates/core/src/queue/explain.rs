@@ -359,7 +359,7 @@ impl Context {
             .get(key)
             .and_then(Limit::status)
             .map_or_else(Holders::default, |status| {
-                Holders::select(status, namespace, &self.holder_details)
+                Holders::select(status, namespace, &self.holder_details, self.now.tick)
             })
     }
 

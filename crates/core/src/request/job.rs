@@ -5,21 +5,28 @@
 //! slots until a list finds no running pod. A Job's gate is `spec.suspend`, which users can also
 //! set.
 //!
+//! The controller does not watch a Job's pods. It also lists them while they are stopping, to learn
+//! their grace periods (`grace.rs`).
+//!
 //! Tested in `tests/data/golden`, and on a real control plane in `tests/it/scenarios/jobs.rs`.
+
+use std::sync::Arc;
 
 use super::live_read::LiveRead;
 use super::termination::DeletionEvidence;
 use super::{Action, Actions, Phase, Request};
 use crate::data::bounds::{JOB_PODS_CHECK_EVERY, JOB_WITHOUT_PODS_EVENT_DELAY};
-use crate::data::{Effect, PatchOutcome, PodPhase, ReleasePolicy, RequestView, Tick};
+use crate::data::{
+    Effect, JobPodList, JobPods, PatchOutcome, PodPhase, ReleasePolicy, RequestView, Tick,
+};
 use crate::messages::{Cause, EventMessage};
 use crate::queue::Context;
 
 /// In-memory state for a Job, with times on this process's clock.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) struct JobObservations {
-    /// The schedule for listing the pods of a deleted Job.
-    pod_list: LiveRead,
+    /// Boxed, because most requests never list pods.
+    pod_lists: Option<Box<PodLists>>,
     /// Whether an event has reported that the Job is suspended while holding slots.
     suspension_reported: bool,
     /// When the Job was first observed holding slots without a pod.
@@ -28,6 +35,33 @@ pub(super) struct JobObservations {
     no_pods_reported: bool,
     /// Whether an event has reported that the API server rejected the patch to fail the Job.
     rejection_reported: bool,
+}
+
+/// The repeated list of a Job's pods.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+struct PodLists {
+    schedule: LiveRead,
+    latest: Arc<JobPodList>,
+    /// The state of the Job when the latest list started, unless that failed.
+    started_in: Option<JobState>,
+}
+
+/// The state of a Job, as far as it indicates that pods are being deleted.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum JobState {
+    /// The Job exists, and this many of its pods are terminating.
+    Exists { terminating: u32, deleting: bool },
+    /// The Job is gone, so it creates no more pods.
+    Gone,
+}
+
+impl JobObservations {
+    /// Allows the next list immediately, because the slots of a finished or deleted Job wait for it.
+    pub(super) fn on_ended(&mut self) {
+        if let Some(lists) = &mut self.pod_lists {
+            lists.schedule.schedule(Tick(0));
+        }
+    }
 }
 
 /// Returns `true` if pods may outlive this deleted object. A Job that was observed waiting until
@@ -48,31 +82,73 @@ impl Request {
         if !self.is_lease_only() {
             self.adopt_if_uncounted(context, actions);
         }
+        self.record_grace(context, actions);
         self.request_pod_list(context, actions);
+    }
+
+    /// Lists the pods of a Job when some are deleted, and until their grace periods are over.
+    pub(super) fn follow_stopping_pods(&mut self, context: &Context, actions: &mut Actions) {
+        let Some(job) = self.view.job else {
+            return;
+        };
+        let state = self.job_state();
+        let lists = self.job.pod_lists.as_deref();
+        let is_stopping = state != JobState::Gone && (job.terminating > 0 || self.view.deleting);
+        let has_changed = lists.and_then(|lists| lists.started_in) != Some(state);
+
+        let now = context.now.tick;
+        let mut live = lists.iter().flat_map(|lists| &lists.latest.live);
+        let awaits_pod = live.any(|pod| self.grace_end_of(pod).is_some_and(|end| end > now));
+        if (is_stopping && has_changed) || awaits_pod {
+            self.request_pod_list(context, actions);
+        }
+    }
+
+    fn job_state(&self) -> JobState {
+        match self.view.job {
+            Some(job) if self.presence.may_exist() => JobState::Exists {
+                terminating: job.terminating,
+                deleting: self.view.deleting,
+            },
+            Some(_) | None => JobState::Gone,
+        }
     }
 
     /// Requests a list of the Job's pods as soon as the schedule allows.
     pub(super) fn request_pod_list(&mut self, context: &Context, actions: &mut Actions) {
-        if self.job.pod_list.poll_ready(context.now.tick, actions) {
-            self.job.pod_list.start();
+        let state = self.job_state();
+        let lists = self.job.pod_lists.get_or_insert_default();
+        if lists.schedule.poll_ready(context.now.tick, actions) {
+            lists.schedule.start();
+            lists.started_in = Some(state);
             actions.push(Action::Effect(Effect::ReadJobPods {
                 job: self.view.uid.clone(),
                 namespace: self.view.namespace.clone(),
+                previous: Arc::clone(&lists.latest),
             }));
         }
     }
 
-    /// Handles a list of the Job's pods. `running` is whether any may still be running, or `None`
-    /// if the list failed.
-    pub(crate) fn on_job_pods_read(&mut self, running: Option<bool>, now: Tick) {
-        let Some(running) = running else {
-            self.job.pod_list.fail(&self.view.uid, now);
+    /// Handles a list of the Job's pods, which is `None` if it failed.
+    pub(crate) fn on_job_pods_read(&mut self, pods: Option<JobPods>, now: Tick) {
+        let lists = self.job.pod_lists.get_or_insert_default();
+        let Some(pods) = pods else {
+            lists.started_in = None;
+            lists.schedule.fail(&self.view.uid, now);
             return;
         };
-        self.job
-            .pod_list
+        lists.latest = Arc::clone(&pods.list);
+        lists
+            .schedule
             .finish_and_schedule(now.after(JOB_PODS_CHECK_EVERY));
-        self.presence.on_pods_listed(running);
+
+        if lists.started_in == Some(JobState::Gone) {
+            self.presence.on_pods_listed(!pods.list.live.is_empty());
+        } else if !self.presence.may_exist() {
+            // The Job may have created a pod between this list and its deletion.
+            self.job.on_ended();
+        }
+        self.observe_job_grace(&pods, now);
     }
 
     /// Returns a cause if one of the Job's limits serves only single pods. A whole Job cannot

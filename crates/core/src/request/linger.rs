@@ -14,7 +14,7 @@ pub(super) enum Linger {
     /// opens, and the finalizer is removed only after termination is confirmed. Stored as a zero
     /// duration, which has this meaning only for pods.
     VanishesTerminated,
-    /// The lease remains for this long.
+    /// The lease remains for this long. For a pod or Job, that includes the settling time.
     For(Span),
 }
 

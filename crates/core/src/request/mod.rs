@@ -22,6 +22,7 @@
 //! | `presence.rs` | whether the object still exists |
 //! | `termination.rs` | whether the holder has terminated |
 //! | `terminating.rs` | pods that stay terminating |
+//! | `grace.rs` | the grace periods of deleted pods, which a force deletion does not shorten |
 //! | `startup.rs` | pods that release their slots once they are Ready |
 //! | `running.rs` | holders whose gate is open |
 //! | `release.rs` | freeing the slots of a terminated holder |
@@ -61,6 +62,7 @@ mod claim_expiry;
 mod cleanup;
 mod copies;
 mod footprint;
+mod grace;
 mod grant;
 mod hold;
 mod job;
@@ -95,6 +97,7 @@ pub(crate) use values::{Action, Actions, Footprint, Release, ReleaseReason};
 
 use abort::Abort;
 use claim::ClaimObservations;
+use grace::GracePeriods;
 use job::JobObservations;
 use live_read::LiveRead;
 use patch_retry::PatchRetry;
@@ -140,10 +143,10 @@ pub(crate) struct Request {
     live_read: LiveRead,
     /// The version that was known when the latest live read started.
     read_base: Version,
-    /// When termination was first presumed.
+    /// When termination was first presumed, or a Job ended while its pods may be running.
     presumed_since: Option<Tick>,
-    /// When the pod was first observed terminating on a node.
-    terminating_since: Option<Tick>,
+    /// The grace periods of the pod, or of the Job's pods. Boxed, because most requests have none.
+    grace: Option<Box<GracePeriods>>,
     /// Whether the pod's node is confirmed to be out of service.
     node_out_of_service: bool,
     /// The time until which the request is ineligible, and the cause.
@@ -195,7 +198,7 @@ enum Phase {
 impl Request {
     /// Creates a request from its first observed version.
     pub(crate) fn new(view: Box<RequestView>, now: Tick) -> Self {
-        Self {
+        let mut request = Self {
             first_version: view.version,
             footprint: Footprint::default(),
             view,
@@ -209,7 +212,7 @@ impl Request {
             live_read: LiveRead::default(),
             read_base: Version(0),
             presumed_since: None,
-            terminating_since: None,
+            grace: None,
             node_out_of_service: false,
             retry_after: None,
             first_seen: now,
@@ -225,7 +228,9 @@ impl Request {
             claim: ClaimObservations::default(),
             job: JobObservations::default(),
             stall: StallState::default(),
-        }
+        };
+        request.observe_own_grace(now);
+        request
     }
 
     /// Returns when this process first observed the request.
@@ -359,6 +364,7 @@ impl Request {
     /// Records that a limit's status now has a lease for this request.
     pub(crate) fn on_lease_added(&mut self, key: &LimitKey) {
         self.held.insert(key.clone());
+        self.forget_grace_record();
     }
 
     /// Records that a limit's status no longer has a lease for this request.

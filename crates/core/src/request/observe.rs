@@ -46,15 +46,19 @@ impl Request {
         self.presence.on_version(view.version);
         let is_newer = view.version > self.view.version;
         if is_newer {
-            self.replace_view(view);
+            self.replace_view(view, now);
         }
         is_newer
     }
 
     /// Replaces the latest version. Several versions can arrive between two reconciles.
-    fn replace_view(&mut self, view: Box<RequestView>) {
+    fn replace_view(&mut self, view: Box<RequestView>, now: Tick) {
         self.was_ready |= is_ready(&self.view);
+        if view.end() != self.view.end() {
+            self.job.on_ended();
+        }
         self.view = view;
+        self.observe_own_grace(now);
     }
 
     /// Returns `true` if a relisted version is older than the known one, or has other contents.
@@ -110,8 +114,11 @@ impl Request {
         changed
     }
 
-    /// Records that a node is out of service. Returns `true` if the request is bound to that node.
+    /// Records that a node is out of service. Returns `true` if the request has a pod on that node.
     pub(crate) fn on_node_out_of_service(&mut self, node: &Name) -> bool {
+        if self.is_job() {
+            return self.end_job_grace_on(node);
+        }
         let is_affected = self.view.node.as_ref() == Some(node);
         self.node_out_of_service |= is_affected;
         is_affected
@@ -156,6 +163,7 @@ impl Request {
     /// Handles a live read that did not find the object.
     pub(crate) fn on_read_not_found(&mut self) {
         self.live_read.finish();
+        self.job.on_ended();
         self.presence
             .on_not_found(|evidence| may_leave_pods(&self.view, evidence));
     }
@@ -212,6 +220,7 @@ impl Request {
         // version. For equal versions, the live read is therefore authoritative.
         if view.version == self.view.version {
             self.view = view;
+            self.observe_own_grace(now);
         }
 
         self.presence.on_found(token.stays_unwatched);
@@ -271,7 +280,7 @@ impl Request {
             PatchKind::Explain => {
                 self.side_patch = false;
                 if let PatchOutcome::Applied(view) = outcome {
-                    self.observe_response(view);
+                    self.observe_response(view, context.now.tick);
                 }
             }
             PatchKind::Fail => {
@@ -299,7 +308,7 @@ impl Request {
                 if let Some(claim) = &view.claim {
                     self.on_open_gate_acked(claim);
                 }
-                self.observe_response(view);
+                self.observe_response(view, context.now.tick);
                 return;
             }
             PatchOutcome::Refused(message) => {
@@ -333,9 +342,9 @@ impl Request {
 
     /// Records the version from a patch response. This is no evidence that the watch covers the
     /// object.
-    fn observe_response(&mut self, view: Box<RequestView>) {
+    fn observe_response(&mut self, view: Box<RequestView>, now: Tick) {
         if view.version > self.view.version {
-            self.replace_view(view);
+            self.replace_view(view, now);
         }
     }
 
@@ -351,7 +360,7 @@ impl Request {
         match outcome {
             PatchOutcome::Applied(view) => {
                 self.side_patch_after = now;
-                self.observe_response(view);
+                self.observe_response(view, now);
             }
             PatchOutcome::Gone => self.request_read(context, actions),
             PatchOutcome::Busy => self.side_patch_after = now.after(BACKOFF_MIN),

@@ -52,6 +52,7 @@ impl Request {
     /// Takes the step that the recovery table specifies for the request's current state.
     pub(crate) fn reconcile(&mut self, context: &Context, actions: &mut Actions) {
         self.record_wait_for_list(context);
+        self.inherit_grace(context);
         let situation = match self.situation_unless_waiting(context) {
             Some(situation) => situation,
             None => match self.admit_on_arrival(context) {

@@ -15,6 +15,7 @@
 //!
 //! | holder | settles |
 //! |---|---|
+//! | a pod or Job with a pending grace period, on a `Presumed` limit | `settleSeconds` after that (`grace.rs`) |
 //! | a deleted or revoked hold whose end is known | as `hold.rs` computes |
 //! | one whose deadline the limit is checkpointing | at that deadline |
 //! | a claim | after its lease and lock delay (`claim.rs`) |
@@ -22,11 +23,13 @@
 //! | a pod that the kubelet rejected, on a `Confirmed` limit | after [`KUBELET_REJECTION_LINGER`] |
 //! | any other | never: only proof frees its slots |
 
+use std::collections::BTreeSet;
+
 use super::linger::Linger;
 use super::termination::DeletionEvidence;
 use super::{Action, Actions, Phase, Release, ReleaseReason, Request};
 use crate::data::bounds::{KUBELET_REJECTION_LINGER, NODE_CHECK_EVERY};
-use crate::data::{Containers, End, Lease, LimitKey, Now, ReleasePolicy, Span, Tick};
+use crate::data::{Containers, End, Lease, LimitKey, Name, Now, ReleasePolicy, Span, Tick};
 use crate::limit::Limit;
 use crate::queue::Context;
 
@@ -67,7 +70,11 @@ impl Request {
             _ if is_rate => ReleaseTime::Now(ReleaseReason::Rate),
             _ if limit.is_released(self.uid()) => ReleaseTime::Now(ReleaseReason::Forced),
             End::Live => ReleaseTime::OnProof,
-            End::Confirmed => ReleaseTime::Now(ReleaseReason::Confirmed),
+            // Kubernetes finishes a Job once its pods are gone, even if they were force-deleted.
+            End::Confirmed => match self.grace_settles_at(limit, now.tick) {
+                Some(at) if at > now.tick => ReleaseTime::At(at),
+                Some(_) | None => ReleaseTime::Now(ReleaseReason::Confirmed),
+            },
             End::Presumed if self.node_out_of_service || self.vanished_after_termination(lease) => {
                 ReleaseTime::Now(ReleaseReason::Confirmed)
             }
@@ -93,6 +100,12 @@ impl Request {
 
     /// Returns the progress of this holder's settling time on `limit`.
     pub(super) fn settling(&self, limit: &Limit, now: Now) -> Settling {
+        if let Some(at) = self
+            .presumed_since
+            .and(self.grace_settles_at(limit, now.tick))
+        {
+            return Settling::Until(at);
+        }
         if let Some(at) = self.hold_settles_at(now) {
             return Settling::Until(at);
         }
@@ -110,7 +123,9 @@ impl Request {
     /// Returns the deadline that `limit` is checkpointing for this holder. It was computed on first
     /// observation, and cannot be derived again, because the time in the lease keeps decreasing.
     fn checkpointed_deadline(&self, limit: &Limit, now: Now) -> Option<Tick> {
-        if !self.checkpoints_settling() {
+        // The limit's policy may have changed to `Confirmed` since.
+        let needs_proof = !self.is_claim() && self.settling_time(limit).is_none();
+        if !self.checkpoints_settling(now.tick) || needs_proof {
             return None;
         }
 
@@ -152,8 +167,9 @@ impl Request {
 
     /// Returns `true` if the remaining settling time is written to the lease, for a next controller
     /// that knows only the lease.
-    fn checkpoints_settling(&self) -> bool {
-        self.is_lease_only() || (self.is_hold() && self.presence.is_gone())
+    fn checkpoints_settling(&self, now: Tick) -> bool {
+        let settles_long = self.is_hold() || self.pending_grace_end(now).is_some();
+        self.is_lease_only() || (settles_long && self.presence.is_gone())
     }
 
     /// Returns `true` if the kubelet rejected the pod, most likely before any container ran.
@@ -217,17 +233,24 @@ impl Request {
     pub(super) fn free_slots(&mut self, end: End, context: &Context, actions: &mut Actions) {
         let now = context.now.tick;
         self.cancel_all_tentative(context, actions);
-        if end == End::Presumed {
+        if end == End::Presumed || self.pending_grace_end(now).is_some() {
             self.presumed_since.get_or_insert(now);
+            self.cap_grace(now);
+            self.follow_stopping_pods(context, actions);
+            self.record_grace(context, actions);
         }
 
         let mut needs_proof = false;
         let mut settles = false;
+        let mut awaits_grace = false;
         for (key, limit, lease) in self.leases(context) {
-            match self.release_time(end, limit, lease, context.now) {
+            let time = self.release_time(end, limit, lease, context.now);
+            awaits_grace |=
+                matches!(time, ReleaseTime::At(_)) && self.grace_settles_at(limit, now).is_some();
+            match time {
                 ReleaseTime::Now(reason) => actions.push(self.release_action(key, lease, reason)),
                 // The next controller will know only the lease, so the limit records the deadline.
-                ReleaseTime::At(at) if self.checkpoints_settling() => {
+                ReleaseTime::At(at) if self.checkpoints_settling(now) => {
                     actions.push(Action::WakeAt(self.next_check(at, now)));
                     actions.push(Action::SettleUntil(key.clone(), at));
                 }
@@ -240,10 +263,14 @@ impl Request {
             self.wake_at_first_deadline(context, actions);
         }
         // An out-of-service node is proof, and nodes are not watched.
-        if needs_proof
-            && !self.node_out_of_service
-            && let Some(node) = &self.view.node
-        {
+        let mut nodes: BTreeSet<&Name> = BTreeSet::new();
+        if awaits_grace {
+            nodes = self.nodes_in_grace(now);
+        }
+        if needs_proof && !self.node_out_of_service {
+            nodes.extend(&self.view.node);
+        }
+        for node in nodes {
             actions.push(Action::WakeAt(now.after(NODE_CHECK_EVERY)));
             actions.push(Action::ReadNode(node.clone()));
         }

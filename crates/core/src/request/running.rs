@@ -61,6 +61,8 @@ impl Request {
             self.free_if_released(context, actions);
             self.free_if_overdue(context, actions);
             self.free_if_started(context, actions);
+            self.follow_stopping_pods(context, actions);
+            self.record_grace(context, actions);
         }
 
         if self.is_back_off() {

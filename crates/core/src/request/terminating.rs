@@ -21,11 +21,11 @@ impl Request {
     /// Returns when `limit` presumes that this terminating pod is dead.
     fn presumed_dead_at(&self, limit: &Limit) -> Option<Tick> {
         let timeout = limit.spec()?.terminating_timeout?;
-        let since = self.terminating_since?;
+        let grace_end = self.grace_end_of(self.uid())?;
         if !self.is_terminating_pod() {
             return None;
         }
-        Some(since.after(self.view.progress.grace).after(timeout))
+        Some(grace_end.after(timeout))
     }
 
     /// Releases the leases of a pod that has been terminating for too long.

@@ -7,7 +7,7 @@ use super::claim::Renewal;
 use crate::data::{End, Tick};
 
 impl Request {
-    /// Records the first observation of the grant, of the pod's deletion, and of the latest renewal.
+    /// Records the first observation of the grant, and of the latest renewal.
     pub(crate) fn start_timers(&mut self, now: Tick) {
         if self.is_lease_only() || self.termination() != End::Live {
             return;
@@ -20,9 +20,6 @@ impl Request {
         }
 
         self.held_since.get_or_insert(now);
-        if self.is_terminating_pod() {
-            self.terminating_since.get_or_insert(now);
-        }
         if let Some(claim) = &self.view.claim
             && self
                 .claim

@@ -36,6 +36,8 @@ pub(crate) enum Action {
     /// Records when the lease on this limit will be removed, so that the status can report the
     /// remaining time.
     SettleUntil(LimitKey, Tick),
+    /// Replaces the linger time of the lease on this limit, and cancels an earlier `SettleUntil`.
+    SetLinger(LimitKey, Option<Span>),
     /// Enqueues this limit, because the capacity available to other requests has changed.
     EnqueueLimit(LimitKey),
 

@@ -56,6 +56,10 @@ pub(super) fn kubelet_acts(harness: &mut Harness) {
         harness.server.put_pod(view);
     } else if harness.rng.one_in(3) {
         terminate(harness, &view.uid);
+    } else if view.deleting {
+        // The pod is slow to stop, so its user deletes it again, by force.
+        harness.server.stop_pod(&view.uid, 0);
+        harness.server.delete_pod(&view.uid);
     }
 }
 
@@ -318,8 +322,12 @@ fn unlabel(harness: &mut Harness) {
     }
 }
 
-/// Force-deletes a running pod. A pod with our finalizer remains until its kubelet has terminated
-/// it.
+fn is_bound_and_live(view: &RequestView) -> bool {
+    view.job.is_none() && view.node.is_some() && view.progress.phase == PodPhase::Live
+}
+
+/// Force-deletes a running pod, or first deletes it with a grace period. A pod with our finalizer
+/// remains until its kubelet has terminated it.
 fn force_delete(harness: &mut Harness) {
     let is_job = harness.rng.one_in(2);
     let pods = harness.server.pods.values();
@@ -332,6 +340,8 @@ fn force_delete(harness: &mut Harness) {
         view.deleting = true;
         let uid = harness.server.put_pod(view).uid;
         terminate(harness, &uid);
+    } else if is_bound_and_live(&view) && !view.deleting {
+        harness.server.stop_pod(&view.uid, 60);
     } else {
         harness.server.delete_pod(&view.uid);
     }

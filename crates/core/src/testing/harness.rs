@@ -14,7 +14,7 @@ use super::responses::{
 };
 use super::rng::Rng;
 use super::rules::Rules;
-use super::seeded_bugs::{SeededBug, shorten_lease};
+use super::seeded_bugs::{SeededBug, hide_grace_period, shorten_lease};
 use super::server::Server;
 use crate::data::NamespaceLabels;
 
@@ -308,6 +308,9 @@ impl Harness {
             if self.bug == Some(SeededBug::SilenceFrees) {
                 command = shorten_lease(command);
             }
+            if self.bug == Some(SeededBug::GraceIgnored) {
+                command = hide_grace_period(command);
+            }
             controller.ledger.handle(now, command);
             collect(controller, self.seed, &self.server);
         }
@@ -438,7 +441,7 @@ impl Harness {
             Effect::ReadJobPods { job, .. } if self.bug == Some(SeededBug::OrphanedPodsIgnored) => {
                 return Some(Command::JobPodsRead {
                     job: job.clone(),
-                    running: Some(false),
+                    pods: Some(JobPods::default()),
                 });
             }
             Effect::WriteChild(write) if self.rejects_workers => {

@@ -12,6 +12,7 @@ pub(crate) const SUSPENDED: JobView = JobView {
     suspended: true,
     lacks_pods: false,
     is_unready: false,
+    terminating: 0,
     failing: false,
 };
 

@@ -78,7 +78,7 @@ pub(super) fn lost_response(effect: &Effect) -> Option<Command> {
         },
         Effect::ReadJobPods { job, .. } => Command::JobPodsRead {
             job: job.clone(),
-            running: None,
+            pods: None,
         },
         Effect::ReadNode(node) => Command::NodeRead {
             node: node.clone(),

@@ -159,6 +159,10 @@ impl ScenarioRunner {
                 terminate(&mut self.harness, &view.uid);
                 return;
             }
+            "stop" => {
+                let grace_seconds = words[1].parse().unwrap();
+                return self.harness.server.stop_pod(&view.uid, grace_seconds);
+            }
             "refuse" => {
                 view.node = Some("node-1".into());
                 view.progress.phase = PodPhase::Terminal;

@@ -15,6 +15,8 @@ pub(crate) enum SeededBug {
     OrphanedPodsIgnored,
     /// Controllers free a client's pooled slots after a short time without renewals.
     SilenceFrees,
+    /// Controllers settle a force-deleted pod without waiting for its first grace period.
+    GraceIgnored,
     /// All controllers share one id, so their batch ids can collide.
     IdsRepeat,
     /// The server's clock, from which the tokens of a new limit start, is frozen.
@@ -23,11 +25,20 @@ pub(crate) enum SeededBug {
 
 impl SeededBug {
     /// All bugs except the first, each with a substring of the expected violation.
-    pub(super) const OTHERS: [(Self, &str); 3] = [
+    pub(super) const OTHERS: [(Self, &str); 4] = [
+        (Self::GraceIgnored, "during its grace period"),
         (Self::SilenceFrees, "after its last renewal"),
         (Self::IdsRepeat, "without a new batch"),
         (Self::ClockFrozen, "was issued before"),
     ];
+}
+
+/// Removes the grace period of a pod, as a controller with [`SeededBug::GraceIgnored`] would read it.
+pub(super) fn hide_grace_period(mut command: Command) -> Command {
+    if let Command::RequestSeen(view) | Command::RequestVanished(view) = &mut command {
+        view.progress.grace = Span(0);
+    }
+    command
 }
 
 /// Shortens the lease of a reusable claim, as a controller with [`SeededBug::SilenceFrees`] would

@@ -4,7 +4,7 @@
 //! The ledger's tests and benchmark run against it, and the simulation uses it for limits and
 //! locks. It knows nothing of the ledger's internals and stores what a real server would store.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::super::*;
 use super::describe::limit_line;
@@ -64,6 +64,14 @@ pub struct Entry {
     pub change: Change,
 }
 
+/// A pod of a whole Job.
+#[derive(Clone, Debug)]
+pub(crate) struct JobPod {
+    job: Uid,
+    last: RequestView,
+    exists: bool,
+}
+
 /// The server's state.
 #[derive(Clone, Debug, Default)]
 pub struct Server {
@@ -77,6 +85,10 @@ pub struct Server {
     pub pods: BTreeMap<Uid, RequestView>,
     /// Deleted Jobs whose pods are still running.
     pub left_pods: BTreeMap<Uid, RequestView>,
+    /// The pods of Jobs that a test has stopped. Any other deleted Job in `left_pods` has one pod.
+    pub(crate) job_pods: BTreeMap<Uid, JobPod>,
+    /// Nodes that are deleted or tainted.
+    pub(crate) nodes_out_of_service: Vec<Name>,
     /// The stall that the pods of each Job have in common.
     pub(crate) job_stalls: BTreeMap<Uid, crate::Stall>,
     /// All changes so far.
@@ -219,6 +231,62 @@ impl Server {
         }
     }
 
+    /// Marks a pod as being deleted, or shortens its grace period.
+    pub(crate) fn stop_pod(&mut self, uid: &Uid, grace_seconds: u64) {
+        let mut view = self.pods[uid].clone();
+        (view.deleting, view.progress.grace) = (true, Span::seconds(grace_seconds));
+        self.put_pod(view);
+    }
+
+    /// Gives a Job a pod that is being deleted.
+    pub(crate) fn stop_job_pod(&mut self, job: &Uid, name: &str, grace_seconds: u64) {
+        let mut last = super::pod(name, "");
+        last.node = Some("node-1".into());
+        (last.deleting, last.progress.grace) = (true, Span::seconds(grace_seconds));
+        let pod = JobPod {
+            job: job.clone(),
+            last,
+            exists: true,
+        };
+        self.job_pods.insert(pod.last.uid.clone(), pod);
+
+        if let Some(mut view) = self.pods.get(job).cloned() {
+            view.job.as_mut().unwrap().terminating += 1;
+            self.put_pod(view);
+        }
+    }
+
+    /// Removes a pod of a Job: by force, or with `End::Confirmed` after it has terminated.
+    pub(crate) fn remove_job_pod(&mut self, name: &str, end: End) {
+        let mut pods = self.job_pods.values_mut();
+        let pod = pods.find(|it| it.last.name.as_str() == name).unwrap();
+        (pod.exists, pod.last.progress.grace) = (false, Span(0));
+        if end == End::Confirmed {
+            pod.last.progress.phase = PodPhase::Terminal;
+            pod.last.progress.containers = Containers::AllTerminated;
+        }
+    }
+
+    fn list_job_pods(&self, job: &Uid, previous: &JobPodList) -> JobPods {
+        let pods: Vec<&JobPod> = self.job_pods.values().filter(|it| it.job == *job).collect();
+        let existing = pods.iter().filter(|it| it.exists);
+        let mut live: BTreeSet<Uid> = existing.map(|it| it.last.uid.clone()).collect();
+        if pods.is_empty() && self.left_pods.contains_key(job) {
+            live.insert(format!("pod-of-{job}").into());
+        }
+
+        let versions = pods
+            .iter()
+            .filter(|it| it.exists || previous.live.contains(&it.last.uid))
+            .map(|it| it.last.clone())
+            .collect();
+        let version = Version(self.version);
+        JobPods {
+            list: JobPodList { version, live }.into(),
+            versions,
+        }
+    }
+
     /// Deletes a pod or claim.
     pub fn delete_pod(&mut self, uid: &Uid) -> Option<RequestView> {
         let mut last = self.pods.remove(uid)?;
@@ -299,13 +367,21 @@ impl Server {
                 *stall = crate::Stall::of_pods(pod.into_iter());
                 *found = pod.map_or(Found::Absent, |pod| Found::Present(pod.end()));
             }
-            (_, Command::JobPodsRead { job, running }) => {
-                *running = Some(self.left_pods.contains_key(job));
+            (Effect::ReadJobPods { previous, .. }, Command::JobPodsRead { job, pods }) => {
+                *pods = Some(self.list_job_pods(job, previous));
             }
             (_, Command::JobDiagnosed { job, stall }) => {
                 *stall = self.job_stalls.get(job).map(|it| (*it, Micros(0)));
             }
-            (_, Command::NodeRead { out_of_service, .. }) => *out_of_service = Some(false),
+            (
+                _,
+                Command::NodeRead {
+                    node,
+                    out_of_service,
+                },
+            ) => {
+                *out_of_service = Some(self.nodes_out_of_service.contains(node));
+            }
             _ => {}
         }
         Some(response)

@@ -68,7 +68,7 @@ impl Problem {
     }
 
     /// Creates the description of a state that needs no action.
-    fn transient(description: String) -> Self {
+    pub(in crate::cli) fn transient(description: String) -> Self {
         Self {
             severity: Severity::Informational,
             stall: None,

@@ -17,12 +17,19 @@ use crate::ledger::{End, HolderKind, Micros, Name, Stall, Uid};
 /// The maximum number of Jobs to inspect.
 const JOBS_MAX: usize = 64;
 
-/// Returns the problem of each stuck Job. Jobs that cannot be read are omitted.
+/// Why a Job retains its slots without doing its work.
+pub(super) enum Finding {
+    Problem(Problem),
+    /// The Job is finished or deleted, and none of its pods remains.
+    Ended,
+}
+
+/// Returns the finding for each Job that has one. Jobs that cannot be read are omitted.
 pub(super) async fn inspect(
     client: &Client,
     keys: ObjectKeys,
     now: Micros,
-) -> BTreeMap<Uid, Problem> {
+) -> BTreeMap<Uid, Finding> {
     let keys: ObjectKeys = keys.into_iter().take(JOBS_MAX).collect();
     let jobs = lookup::by_uid(client, HolderKind::Job, &keys)
         .await
@@ -38,14 +45,21 @@ pub(super) async fn inspect(
             Some(job) if job.view.stall(Micros::NEVER).is_some() => {
                 health::diagnose(Some(job), None, Micros(0), now)
             }
-            Some(job) if job.view.end() != End::Live => None,
+            Some(job) if job.view.end() != End::Live => return Some((uid, Finding::Ended)),
             // The pods of a deleted Job retain its slots.
-            Some(_) | None => of_pods(client, &namespace, &uid, now).await,
+            Some(_) | None => {
+                let pods = live_pods(client, &namespace, &uid).await?;
+                if job.is_none() && pods.is_empty() {
+                    return Some((uid, Finding::Ended));
+                }
+                of_pods(&pods, now)
+            }
         };
-        Some(match &job {
-            Some(job) => (uid, problem?.with_owner_of(job)),
-            None => (uid, problem?),
-        })
+        let problem = match &job {
+            Some(job) => problem?.with_owner_of(job),
+            None => problem?,
+        };
+        Some((uid, Finding::Problem(problem)))
     });
     let problems: Vec<_> = stream::iter(reads)
         .buffer_unordered(READS_MAX)
@@ -54,7 +68,7 @@ pub(super) async fn inspect(
     problems.into_iter().flatten().collect()
 }
 
-async fn of_pods(client: &Client, namespace: &Name, job: &Uid, now: Micros) -> Option<Problem> {
+async fn live_pods(client: &Client, namespace: &Name, job: &Uid) -> Option<Vec<RequestInfo>> {
     let api = requests::api(client, HolderKind::Pod, Some(namespace.as_str()));
     let owned = ListParams::default().labels(&format!("batch.kubernetes.io/controller-uid={job}"));
     let mut all = Vec::new();
@@ -65,7 +79,10 @@ async fn of_pods(client: &Client, namespace: &Name, job: &Uid, now: Micros) -> O
         }
     });
     listed.await.ok()?;
+    Some(all)
+}
 
+fn of_pods(all: &[RequestInfo], now: Micros) -> Option<Problem> {
     let (stall, from) = Stall::of_pods(all.iter().map(|pod| &pod.view))?;
     // Until the Job is stuck, describe the pod that has the most time left.
     let pod = all.iter().find(|pod| {

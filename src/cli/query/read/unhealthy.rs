@@ -13,6 +13,7 @@ use k8s_openapi::api::core::v1::Node;
 use kube::Client;
 use kube::api::{Api, ApiResource, DynamicObject};
 
+use super::job_health::Finding;
 use super::lookup::{self, ReadFailure};
 use super::requests::READS_MAX;
 use super::{controller_health, job_health, limits, pods};
@@ -166,6 +167,22 @@ fn deleted_claim(lease: &Lease) -> Problem {
     Problem::stuck(stall, format!("{}{expiry}", stall.describe()))
 }
 
+/// Returns when a pod or Job that has ended is released, if its lease records that.
+fn pending_release(limit: &LimitObject, lease: &Lease) -> Option<String> {
+    if requires_proof(limit) {
+        return None;
+    }
+    lease.describe_release()
+}
+
+/// Returns the problem of a Job that has no pod left, if its lease is waiting for one.
+fn ended_job(limit: &LimitObject, lease: &Lease) -> Option<Problem> {
+    let release = pending_release(limit, lease)?;
+    Some(Problem::transient(format!(
+        "has ended, but a deleted pod may still be running ({release})"
+    )))
+}
+
 /// The result of an inspection.
 #[derive(Debug, Default)]
 pub(in crate::cli) struct Report {
@@ -243,8 +260,12 @@ pub(in crate::cli) async fn inspect_where(
     let nodes = read_nodes(client, &holder_info).await;
 
     let diagnosed = leases.into_iter().filter_map(|(limit, lease)| {
-        if let Some(problem) = jobs.get(&lease.uid) {
-            return Some(Unhealthy::new(limit, lease, problem.clone()));
+        if let Some(finding) = jobs.get(&lease.uid) {
+            let problem = match finding {
+                Finding::Problem(problem) => problem.clone(),
+                Finding::Ended => ended_job(limit, lease)?,
+            };
+            return Some(Unhealthy::new(limit, lease, problem));
         }
         if let Some(None) = claims.get(&lease.uid) {
             return Some(Unhealthy::new(limit, lease, deleted_claim(lease)));
@@ -260,7 +281,12 @@ pub(in crate::cli) async fn inspect_where(
         }
 
         let is_node_ready = pod.and_then(|pod| nodes.get(pod.view.node.as_ref()?).copied());
-        let problem = health::diagnose(pod, is_node_ready, lease.granted_at, now)?;
+        let mut problem = health::diagnose(pod, is_node_ready, lease.granted_at, now)?;
+        if pod.is_none()
+            && let Some(release) = pending_release(limit, lease)
+        {
+            problem.description += &format!(", but may still be running ({release})");
+        }
         Some(Unhealthy {
             pod_ref: pod_ref.map(|(_, name)| name),
             ..Unhealthy::new(limit, lease, problem)

@@ -12,7 +12,7 @@ use crate::candidate::Candidate;
 use crate::change::{Change, LimitChange};
 use crate::checker::Report;
 use crate::cluster_state::ClusterState;
-use crate::evidence::{has_ended, may_have_started, was_released};
+use crate::evidence::{has_ended, is_in_grace_period, may_have_started, was_released};
 use crate::limit::{Limit, Mode};
 use crate::request::Entry;
 use crate::scope::Scope;
@@ -58,6 +58,14 @@ impl Release {
                 )
             });
         };
+
+        let is_held = !entry.rate && !holder.last.gated;
+        if is_held && !new.confirmed && is_in_grace_period(cluster, holder, new) {
+            return Some(format!(
+                "the lease of {} was removed during its grace period, without proof of termination",
+                entry.holder()
+            ));
+        }
 
         let has_started =
             entry.kind == "Pod" && may_have_started(cluster, &change.object_ref, new, holder);

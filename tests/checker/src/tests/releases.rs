@@ -35,6 +35,25 @@ fn confirmed_limit_freed_without_proof_is_reported() {
 }
 
 #[test]
+fn lease_removal_during_the_first_grace_period_is_reported() {
+    let force_deleted = |then: &str| {
+        let mut script = Script::from("at 1; limit gpu 1; holder a gpu; run a");
+        for grace in [40, 0] {
+            script.edit("a", |it| {
+                it["metadata"]["deletionTimestamp"] = json!("2026-11-21T10:00:00Z");
+                it["metadata"]["deletionGracePeriodSeconds"] = json!(grace);
+            });
+        }
+        script.play(then);
+        script
+    };
+    let early = force_deleted("delete a; at 15; write gpu -a");
+    assert_violation(&early, Release, "during its grace period");
+    assert_valid(&force_deleted("delete a; at 41; write gpu -a"));
+    assert_valid(&force_deleted("finish a; delete a; write gpu -a"));
+}
+
+#[test]
 fn modified_lease_is_reported() {
     let history = "limit gpu 1; holder a gpu; write gpu -a +a(token=101,attempt=3)";
     assert_violation(history, Release, "which differs from its record");

@@ -5,9 +5,10 @@ use std::time::{Duration, Instant};
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt as _;
+use kube::api::DeleteParams;
 use serde_json::{Value, json};
 use sluice::api::names;
-use sluice_testenv::REFUSE;
+use sluice_testenv::{REFUSE, STOP_AFTER};
 
 use super::Runner;
 use crate::support::PodFacts as _;
@@ -199,6 +200,11 @@ impl Runner<'_> {
                 namespace.wait_for_running(name).await;
                 namespace.terminate_pod(name).await;
                 namespace.wait_for_succeeded(name).await;
+            }
+            "stop" => {
+                namespace.annotate_pod(name, STOP_AFTER, Some("1h")).await;
+                let params = DeleteParams::default().grace_period(rest[0].parse().unwrap());
+                namespace.pods().delete(name, &params).await.unwrap();
             }
             "refuse" => {
                 namespace

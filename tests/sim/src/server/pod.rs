@@ -128,6 +128,8 @@ pub struct Pod {
     pub collected: bool,
     /// Whether it is being deleted.
     pub deleting: bool,
+    /// The grace period of its deletion. Without one, its kubelet stops it immediately.
+    pub grace_seconds: Option<u64>,
     /// Finalizers.
     pub finalizers: Vec<String>,
 }
@@ -170,6 +172,7 @@ impl Pod {
             behaviour: PodBehaviour::Plain,
             collected: false,
             deleting: false,
+            grace_seconds: None,
             finalizers: Vec::new(),
         }
     }
@@ -279,6 +282,7 @@ impl Pod {
                 "resourceVersion": self.version.to_string(),
                 "creationTimestamp": created,
                 "deletionTimestamp": deleted,
+                "deletionGracePeriodSeconds": self.grace_seconds,
                 "labels": self.labels,
                 "annotations": self.annotations,
                 "finalizers": self.finalizers,

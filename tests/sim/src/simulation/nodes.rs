@@ -229,7 +229,7 @@ impl Simulation {
                 (Some(_), _) => Step::End(Phase::Failed),
             };
         };
-        if pod.deleting {
+        if pod.deleting && pod.grace_seconds.is_none() {
             return Step::End(Phase::Failed);
         }
 

@@ -93,7 +93,7 @@ impl EmbeddedServer {
                 found: Found::Unknown,
             },
             Effect::DiagnoseJob { job, .. } => Command::JobDiagnosed { job, stall: None },
-            Effect::ReadJobPods { job, .. } => Command::JobPodsRead { job, running: None },
+            Effect::ReadJobPods { job, .. } => Command::JobPodsRead { job, pods: None },
             Effect::ReadNode(node) => Command::NodeRead {
                 node,
                 out_of_service: None,

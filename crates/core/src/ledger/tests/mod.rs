@@ -12,6 +12,7 @@ mod event_volume;
 mod fair_sharing;
 mod family_authority;
 mod fault_isolation;
+mod force_deletion;
 mod forced_release;
 mod foreign_leases;
 mod history;
