@@ -17,7 +17,7 @@ use crate::webhook::pod_group::leave_implicit_group;
 const ATTEMPT_DIGITS_MAX: usize = 9;
 
 /// The "gate" policy: adds the scheduling gate and managed label to a pod that requests slots or
-/// locks, and removes it from its Job's implicit scheduling group.
+/// locks, removes it from its Job's implicit scheduling group, and raises a grace period of 0.
 ///
 /// If the pod is a copy of an exported one, also removes the old grant record, slot names and
 /// node name.
@@ -46,7 +46,17 @@ pub(super) fn gate(pod: &Value) -> Vec<PatchOperation> {
     patch.extend(leave_implicit_group(pod));
     patch.extend(missing_label(pod));
     patch.extend(missing_gate(pod));
+    patch.extend(raised_grace_period(pod));
     patch
+}
+
+/// Returns an operation that raises a grace period of 0, with which every deletion is a force
+/// deletion. A pod without an owner keeps it, because its manifest could not be applied again.
+fn raised_grace_period(pod: &Value) -> Option<PatchOperation> {
+    let path = "/spec/terminationGracePeriodSeconds";
+    let has_owner = pod.pointer("/metadata/ownerReferences/0").is_some();
+    let is_zero = pod.pointer(path).and_then(Value::as_i64) == Some(0);
+    (has_owner && is_zero).then(|| add(path, json!(1)))
 }
 
 /// Returns operations that remove all annotations with slot names.

@@ -13,6 +13,9 @@
 # The scheduler withholds a whole scheduling group while any member is gated, so a Job with more pods than slots would
 # never run. A gated pod therefore leaves the group that Kubernetes gives every Job. See "job-group" for other groups.
 #
+# With a grace period of 0, every deletion removes the pod before its kubelet has stopped it, as a force deletion does.
+# The period is therefore raised to 1. A pod without an owner keeps it, because its manifest could not be applied again.
+#
 # A pod with a misspelt annotation key gets the label but no gate, so that the controller observes it and emits an event.
 # The webhook is not called for such a pod, because the pod would be denied while no controller is running.
 apiVersion: admissionregistration.k8s.io/{{ include "sluice.mutates" . }}
@@ -96,7 +99,7 @@ spec:
         + (variables.requestsSlots && {{ include "sluice.pod.hasImplicitGroup" . }}
            ? [JSONPatch{op: 'remove', path: '/spec/schedulingGroup'}]
            : [])
-  # Adds the label, and the gate if the pod has a request.
+  # Adds the label. If the pod has a request, adds the gate and raises a grace period of 0.
   - patchType: JSONPatch
     jsonPatch:
       expression: >-
@@ -112,6 +115,10 @@ spec:
            ? [JSONPatch{op: 'add', path: '/spec/schedulingGates', value: [{'name': 'sluice.dev/slots'}]}]
            : object.spec.schedulingGates.exists(g, g.name == 'sluice.dev/slots') ? []
            : [JSONPatch{op: 'add', path: '/spec/schedulingGates/-', value: {'name': 'sluice.dev/slots'}}])
+        + (variables.requestsSlots && object.spec.?terminationGracePeriodSeconds.orValue(1) == 0
+           && object.metadata.?ownerReferences.orValue([]).size() > 0
+           ? [JSONPatch{op: 'add', path: '/spec/terminationGracePeriodSeconds', value: 1}]
+           : [])
 ---
 {{ include "sluice.binding" (list . "gate" "Mutate") }}
 {{- end }}
