@@ -332,8 +332,9 @@ spec:
               settleSeconds:
                 default: 10
                 description: 'Seconds to wait before releasing the slots of a pod
-                  that is gone, if its termination is unconfirmed. Applies only to
-                  `releasePolicy: Presumed`.'
+                  that is gone, if its termination is unconfirmed. If the pod was
+                  already terminating, they start when its grace period ends, or after
+                  one hour. Applies only to `releasePolicy: Presumed`.'
                 format: int32
                 maximum: 86400
                 minimum: 0
@@ -520,8 +521,9 @@ spec:
                       type: string
                     lingerSeconds:
                       description: Seconds that the slots remain in use after the
-                        claim is deleted without being released. Once the holder is
-                        gone, the number of seconds remaining.
+                        claim is deleted without being released, or after a terminating
+                        pod is force-deleted. Once the holder is gone, the number
+                        of seconds remaining.
                       format: int32
                       maximum: 259200
                       minimum: 0
@@ -736,8 +738,9 @@ spec:
                       type: string
                     lingerSeconds:
                       description: Seconds that the slots remain in use after the
-                        claim is deleted without being released. Once the holder is
-                        gone, the number of seconds remaining.
+                        claim is deleted without being released, or after a terminating
+                        pod is force-deleted. Once the holder is gone, the number
+                        of seconds remaining.
                       format: int32
                       maximum: 259200
                       minimum: 0
@@ -1140,8 +1143,9 @@ spec:
               settleSeconds:
                 default: 10
                 description: 'Seconds to wait before releasing the lock of a pod that
-                  is gone, if its termination is unconfirmed. Applies only to `releasePolicy:
-                  Presumed`.'
+                  is gone, if its termination is unconfirmed. If the pod was already
+                  terminating, they start when its grace period ends, or after one
+                  hour. Applies only to `releasePolicy: Presumed`.'
                 format: int32
                 maximum: 86400
                 minimum: 0
@@ -1193,8 +1197,9 @@ spec:
                       type: string
                     lingerSeconds:
                       description: Seconds that the slots remain in use after the
-                        claim is deleted without being released. Once the holder is
-                        gone, the number of seconds remaining.
+                        claim is deleted without being released, or after a terminating
+                        pod is force-deleted. Once the holder is gone, the number
+                        of seconds remaining.
                       format: int32
                       maximum: 259200
                       minimum: 0
@@ -1375,8 +1380,9 @@ spec:
                       type: string
                     lingerSeconds:
                       description: Seconds that the slots remain in use after the
-                        claim is deleted without being released. Once the holder is
-                        gone, the number of seconds remaining.
+                        claim is deleted without being released, or after a terminating
+                        pod is force-deleted. Once the holder is gone, the number
+                        of seconds remaining.
                       format: int32
                       maximum: 259200
                       minimum: 0

@@ -332,8 +332,9 @@ spec:
               settleSeconds:
                 default: 10
                 description: 'Seconds to wait before releasing the slots of a pod
-                  that is gone, if its termination is unconfirmed. Applies only to
-                  `releasePolicy: Presumed`.'
+                  that is gone, if its termination is unconfirmed. If the pod was
+                  already terminating, they start when its grace period ends, or after
+                  one hour. Applies only to `releasePolicy: Presumed`.'
                 format: int32
                 maximum: 86400
                 minimum: 0
@@ -520,8 +521,9 @@ spec:
                       type: string
                     lingerSeconds:
                       description: Seconds that the slots remain in use after the
-                        claim is deleted without being released. Once the holder is
-                        gone, the number of seconds remaining.
+                        claim is deleted without being released, or after a terminating
+                        pod is force-deleted. Once the holder is gone, the number
+                        of seconds remaining.
                       format: int32
                       maximum: 259200
                       minimum: 0
@@ -736,8 +738,9 @@ spec:
                       type: string
                     lingerSeconds:
                       description: Seconds that the slots remain in use after the
-                        claim is deleted without being released. Once the holder is
-                        gone, the number of seconds remaining.
+                        claim is deleted without being released, or after a terminating
+                        pod is force-deleted. Once the holder is gone, the number
+                        of seconds remaining.
                       format: int32
                       maximum: 259200
                       minimum: 0
@@ -1140,8 +1143,9 @@ spec:
               settleSeconds:
                 default: 10
                 description: 'Seconds to wait before releasing the lock of a pod that
-                  is gone, if its termination is unconfirmed. Applies only to `releasePolicy:
-                  Presumed`.'
+                  is gone, if its termination is unconfirmed. If the pod was already
+                  terminating, they start when its grace period ends, or after one
+                  hour. Applies only to `releasePolicy: Presumed`.'
                 format: int32
                 maximum: 86400
                 minimum: 0
@@ -1193,8 +1197,9 @@ spec:
                       type: string
                     lingerSeconds:
                       description: Seconds that the slots remain in use after the
-                        claim is deleted without being released. Once the holder is
-                        gone, the number of seconds remaining.
+                        claim is deleted without being released, or after a terminating
+                        pod is force-deleted. Once the holder is gone, the number
+                        of seconds remaining.
                       format: int32
                       maximum: 259200
                       minimum: 0
@@ -1375,8 +1380,9 @@ spec:
                       type: string
                     lingerSeconds:
                       description: Seconds that the slots remain in use after the
-                        claim is deleted without being released. Once the holder is
-                        gone, the number of seconds remaining.
+                        claim is deleted without being released, or after a terminating
+                        pod is force-deleted. Once the holder is gone, the number
+                        of seconds remaining.
                       format: int32
                       maximum: 259200
                       minimum: 0
@@ -2772,6 +2778,9 @@ spec:
 # The scheduler withholds a whole scheduling group while any member is gated, so a Job with more pods than slots would
 # never run. A gated pod therefore leaves the group that Kubernetes gives every Job. See "job-group" for other groups.
 #
+# With a grace period of 0, every deletion removes the pod before its kubelet has stopped it, as a force deletion does.
+# The period is therefore raised to 1. A pod without an owner keeps it, because its manifest could not be applied again.
+#
 # A pod with a misspelt annotation key gets the label but no gate, so that the controller observes it and emits an event.
 # The webhook is not called for such a pod, because the pod would be denied while no controller is running.
 apiVersion: admissionregistration.k8s.io/v1
@@ -2846,7 +2855,7 @@ spec:
              && dyn(object.spec).schedulingGroup.podGroupName.startsWith(o.name + '-')))
            ? [JSONPatch{op: 'remove', path: '/spec/schedulingGroup'}]
            : [])
-  # Adds the label, and the gate if the pod has a request.
+  # Adds the label. If the pod has a request, adds the gate and raises a grace period of 0.
   - patchType: JSONPatch
     jsonPatch:
       expression: >-
@@ -2859,6 +2868,10 @@ spec:
            ? [JSONPatch{op: 'add', path: '/spec/schedulingGates', value: [{'name': 'sluice.dev/slots'}]}]
            : object.spec.schedulingGates.exists(g, g.name == 'sluice.dev/slots') ? []
            : [JSONPatch{op: 'add', path: '/spec/schedulingGates/-', value: {'name': 'sluice.dev/slots'}}])
+        + (variables.requestsSlots && object.spec.?terminationGracePeriodSeconds.orValue(1) == 0
+           && object.metadata.?ownerReferences.orValue([]).size() > 0
+           ? [JSONPatch{op: 'add', path: '/spec/terminationGracePeriodSeconds', value: 1}]
+           : [])
 ---
 # Handles user updates to Jobs that request slots as a whole.
 #

@@ -226,7 +226,7 @@ spec:
                 type: integer
               settleSeconds:
                 default: 10
-                description: 'Seconds to wait before releasing the slots of a pod that is gone, if its termination is unconfirmed. Applies only to `releasePolicy: Presumed`.'
+                description: 'Seconds to wait before releasing the slots of a pod that is gone, if its termination is unconfirmed. If the pod was already terminating, they start when its grace period ends, or after one hour. Applies only to `releasePolicy: Presumed`.'
                 format: int32
                 maximum: 86400.0
                 minimum: 0.0
@@ -351,7 +351,7 @@ spec:
                       - Job
                       type: string
                     lingerSeconds:
-                      description: Seconds that the slots remain in use after the claim is deleted without being released. Once the holder is gone, the number of seconds remaining.
+                      description: Seconds that the slots remain in use after the claim is deleted without being released, or after a terminating pod is force-deleted. Once the holder is gone, the number of seconds remaining.
                       format: int32
                       maximum: 259200.0
                       minimum: 0.0
@@ -532,7 +532,7 @@ spec:
                       - Job
                       type: string
                     lingerSeconds:
-                      description: Seconds that the slots remain in use after the claim is deleted without being released. Once the holder is gone, the number of seconds remaining.
+                      description: Seconds that the slots remain in use after the claim is deleted without being released, or after a terminating pod is force-deleted. Once the holder is gone, the number of seconds remaining.
                       format: int32
                       maximum: 259200.0
                       minimum: 0.0
