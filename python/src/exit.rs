@@ -17,6 +17,7 @@ use pyo3::prelude::*;
 use pyo3::types::PyTuple;
 
 use crate::cancel_on_loss;
+use crate::interrupt::raise_pending;
 use crate::own_blocks;
 use crate::ready::{done, resolved};
 use crate::site::{Site, code_of, frame, in_destructor, is_in_contextlib, line_of, warn};
@@ -349,6 +350,9 @@ impl Entering {
     /// Like [`Entering::register`], for `__enter__`.
     pub(crate) fn register_blocking(&self, slots: &Bound<'_, Slots>) -> PyResult<()> {
         let (py, held) = (slots.py(), slots.get().held());
+        // Python 3.14 would raise a pending exception just after `__enter__`, and never call `__exit__`.
+        raise_pending(py)?;
+
         own_blocks::open(py, held)?;
         match self.frame.and_then(|_| frame(py)) {
             Some(statement) => stop_on_loss::watch(self.id, &statement, held)?,
