@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import time
 from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 
@@ -156,8 +157,8 @@ def test_open_block_retains_its_expired_claim(
             time.sleep(0.02)
         link.is_up = True
 
-        with client.lock("call", timeout=TIMEOUT):
-            assert not client.lock("block").acquire(timeout=6)
+        with ThreadPoolExecutor() as second, client.lock("call", timeout=TIMEOUT):
+            assert not second.submit(client.lock("block").acquire, timeout=6).result()
         # The block's own code does not wait behind that claim.
         with remote.lock("block", timeout=TIMEOUT) as again:
             assert again.state == "held"
