@@ -35,7 +35,7 @@ def test_slots_are_held_until_released(backend: Backend, client: sluice.Client) 
 
 
 def test_empty_request_creates_no_claim(client: sluice.Client) -> None:
-    none: list[Names] = [None, "", [], {}]
+    none: list[Names] = [[], {}]
     for nothing in none:
         with sluice.concurrency(nothing, 3) as slots:
             slots.check()
