@@ -241,20 +241,6 @@ pub(super) fn claim_operations(action: &ClaimAction) -> Vec<PatchOperation> {
     }
 }
 
-/// Returns the operation that sets `status.ahead`, if `action` writes the accompanying message.
-///
-/// The API server prunes a null value, which clears a previously written position.
-pub(crate) fn ahead_operation(
-    action: &RequestAction,
-    ahead: Option<u32>,
-) -> Option<PatchOperation> {
-    let has_message = matches!(
-        action,
-        RequestAction::Claim(ClaimAction::Explain { .. } | ClaimAction::Refuse { .. })
-    );
-    has_message.then(|| add("/status/ahead", json!(ahead)))
-}
-
 /// Returns the operations that set the structured fields beside a claim's message, if `patch` writes one.
 ///
 /// Each clears the value of an earlier message. The API server prunes a null `ahead`.
