@@ -166,11 +166,13 @@ async fn queue_position_is_in_both_field_and_message() {
     ] {
         let status = wait_for_stored_status(&fixture, name, Some(reason)).await;
         assert_eq!(status["ahead"], ahead, "{status}");
+        assert_eq!(status["limit"]["key"], "gpu", "{status}");
         assert_eq!(ahead_in(status["message"].as_str().unwrap()), Some(ahead));
     }
     fixture.release_claim("holder").await;
     fixture.wait_for_claim_granted("first").await;
     let granted = wait_for_stored_status(&fixture, "first", None).await;
     assert_eq!(granted.get("ahead"), None, "{granted}");
+    assert_eq!(granted.get("limit"), None, "{granted}");
     fixture.finish().await;
 }

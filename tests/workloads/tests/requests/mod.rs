@@ -11,6 +11,7 @@ mod renewals;
 mod restart;
 mod scenario;
 mod shutdown;
+mod tenants;
 mod timeouts;
 
 use std::sync::Arc;
