@@ -141,7 +141,7 @@ spec:
                     type: string
                   selector:
                     description: 'Label selector for the allowed namespaces. Required
-                      with `from: Selector` and ignored otherwise. An empty selector
+                      with `from: Selector` and denied otherwise. An empty selector
                       matches every namespace.'
                     properties:
                       matchExpressions:
@@ -1036,7 +1036,7 @@ spec:
                     type: string
                   selector:
                     description: 'Label selector for the allowed namespaces. Required
-                      with `from: Selector` and ignored otherwise. An empty selector
+                      with `from: Selector` and denied otherwise. An empty selector
                       matches every namespace.'
                     properties:
                       matchExpressions:
@@ -3575,11 +3575,35 @@ spec:
       variables.wasGated && 'sluice.dev/priority' in variables.changed
       && object.metadata.annotations['sluice.dev/priority'].matches('^-?[0-9]{1,10}$')
       && int(object.metadata.annotations['sluice.dev/priority']) > variables.priorityMax
-  # The denial of the "guard" policy already gives the cause to other users.
+  - name: isExempt
+    expression: >-
+      [object, oldObject].exists(version, version != null
+      && (version.metadata.?ownerReferences.orValue([]).exists(owner, owner.?controller.orValue(false))
+        || 'velero.io/restore-name' in version.metadata.?labels.orValue({})))
+  # The denial of the "guard" policy already gives the cause.
   - name: isDenied
     expression: >-
-      variables.changed.exists(k, k.startsWith('sluice.dev/')) && !(request.userInfo.username == 'system:serviceaccount:sluice-system:sluice-cleanup'
-        || authorizer.group('sluice.dev').resource('concurrencylimits').check('bypass').allowed())
+      (variables.changed.exists(k, k.startsWith('sluice.dev/')) && !(request.userInfo.username == 'system:serviceaccount:sluice-system:sluice-cleanup'
+        || authorizer.group('sluice.dev').resource('concurrencylimits').check('bypass').allowed()))
+      || (object.metadata.?annotations.orValue({}).filter(k, k.startsWith('sluice') && (k.startsWith('sluice.dev/') ? !(k in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest', 'sluice.dev/rules']) && !(k in ['sluice.dev/attempt', 'sluice.dev/granted', 'sluice.dev/tokens', 'sluice.dev/lock-tokens', 'sluice.dev/confirmed-by'] || k.startsWith('sluice.dev/slot-names.')) : k.matches('^sluice(([.-][a-z]+)?[/.](slot|lock|rate-limit)s?)?$')))
+          .map(k, 'annotation ' + k + ' is unknown and has no effect; ' + (k == 'sluice'
+          ? 'helm --set splits a key at its dots, so put a backslash before the dot of sluice.dev, and quote the argument'
+          : 'supported annotations are sluice.dev/slots, locks, rate-limits, timeout, on-timeout, priority, if-missing and only-latest; set sluice.dev/worker as a label'))
+        + object.metadata.?labels.orValue({}).filter(k, k in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest']
+            && object.metadata.labels[?k] != object.metadata.?annotations[?k])
+          .map(k, 'label ' + k + ' has no effect: use annotations to request slots and locks, and move it to ' + 'metadata.' + 'annotations')
+        + (('sluice.dev/on-timeout' in object.metadata.?annotations.orValue({}) && !('sluice.dev/timeout' in object.metadata.?annotations.orValue({})))
+          ? ['annotation sluice.dev/on-timeout has no effect without a timeout: remove it, or add sluice.dev/timeout, such as 1h'] : []))
+        .filter(message, !variables.isExempt
+          && !(message in (oldObject.metadata.?annotations.orValue({}).filter(k, k.startsWith('sluice') && (k.startsWith('sluice.dev/') ? !(k in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest', 'sluice.dev/rules']) && !(k in ['sluice.dev/attempt', 'sluice.dev/granted', 'sluice.dev/tokens', 'sluice.dev/lock-tokens', 'sluice.dev/confirmed-by'] || k.startsWith('sluice.dev/slot-names.')) : k.matches('^sluice(([.-][a-z]+)?[/.](slot|lock|rate-limit)s?)?$')))
+          .map(k, 'annotation ' + k + ' is unknown and has no effect; ' + (k == 'sluice'
+          ? 'helm --set splits a key at its dots, so put a backslash before the dot of sluice.dev, and quote the argument'
+          : 'supported annotations are sluice.dev/slots, locks, rate-limits, timeout, on-timeout, priority, if-missing and only-latest; set sluice.dev/worker as a label'))
+        + oldObject.metadata.?labels.orValue({}).filter(k, k in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest']
+            && oldObject.metadata.labels[?k] != oldObject.metadata.?annotations[?k])
+          .map(k, 'label ' + k + ' has no effect: use annotations to request slots and locks, and move it to ' + 'metadata.' + 'annotations')
+        + (('sluice.dev/on-timeout' in oldObject.metadata.?annotations.orValue({}) && !('sluice.dev/timeout' in oldObject.metadata.?annotations.orValue({})))
+          ? ['annotation sluice.dev/on-timeout has no effect without a timeout: remove it, or add sluice.dev/timeout, such as 1h'] : [])))).size() > 0
   validations:
   - expression: >-
       variables.removedGates.size() < 2 || !('sluice.dev/slots' in variables.removedGates) || !(request.userInfo.username == 'system:serviceaccount:sluice-system:sluice-cleanup'
@@ -3661,6 +3685,17 @@ spec:
     message: >-
       the mode of a worker's limit follows its family, so Sluice reverts this edit; to pause only this worker, set its
       spec.slots to 0
+  # The "limit-cage" policy denies this edit of other limits.
+  - expression: >-
+      !(request.operation == 'UPDATE' && has(dyn(object).spec.perWorker) && !has(dyn(oldObject).spec.perWorker)
+      && (dyn(oldObject).?status.?leases.orValue([]) + dyn(oldObject).?status.?adopted.orValue([]))
+        .exists(holder, holder.?kind.orValue('') == 'Claim'))
+      || ![object, oldObject].exists(version, version != null
+      && (version.metadata.?ownerReferences.orValue([]).exists(owner, owner.?controller.orValue(false))
+        || 'velero.io/restore-name' in version.metadata.?labels.orValue({})))
+    message: >-
+      adding spec.perWorker while a claim holds this limit grants its slots again, because the claim counts for no worker. Run
+      `sluice pause`, wait until `sluice holders` lists no claims, add the field, and run `sluice resume`
 ---
 # Validates every pod update. This is a single policy because each matching policy adds a fixed cost to a request, and
 # kubelets update pod statuses constantly.
@@ -3669,6 +3704,7 @@ spec:
 #   change Sluice's state on it. Releasing slots depends on this: a user who could edit `granted` could free slots that
 #   are in use.
 # - Users can still edit the request while the pod is waiting, with the same grammar as in the "request" policy.
+# - No user can introduce a mistake of _mistakes.tpl.
 # - Sluice's service accounts cannot change anything else; see _cage.tpl.
 #
 #   a user without "bypass" changes        while the pod is waiting    later, or in a status write
@@ -3711,7 +3747,7 @@ spec:
     expression: >-
       request.userInfo.username in ['system:serviceaccount:sluice-system:sluice', 'system:serviceaccount:sluice-system:sluice-cleanup']
       || (!(request.namespace in ['kube-system']) && (
-        (has(object.metadata.annotations) && object.metadata.annotations.exists(k, k.startsWith('sluice.dev/')))
+        (has(object.metadata.annotations) && object.metadata.annotations.exists(k, k.startsWith('sluice')))
         || (has(oldObject.metadata.annotations) && oldObject.metadata.annotations.exists(k, k.startsWith('sluice.dev/')))
         || (has(object.metadata.labels) && object.metadata.labels.exists(k, k.startsWith('sluice.dev/')))
         || (has(oldObject.metadata.labels) && oldObject.metadata.labels.exists(k, k.startsWith('sluice.dev/')))
@@ -3802,6 +3838,33 @@ spec:
     expression: >-
       (request.userInfo.username == 'system:serviceaccount:sluice-system:sluice-cleanup'
         || authorizer.group('sluice.dev').resource('concurrencylimits').check('bypass').allowed())
+  - name: isExempt
+    expression: >-
+      [object, oldObject].exists(version, version != null
+      && (version.metadata.?ownerReferences.orValue([]).exists(owner, owner.?controller.orValue(false))
+        || 'velero.io/restore-name' in version.metadata.?labels.orValue({})))
+  - name: newMistakes
+    expression: >-
+      !variables.guarded || variables.isStatus ? []
+      : (object.metadata.?annotations.orValue({}).filter(k, k.startsWith('sluice') && (k.startsWith('sluice.dev/') ? !(k in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest', 'sluice.dev/rules']) && !(k in ['sluice.dev/attempt', 'sluice.dev/granted', 'sluice.dev/tokens', 'sluice.dev/lock-tokens', 'sluice.dev/confirmed-by'] || k.startsWith('sluice.dev/slot-names.')) : k.matches('^sluice(([.-][a-z]+)?[/.](slot|lock|rate-limit)s?)?$')))
+          .map(k, 'annotation ' + k + ' is unknown and has no effect; ' + (k == 'sluice'
+          ? 'helm --set splits a key at its dots, so put a backslash before the dot of sluice.dev, and quote the argument'
+          : 'supported annotations are sluice.dev/slots, locks, rate-limits, timeout, on-timeout, priority, if-missing and only-latest; set sluice.dev/worker as a label'))
+        + object.metadata.?labels.orValue({}).filter(k, k in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest']
+            && object.metadata.labels[?k] != object.metadata.?annotations[?k])
+          .map(k, 'label ' + k + ' has no effect: use annotations to request slots and locks, and move it to ' + 'metadata.' + 'annotations')
+        + (('sluice.dev/on-timeout' in object.metadata.?annotations.orValue({}) && !('sluice.dev/timeout' in object.metadata.?annotations.orValue({})))
+          ? ['annotation sluice.dev/on-timeout has no effect without a timeout: remove it, or add sluice.dev/timeout, such as 1h'] : []))
+        .filter(message, !variables.isExempt
+          && !(message in (oldObject.metadata.?annotations.orValue({}).filter(k, k.startsWith('sluice') && (k.startsWith('sluice.dev/') ? !(k in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest', 'sluice.dev/rules']) && !(k in ['sluice.dev/attempt', 'sluice.dev/granted', 'sluice.dev/tokens', 'sluice.dev/lock-tokens', 'sluice.dev/confirmed-by'] || k.startsWith('sluice.dev/slot-names.')) : k.matches('^sluice(([.-][a-z]+)?[/.](slot|lock|rate-limit)s?)?$')))
+          .map(k, 'annotation ' + k + ' is unknown and has no effect; ' + (k == 'sluice'
+          ? 'helm --set splits a key at its dots, so put a backslash before the dot of sluice.dev, and quote the argument'
+          : 'supported annotations are sluice.dev/slots, locks, rate-limits, timeout, on-timeout, priority, if-missing and only-latest; set sluice.dev/worker as a label'))
+        + oldObject.metadata.?labels.orValue({}).filter(k, k in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest']
+            && oldObject.metadata.labels[?k] != oldObject.metadata.?annotations[?k])
+          .map(k, 'label ' + k + ' has no effect: use annotations to request slots and locks, and move it to ' + 'metadata.' + 'annotations')
+        + (('sluice.dev/on-timeout' in oldObject.metadata.?annotations.orValue({}) && !('sluice.dev/timeout' in oldObject.metadata.?annotations.orValue({})))
+          ? ['annotation sluice.dev/on-timeout has no effect without a timeout: remove it, or add sluice.dev/timeout, such as 1h'] : []))))
   # The baseline for the checks of _grammar.tpl. Only the controller can change sluice.dev annotations in a status write.
   - name: before
     expression: "variables.isStatus ? variables.annotations : variables.oldAnnotations"
@@ -4052,6 +4115,8 @@ spec:
       !variables.guarded ? '' : 'annotation sluice.dev/priority: '
       + strings.quote(variables.annotations['sluice.dev/priority'].size() > 64 ? variables.annotations['sluice.dev/priority'].substring(0, 64) + '...' : variables.annotations['sluice.dev/priority']) + (variables.annotations['sluice.dev/priority'].find('[^ -~]') == '' ? '' : ' (contains an invisible or non-ASCII character)')
       + ' is not a whole number from -2147483648 to 2147483647'
+  - expression: variables.newMistakes.size() == 0
+    messageExpression: "variables.newMistakes.size() == 0 ? '' : variables.newMistakes[0]"
   - expression: >-
       !variables.caged || (dyn(object.metadata).all(k, k in ['annotations', 'labels', 'finalizers', 'managedFields', 'resourceVersion', 'generation'] || (k in dyn(oldObject.metadata) && dyn(object.metadata)[k] == dyn(oldObject.metadata)[k]))
         && dyn(oldObject.metadata).all(k, k in ['annotations', 'labels', 'finalizers', 'managedFields', 'resourceVersion', 'generation'] || k in dyn(object.metadata)))
@@ -4120,11 +4185,9 @@ spec:
     message: Sluice's service account may write the status only of a pod that has timed out at the gate sluice.dev/slots
     reason: Forbidden
 ---
-# Warns about sluice.dev annotations and labels that have no effect, because the pods would silently run without their
-# slots. kubectl prints the warning, and the object is still created. The "request" and "template" policies deny most
-# typos. This policy covers the rest: pods created by users with the "bypass" verb, such as cluster administrators, and
-# metadata outside a pod template. It also warns about requests that are valid, but probably do not do what their user
-# intends.
+# Warns about the mistakes that the "request" and "template" policies do not deny, because they are already stored or the
+# object is restored from a backup. It also warns about requests that are valid, but probably do not do what their user
+# intends. kubectl prints the warning, and the write succeeds.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -4169,50 +4232,212 @@ spec:
   variables:
   - name: kind
     expression: request.kind.kind
-  - name: podTemplate
+  - name: hasJobSpec
+    expression: variables.kind in ['Job', 'CronJob']
+  - name: isServed
+    expression: "!(request.namespace in ['kube-system'])"
+  - name: isExempt
     expression: >-
-      variables.kind == 'Pod' ? object
-      : variables.kind == 'CronJob' ? object.spec.jobTemplate.spec.template : object.spec.template
+      [object, oldObject].exists(version, version != null
+        && (version.metadata.?ownerReferences.orValue([]).exists(owner, owner.?controller.orValue(false))
+          || 'velero.io/restore-name' in version.metadata.?labels.orValue({})))
+  - name: job
+    expression: "variables.kind == 'CronJob' ? object.spec.jobTemplate : object"
+  - name: podTemplate
+    expression: "variables.kind == 'Pod' ? object : variables.job.spec.template"
   - name: podAnnotations
     expression: variables.podTemplate.?metadata.?annotations.orValue({})
   - name: podLabels
     expression: variables.podTemplate.?metadata.?labels.orValue({})
-  # The metadata of a CronJob's job template does not reach the pods either.
-  - name: jobTemplateMetadata
-    expression: "variables.kind == 'CronJob' ? object.spec.jobTemplate.?metadata.orValue({}) : {}"
-  - name: podMetadataPath
-    expression: "(variables.kind == 'CronJob' ? 'spec.jobTemplate.' : '') + 'spec.template.metadata.'"
   - name: jobAnnotations
-    expression: >-
-      variables.kind == 'Job' ? object.metadata.?annotations.orValue({}) : variables.jobTemplateMetadata.?annotations.orValue({})
+    expression: "variables.hasJobSpec ? variables.job.?metadata.?annotations.orValue({}) : {}"
   # A request on the Job rather than in its pod template covers all of its pods together.
-  - name: job
-    expression: "variables.kind == 'CronJob' ? object.spec.jobTemplate : object"
   - name: isWholeJob
     expression: >-
-      variables.kind in ['Job', 'CronJob'] && has(variables.job.metadata) && (['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].exists(k, k in variables.job.metadata.?annotations.orValue({}))
-        && !['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].exists(k, k in variables.job.spec.template.?metadata.?annotations.orValue({}))
-        && !('kueue.x-k8s.io/queue-name' in variables.job.metadata.?labels.orValue({}))
-        && !variables.job.metadata.?ownerReferences.orValue([]).exists(o, o.?controller.orValue(false)
-          && !(o.kind == 'CronJob' && o.apiVersion.startsWith('batch/'))))
-  - name: jobMetadataPath
-    expression: "(variables.kind == 'CronJob' ? 'spec.jobTemplate.' : '') + 'metadata.'"
+      variables.hasJobSpec && has(variables.job.metadata) && (['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].exists(k, k in variables.job.metadata.?annotations.orValue({}))
+          && !['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].exists(k, k in variables.job.spec.template.?metadata.?annotations.orValue({}))
+          && !('kueue.x-k8s.io/queue-name' in variables.job.metadata.?labels.orValue({}))
+          && !variables.job.metadata.?ownerReferences.orValue([]).exists(o, o.?controller.orValue(false)
+            && !(o.kind == 'CronJob' && o.apiVersion.startsWith('batch/'))))
   # The only annotations that the controller reads.
   - name: effective
     expression: "variables.isWholeJob ? variables.jobAnnotations : variables.podAnnotations"
+  # For a Job, both versions use the new value, because scaling a workload introduces no mistake.
+  - name: parallelPods
+    expression: >-
+      !variables.hasJobSpec ? 1 : [(variables.kind == 'Job' ? object : variables.job).spec].map(spec,
+          [int(spec.?parallelism.orValue(1)), int(spec.?completions.orValue(spec.?parallelism.orValue(1)))].min())[0]
+  - name: unknownAnnotations
+    expression: >-
+      variables.podAnnotations.filter(k, k.startsWith('sluice') && (k.startsWith('sluice.dev/') ? !(k in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest', 'sluice.dev/rules']) && !(k in ['sluice.dev/attempt', 'sluice.dev/granted', 'sluice.dev/tokens', 'sluice.dev/lock-tokens', 'sluice.dev/confirmed-by'] || k.startsWith('sluice.dev/slot-names.')) : k.matches('^sluice(([.-][a-z]+)?[/.](slot|lock|rate-limit)s?)?$')))
+        .map(k, [string(k), string(variables.podAnnotations[k])])
+      + variables.jobAnnotations.filter(k, k.startsWith('sluice') && (k.startsWith('sluice.dev/') ? !(k in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest', 'sluice.dev/rules']) && !(k in ['sluice.dev/attempt', 'sluice.dev/granted', 'sluice.dev/tokens', 'sluice.dev/lock-tokens', 'sluice.dev/confirmed-by'] || k.startsWith('sluice.dev/slot-names.')) : k.matches('^sluice(([.-][a-z]+)?[/.](slot|lock|rate-limit)s?)?$')))
+        .map(k, [string(k), string(variables.jobAnnotations[k])])
+      + object.metadata.?annotations.orValue({}).filter(k, k.startsWith('sluice') && (k.startsWith('sluice.dev/') ? !(k in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest', 'sluice.dev/rules']) && !(k in ['sluice.dev/attempt', 'sluice.dev/granted', 'sluice.dev/tokens', 'sluice.dev/lock-tokens', 'sluice.dev/confirmed-by'] || k.startsWith('sluice.dev/slot-names.')) : k.matches('^sluice(([.-][a-z]+)?[/.](slot|lock|rate-limit)s?)?$')))
+        .map(k, [string(k), string(object.metadata.?annotations.orValue({})[k])])
+  # Tools often write the same annotations and labels on a workload and on its template, which is harmless.
+  - name: misplacedAnnotations
+    expression: >-
+      ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest'].map(k, [k]
+        + [dyn(object.metadata.?annotations.orValue({})), dyn(variables.jobAnnotations), dyn(variables.podAnnotations)]
+          .filter(place, k in place && place[?k] != variables.effective[?k]).map(place, string(place[k])))
+        .filter(mistake, mistake.size() > 1)
+  - name: requestLabels
+    expression: >-
+      ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest'].map(k, [k]
+        + [dyn(object.metadata.?labels.orValue({})), dyn(variables.job.?metadata.?labels.orValue({})), dyn(variables.podLabels)]
+          .filter(place, k in place && place[?k] != variables.effective[?k]).map(place, string(place[k])))
+        .filter(mistake, mistake.size() > 1)
+  - name: missingTimeouts
+    expression: >-
+      ('sluice.dev/on-timeout' in variables.effective && !('sluice.dev/timeout' in variables.effective))
+      ? [['sluice.dev/on-timeout', string(variables.effective['sluice.dev/on-timeout'])]] : []
+  - name: limitsWithoutCount
+    expression: >-
+      variables.isWholeJob && variables.parallelPods > 1
+      ? variables.effective[?'sluice.dev/slots'].orValue('').split(',').map(e, e.trim())
+        .filter(e, e.matches('^[-a-z0-9./:]{1,320}$')).map(e, [e])
+      : []
+  - name: exclusiveLocks
+    expression: >-
+      variables.podAnnotations[?'sluice.dev/locks'].orValue('').split(',').map(e, e.trim())
+        .filter(e, e.matches('^[-a-z0-9./:]{1,330}$') && !e.endsWith(':shared'))
+  # Only one replica can run, and Kubernetes stops it only if all of them may be unavailable. It rounds a percentage down, and
+  # allows one unavailable pod if the result and maxSurge are both 0. Both versions use the new number of replicas.
+  - name: deadlockedRollouts
+    expression: >-
+      variables.kind == 'Deployment' && has(object.spec.strategy.rollingUpdate) && variables.exclusiveLocks.size() > 0
+      && [string(object.spec.strategy.rollingUpdate.maxUnavailable)].all(written, [
+        written.endsWith('%') ? int(written.replace('%', '')) * int(object.spec.replicas) / 100 : int(written),
+        string(object.spec.strategy.rollingUpdate.maxSurge).matches('^0+%?$') ? 1 : 0].max() < object.spec.replicas)
+      ? [['strategy']] : []
+  # The label gets the holders counted. Both versions use a whole Job's new label, because removing it starts the Job manually.
+  - name: excludedRequests
+    expression: >-
+      (variables.kind == 'Job' && variables.isWholeJob ? object : variables.isWholeJob ? variables.job : variables.podTemplate)
+        .?metadata.?labels[?'sluice.dev/managed'].orValue('') == 'true' ? []
+      : ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].map(k, [k] + [dyn(object.metadata.?annotations.orValue({})), dyn(variables.jobAnnotations), dyn(variables.podAnnotations)]
+        .filter(place, k in place).map(place, string(place[k]))).filter(mistake, mistake.size() > 1)
+  # The same for the stored object. Variables are lazy, so these are evaluated only if an update has a mistake.
+  - name: old_job
+    expression: "variables.kind == 'CronJob' ? oldObject.spec.jobTemplate : oldObject"
+  - name: old_podTemplate
+    expression: "variables.kind == 'Pod' ? oldObject : variables.old_job.spec.template"
+  - name: old_podAnnotations
+    expression: variables.old_podTemplate.?metadata.?annotations.orValue({})
+  - name: old_podLabels
+    expression: variables.old_podTemplate.?metadata.?labels.orValue({})
+  - name: old_jobAnnotations
+    expression: "variables.hasJobSpec ? variables.old_job.?metadata.?annotations.orValue({}) : {}"
+  - name: old_isWholeJob
+    expression: >-
+      variables.hasJobSpec && has(variables.old_job.metadata) && (['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].exists(k, k in variables.old_job.metadata.?annotations.orValue({}))
+          && !['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].exists(k, k in variables.old_job.spec.template.?metadata.?annotations.orValue({}))
+          && !('kueue.x-k8s.io/queue-name' in variables.old_job.metadata.?labels.orValue({}))
+          && !variables.old_job.metadata.?ownerReferences.orValue([]).exists(o, o.?controller.orValue(false)
+            && !(o.kind == 'CronJob' && o.apiVersion.startsWith('batch/'))))
+  - name: old_effective
+    expression: "variables.old_isWholeJob ? variables.old_jobAnnotations : variables.old_podAnnotations"
+  - name: old_parallelPods
+    expression: >-
+      !variables.hasJobSpec ? 1 : [(variables.kind == 'Job' ? object : variables.old_job).spec].map(spec,
+          [int(spec.?parallelism.orValue(1)), int(spec.?completions.orValue(spec.?parallelism.orValue(1)))].min())[0]
+  - name: old_unknownAnnotations
+    expression: >-
+      variables.old_podAnnotations.filter(k, k.startsWith('sluice') && (k.startsWith('sluice.dev/') ? !(k in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest', 'sluice.dev/rules']) && !(k in ['sluice.dev/attempt', 'sluice.dev/granted', 'sluice.dev/tokens', 'sluice.dev/lock-tokens', 'sluice.dev/confirmed-by'] || k.startsWith('sluice.dev/slot-names.')) : k.matches('^sluice(([.-][a-z]+)?[/.](slot|lock|rate-limit)s?)?$')))
+        .map(k, [string(k), string(variables.old_podAnnotations[k])])
+      + variables.old_jobAnnotations.filter(k, k.startsWith('sluice') && (k.startsWith('sluice.dev/') ? !(k in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest', 'sluice.dev/rules']) && !(k in ['sluice.dev/attempt', 'sluice.dev/granted', 'sluice.dev/tokens', 'sluice.dev/lock-tokens', 'sluice.dev/confirmed-by'] || k.startsWith('sluice.dev/slot-names.')) : k.matches('^sluice(([.-][a-z]+)?[/.](slot|lock|rate-limit)s?)?$')))
+        .map(k, [string(k), string(variables.old_jobAnnotations[k])])
+      + oldObject.metadata.?annotations.orValue({}).filter(k, k.startsWith('sluice') && (k.startsWith('sluice.dev/') ? !(k in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest', 'sluice.dev/rules']) && !(k in ['sluice.dev/attempt', 'sluice.dev/granted', 'sluice.dev/tokens', 'sluice.dev/lock-tokens', 'sluice.dev/confirmed-by'] || k.startsWith('sluice.dev/slot-names.')) : k.matches('^sluice(([.-][a-z]+)?[/.](slot|lock|rate-limit)s?)?$')))
+        .map(k, [string(k), string(oldObject.metadata.?annotations.orValue({})[k])])
+  - name: old_misplacedAnnotations
+    expression: >-
+      ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest'].map(k, [k]
+        + [dyn(oldObject.metadata.?annotations.orValue({})), dyn(variables.old_jobAnnotations), dyn(variables.old_podAnnotations)]
+          .filter(place, k in place && place[?k] != variables.old_effective[?k]).map(place, string(place[k])))
+        .filter(mistake, mistake.size() > 1)
+  - name: old_requestLabels
+    expression: >-
+      ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest'].map(k, [k]
+        + [dyn(oldObject.metadata.?labels.orValue({})), dyn(variables.old_job.?metadata.?labels.orValue({})), dyn(variables.old_podLabels)]
+          .filter(place, k in place && place[?k] != variables.old_effective[?k]).map(place, string(place[k])))
+        .filter(mistake, mistake.size() > 1)
+  - name: old_missingTimeouts
+    expression: >-
+      ('sluice.dev/on-timeout' in variables.old_effective && !('sluice.dev/timeout' in variables.old_effective))
+      ? [['sluice.dev/on-timeout', string(variables.old_effective['sluice.dev/on-timeout'])]] : []
+  - name: old_limitsWithoutCount
+    expression: >-
+      variables.old_isWholeJob && variables.old_parallelPods > 1
+      ? variables.old_effective[?'sluice.dev/slots'].orValue('').split(',').map(e, e.trim())
+        .filter(e, e.matches('^[-a-z0-9./:]{1,320}$')).map(e, [e])
+      : []
+  - name: old_exclusiveLocks
+    expression: >-
+      variables.old_podAnnotations[?'sluice.dev/locks'].orValue('').split(',').map(e, e.trim())
+        .filter(e, e.matches('^[-a-z0-9./:]{1,330}$') && !e.endsWith(':shared'))
+  - name: old_deadlockedRollouts
+    expression: >-
+      variables.kind == 'Deployment' && has(oldObject.spec.strategy.rollingUpdate) && variables.old_exclusiveLocks.size() > 0
+      && [string(oldObject.spec.strategy.rollingUpdate.maxUnavailable)].all(written, [
+        written.endsWith('%') ? int(written.replace('%', '')) * int(object.spec.replicas) / 100 : int(written),
+        string(oldObject.spec.strategy.rollingUpdate.maxSurge).matches('^0+%?$') ? 1 : 0].max() < object.spec.replicas)
+      ? [['strategy']] : []
+  - name: old_excludedRequests
+    expression: >-
+      (variables.kind == 'Job' && variables.old_isWholeJob ? object : variables.old_isWholeJob ? variables.old_job : variables.old_podTemplate)
+        .?metadata.?labels[?'sluice.dev/managed'].orValue('') == 'true' ? []
+      : ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].map(k, [k] + [dyn(oldObject.metadata.?annotations.orValue({})), dyn(variables.old_jobAnnotations), dyn(variables.old_podAnnotations)]
+        .filter(place, k in place).map(place, string(place[k]))).filter(mistake, mistake.size() > 1)
   - name: hasRequest
     expression: >-
       ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].exists(k, k in variables.effective)
-  # An error for kinds other than Job and CronJob.
-  - name: parallelPods
+  - name: jobMetadataPath
+    expression: "(variables.kind == 'CronJob' ? 'spec.jobTemplate.' : '') + 'metadata.'"
+  - name: podMetadataPath
     expression: >-
-      [variables.kind == 'Job' ? object.spec : object.spec.jobTemplate.spec].map(job,
-        [job.?parallelism.orValue(1), job.?completions.orValue(job.?parallelism.orValue(1))].min())[0]
-  - name: unknownAnnotations
+      variables.kind == 'Pod' ? 'metadata.' : (variables.kind == 'CronJob' ? 'spec.jobTemplate.' : '') + 'spec.template.metadata.'
+  - name: effectivePath
+    expression: "variables.isWholeJob ? variables.jobMetadataPath : variables.podMetadataPath"
+  - name: new_excludedRequests
     expression: >-
-      variables.podAnnotations.filter(k, (k.startsWith('sluice.dev/') ? !(k in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest', 'sluice.dev/rules']) && !(k in ['sluice.dev/attempt', 'sluice.dev/granted', 'sluice.dev/tokens', 'sluice.dev/lock-tokens', 'sluice.dev/confirmed-by'] || k.startsWith('sluice.dev/slot-names.')) : k.matches('^sluice(([.-][a-z]+)?[/.](slot|lock|rate-limit)s?)?$')))
-      + (variables.kind == 'Pod' ? [] : (object.metadata.?annotations.orValue({}).map(k, k)
-        + variables.jobTemplateMetadata.?annotations.orValue({}).map(k, k)).filter(k, (k.startsWith('sluice.dev/') ? !(k in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest', 'sluice.dev/rules']) && !(k in ['sluice.dev/attempt', 'sluice.dev/granted', 'sluice.dev/tokens', 'sluice.dev/lock-tokens', 'sluice.dev/confirmed-by'] || k.startsWith('sluice.dev/slot-names.')) : k.matches('^sluice(([.-][a-z]+)?[/.](slot|lock|rate-limit)s?)?$'))))
+      variables.isExempt || variables.isServed ? [] : variables.excludedRequests.filter(mistake,
+        (request.operation == 'CREATE' || !variables.old_excludedRequests.exists(stored, mistake.all(part, part in stored))))
+  - name: new_unknownAnnotations
+    expression: >-
+      variables.isExempt || !variables.isServed ? [] : variables.unknownAnnotations.filter(mistake,
+        (request.operation == 'CREATE' || !variables.old_unknownAnnotations.exists(stored, mistake.all(part, part in stored))))
+  - name: new_requestLabels
+    expression: >-
+      variables.isExempt || !variables.isServed ? [] : variables.requestLabels.filter(mistake,
+        (request.operation == 'CREATE' || !variables.old_requestLabels.exists(stored, mistake.all(part, part in stored))))
+  - name: new_misplacedAnnotations
+    expression: >-
+      variables.isExempt || !variables.isServed ? [] : variables.misplacedAnnotations.filter(mistake,
+        (variables.hasRequest || mistake[0] in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits']) &&
+        (request.operation == 'CREATE' || !variables.old_misplacedAnnotations.exists(stored, mistake.all(part, part in stored))))
+  - name: new_missingTimeouts
+    expression: >-
+      variables.isExempt || !variables.isServed ? [] : variables.missingTimeouts.filter(mistake,
+        (request.operation == 'CREATE' || !variables.old_missingTimeouts.exists(stored, mistake.all(part, part in stored))))
+  - name: new_limitsWithoutCount
+    expression: >-
+      variables.isExempt || !variables.isServed ? [] : variables.limitsWithoutCount.filter(mistake,
+        (request.operation == 'CREATE' || !variables.old_limitsWithoutCount.exists(stored, mistake.all(part, part in stored))))
+  - name: new_deadlockedRollouts
+    expression: >-
+      variables.isExempt || !variables.isServed ? [] : variables.deadlockedRollouts.filter(mistake,
+        (request.operation == 'CREATE' || !variables.old_deadlockedRollouts.exists(stored, mistake.all(part, part in stored))))
+  # The denial already gives the cause.
+  - name: isDenied
+    expression: >-
+      variables.new_excludedRequests.size() > 0
+      || variables.new_unknownAnnotations.size() > 0
+      || variables.new_requestLabels.size() > 0
+      || variables.new_misplacedAnnotations.size() > 0
+      || variables.new_missingTimeouts.size() > 0
+      || variables.new_limitsWithoutCount.size() > 0
+      || variables.new_deadlockedRollouts.size() > 0
   # The "gate" policy has already removed the slot names, but the managed fields record that the user set them. A copy of a
   # granted pod also had a grant record.
   - name: managedAnnotationFields
@@ -4224,16 +4449,6 @@ spec:
       'f:sluice.dev/granted' in variables.managedAnnotationFields ? []
       : variables.managedAnnotationFields.filter(k, k.startsWith('f:' + 'sluice.dev/slot-names.'))
         .map(k, k.substring(2))
-  # The limits that a whole Job with parallel pods requests without a slot count. Later updates of a Job do not repeat
-  # the warning.
-  - name: limitsWithoutCount
-    expression: >-
-      variables.isWholeJob && 'sluice.dev/slots' in variables.jobAnnotations && variables.parallelPods > 1
-      && (variables.kind == 'CronJob' || request.operation == 'CREATE'
-        || object.spec.?parallelism != oldObject.spec.?parallelism)
-      ? variables.jobAnnotations['sluice.dev/slots'].split(',').map(e, e.trim())
-        .filter(e, e.matches('^[-a-z0-9./:]{1,320}$'))
-      : []
   - name: worker
     expression: >-
       (variables.isWholeJob ? variables.job.metadata.?labels.orValue({}) : {})[?'sluice.dev/worker']
@@ -4251,36 +4466,11 @@ spec:
     expression: >-
       ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].exists(k, k in variables.podAnnotations)
       && (dyn(variables.podTemplate).spec.?schedulingGroup.hasValue()
-        || (variables.kind in ['Job', 'CronJob'] && dyn(variables.kind == 'Job' ? object.spec : object.spec.jobTemplate.spec).?scheduling.hasValue()
-          && (variables.parallelPods > 1 || dyn(variables.kind == 'Job' ? object.spec : object.spec.jobTemplate.spec).scheduling.?schedulingPolicy.?gang.hasValue())))
-  # The exclusive locks of a Deployment with rolling updates. An update repeats the warning only if it concerns the rollout.
-  - name: rolloutLocks
-    expression: >-
-      variables.kind == 'Deployment' && 'sluice.dev/locks' in variables.podAnnotations && has(object.spec.strategy.rollingUpdate)
-      && (request.operation == 'CREATE' || object.spec.replicas != oldObject.spec.replicas
-        || object.spec.strategy != oldObject.spec.strategy || object.spec.template != oldObject.spec.template)
-      ? variables.podAnnotations['sluice.dev/locks'].split(',').map(e, e.trim())
-        .filter(e, e.matches('^[-a-z0-9./:]{1,330}$') && !e.endsWith(':shared'))
-      : []
-  # Kubernetes rounds a percentage down, and allows one unavailable pod if the result and maxSurge are both 0.
-  - name: maxUnavailable
-    expression: >-
-      [string(object.spec.strategy.rollingUpdate.maxUnavailable)].map(written, [
-        written.endsWith('%') ? int(written.replace('%', '')) * object.spec.replicas / 100 : int(written),
-        string(object.spec.strategy.rollingUpdate.maxSurge).matches('^0+%?$') ? 1 : 0].max())[0]
-  # Only one replica can run, and Kubernetes stops it only if all of them may be unavailable.
-  - name: deadlocksRollout
-    expression: variables.rolloutLocks.size() > 0 && variables.maxUnavailable < object.spec.replicas
+        || (variables.hasJobSpec && dyn(variables.job.spec).?scheduling.hasValue()
+          && (variables.parallelPods > 1 || dyn(variables.job.spec).scheduling.?schedulingPolicy.?gang.hasValue())))
   - name: reservedLabels
     expression: >-
       variables.podLabels.filter(k, k.startsWith('sluice.dev/') && !(k in ['sluice.dev/managed', 'sluice.dev/worker']))
-  # Tools often write the same annotations and labels on a workload and on its template, which is harmless.
-  - name: misplacedAnnotations
-    expression: >-
-      variables.kind == 'Pod' ? []
-      : ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest'].filter(k,
-          [dyn(object.metadata.?annotations.orValue({})), dyn(variables.jobAnnotations), dyn(variables.podAnnotations)].exists(place,
-            k in place && !(k in variables.effective && variables.effective[k] == place[k])))
   # A pod rule can add the request that the options of a pod template apply to.
   - name: optionsWithoutRequest
     expression: >-
@@ -4304,14 +4494,14 @@ spec:
       : object.metadata.?labels.orValue({}).filter(k,
           k.startsWith('sluice.dev/') && !(k in variables.podLabels)
           && !(variables.kind == 'Job' && k in variables.keysAllowedOnJob))
-        + variables.jobTemplateMetadata.?labels.orValue({}).filter(k,
+        + (variables.kind == 'CronJob' ? variables.job.?metadata.?labels.orValue({}) : {}).filter(k,
           k.startsWith('sluice.dev/') && !(k in variables.podLabels)
           && !(k in variables.keysAllowedOnJob))
   validations:
-  - expression: variables.unknownAnnotations.size() == 0
+  - expression: >-
+      variables.unknownAnnotations.size() == 0 || variables.isDenied
     messageExpression: >-
-      'annotation ' + variables.unknownAnnotations[0]
-      + ' is unknown and has no effect; ' + (variables.unknownAnnotations[0] == 'sluice'
+      'annotation ' + variables.unknownAnnotations[0][0] + ' is unknown and has no effect; ' + (variables.unknownAnnotations[0][0] == 'sluice'
         ? 'helm --set splits a key at its dots, so put a backslash before the dot of sluice.dev, and quote the argument'
         : 'supported annotations are sluice.dev/slots, locks, rate-limits, timeout, on-timeout, priority, if-missing and only-latest; set sluice.dev/worker as a label')
   - expression: variables.slotNameAnnotations.size() == 0
@@ -4319,14 +4509,14 @@ spec:
       'annotation ' + variables.slotNameAnnotations[0]
       + ' was removed: a pod gets any free name and cannot choose one. Remove it'
       + ' from the manifest; to select a particular resource, give that resource a separate limit or lock'
-  - expression: variables.limitsWithoutCount.size() == 0
+  - expression: >-
+      variables.limitsWithoutCount.size() == 0 || variables.isDenied
+      || (variables.kind == 'Job' && request.operation == 'UPDATE' && dyn(object.spec).?parallelism == dyn(oldObject.spec).?parallelism)
     messageExpression: >-
-      'up to ' + string(variables.parallelPods) + ' pods of this Job run in parallel on one slot of '
-      + variables.limitsWithoutCount[0]
+      'up to ' + string(variables.parallelPods) + ' pods of this Job run in parallel on one slot of ' + variables.limitsWithoutCount[0][0]
       + ': for one slot per pod, move the annotation to ' + variables.podMetadataPath + 'annotations, or write '
-      + variables.limitsWithoutCount[0] + '=' + string(variables.parallelPods)
-      + ' to start the pods together. If they do share one'
-      + ' slot, write ' + variables.limitsWithoutCount[0] + '=1'
+      + variables.limitsWithoutCount[0][0] + '=' + string(variables.parallelPods)
+      + ' to start the pods together. If they do share one slot, write ' + variables.limitsWithoutCount[0][0] + '=1'
   - expression: variables.countsAsWorker.size() == 0
     messageExpression: >-
       variables.countsAsWorker.map(e, 'a number after a colon is a name, not a count, so ' + e
@@ -4338,12 +4528,14 @@ spec:
       Sluice grants slots to each pod separately, but the scheduler starts no pod of a gang or other scheduling group while
       one is gated, so pods that hold some of the slots can wait forever. Request all of the group's slots in the
       annotations of a Job, and none in the pod template, or remove spec.scheduling and spec.schedulingGroup
-  - expression: "!variables.deadlocksRollout"
+  - expression: >-
+      variables.deadlockedRollouts.size() == 0 || variables.isDenied
+      || (request.operation == 'UPDATE' && dyn(object.spec).replicas == dyn(oldObject.spec).replicas && dyn(object.spec).strategy == dyn(oldObject.spec).strategy && variables.podTemplate == variables.old_podTemplate)
     messageExpression: >-
       'a rolling update of this Deployment can never finish: new pods wait for the exclusive lock '
-      + variables.rolloutLocks[0] + ', and the old pod keeps it until they are ready. Set "strategy: {type: Recreate}",'
-      + ' or maxUnavailable to 100%; see "Deployments: rolling updates can deadlock" in the manual'
-  - expression: variables.reservedLabels.size() == 0
+      + variables.exclusiveLocks[0] + ', and the old pod keeps it until they are ready. Set "maxUnavailable: 100%" in'
+      + ' spec.strategy.rollingUpdate; see "Deployments: rolling updates can deadlock" in the manual'
+  - expression: variables.reservedLabels.size() == 0 || variables.isDenied
     messageExpression: >-
       'label ' + variables.reservedLabels[0]
       + (variables.reservedLabels[0] in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest']
@@ -4355,18 +4547,25 @@ spec:
     messageExpression: >-
       'sluice.dev/on-timeout: Fail leaves a failed pod behind on every timeout, because a ' + variables.kind
       + ' replaces failed pods without deleting them; remove the annotation to keep the pods waiting'
-  - expression: variables.misplacedAnnotations.size() == 0
+  - expression: >-
+      variables.misplacedAnnotations.size() == 0 || variables.isDenied
     messageExpression: >-
-      'annotation ' + variables.misplacedAnnotations[0] + ' has no effect '
+      'annotation ' + variables.misplacedAnnotations[0][0] + ' has no effect '
       + (variables.isWholeJob
         ? 'outside the Job, which requests slots as a whole: move it to ' + variables.jobMetadataPath + 'annotations'
-        : variables.misplacedAnnotations[0] != 'sluice.dev/only-latest'
-        ? 'outside the pod template: move it to ' + variables.podMetadataPath + 'annotations'
-        : variables.kind in ['Job', 'CronJob'] && variables.hasRequest
+        : variables.misplacedAnnotations[0][0] != 'sluice.dev/only-latest'
+        ? (variables.hasJobSpec && 'kueue.x-k8s.io/queue-name' in variables.job.?metadata.?labels.orValue({})
+            ? 'on a Job that Kueue starts (label kueue.x-k8s.io/queue-name)' : 'outside the pod template')
+          + ': move it to ' + variables.podMetadataPath + 'annotations'
+        : variables.hasJobSpec && variables.hasRequest
         ? 'on a request in the pod template: move the request to ' + variables.jobMetadataPath + 'annotations'
         : 'except on a pod or a Job with its own request: remove it from the annotations')
       + ' of this ' + variables.kind
-      + (variables.misplacedAnnotations[0] in variables.effective ? ', and merge it with the different value there' : '')
+      + (variables.misplacedAnnotations[0][0] in variables.effective ? ', and merge it with the different value there' : '')
+  - expression: >-
+      variables.missingTimeouts.size() == 0 || variables.isDenied
+    messageExpression: >-
+      'annotation sluice.dev/on-timeout has no effect without a timeout: remove it, or add sluice.dev/timeout, such as 1h'
   - expression: variables.optionsWithoutRequest.size() == 0
     messageExpression: >-
       'annotation ' + variables.optionsWithoutRequest[0]
@@ -4376,7 +4575,7 @@ spec:
       'annotation sluice.dev/priority is lowered to ' + string(variables.priorityMax)
       + (variables.kind == 'Pod' ? '' : ', unless the default PriorityClass is higher')
       + ': remove it and use a PriorityClass, or ask a cluster administrator to raise the chart value controller.maxPriority'
-  - expression: variables.misplacedLabels.size() == 0
+  - expression: variables.misplacedLabels.size() == 0 || variables.isDenied
     messageExpression: >-
       'label ' + variables.misplacedLabels[0] + ' has no effect outside the pod template: move it to '
       + variables.podMetadataPath + (variables.misplacedLabels[0] == 'sluice.dev/worker' ? 'labels' : 'annotations')
@@ -4541,7 +4740,7 @@ spec:
 ---
 # Only the controller and users with the "bypass" verb on concurrencylimits.sluice.dev can change Sluice's state on a
 # Job that requests slots as a whole. Other users can edit the request of a waiting Job, but cannot start it. No user can
-# start a Job that the controller is failing.
+# start a Job that the controller is failing, or raise the parallelism of one that has its slots.
 #
 # The match conditions inspect oldObject, because a user could remove the label first.
 apiVersion: admissionregistration.k8s.io/v1
@@ -4705,9 +4904,24 @@ spec:
       Sluice is failing this Job, because it timed out waiting for slots or was superseded. Retry this write once the Job
       has failed; to run the work, create a new Job
     reason: Forbidden
+  - expression: >-
+      !(['sluice.dev/granted', 'sluice.dev/slots'].all(k, k in oldObject.metadata.?annotations.orValue({}))
+        && (object.spec.?parallelism.orValue(1) > oldObject.spec.?parallelism.orValue(1)
+          || [object.spec].map(spec,
+        [int(spec.?parallelism.orValue(1)), int(spec.?completions.orValue(spec.?parallelism.orValue(1)))].min())[0]
+          > [oldObject.spec].map(spec,
+        [int(spec.?parallelism.orValue(1)), int(spec.?completions.orValue(spec.?parallelism.orValue(1)))].min())[0])
+        && !oldObject.?status.?conditions.orValue([]).exists(c, c.type in ['Failed', 'Complete'] && c.status == 'True'))
+      || [object, oldObject].exists(version, version != null
+      && (version.metadata.?ownerReferences.orValue([]).exists(owner, owner.?controller.orValue(false))
+        || 'velero.io/restore-name' in version.metadata.?labels.orValue({})))
+    message: >-
+      this Job already has its slots, so the pods that a higher parallelism adds would exceed the limit. Create a new Job with a
+      higher count in sluice.dev/slots; for a Job that scales, put the annotation in spec.template.metadata.annotations
+    reason: Forbidden
 ---
 # Warns when a Job's annotations have no effect because another controller starts the Job, when they are added after its
-# creation, when a Job that has its slots is edited, moved or suspended, when a Job's label overrides an edit of its
+# creation, when a Job that has its slots is edited, moved, scaled or suspended, when a Job's label overrides an edit of its
 # template's, when an edit removes the request of a waiting Job or raises its priority above the maximum, when
 # podReplacementPolicy is not Failed, and when managedBy or a gang's minCount weakens a guarantee. It denies nothing.
 apiVersion: admissionregistration.k8s.io/v1
@@ -4752,7 +4966,14 @@ spec:
         && !object.metadata.?ownerReferences.orValue([]).exists(o, o.?controller.orValue(false)
           && !(o.kind == 'CronJob' && o.apiVersion.startsWith('batch/')))))
       || object.metadata.?annotations[?'sluice.dev/priority'] != oldObject.metadata.?annotations[?'sluice.dev/priority']
-      || ('sluice.dev/granted' in oldObject.metadata.?annotations.orValue({}) && ((object.spec.?suspend.orValue(false) && !oldObject.spec.?suspend.orValue(false)) || ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest'].exists(k, object.metadata.?annotations[?k].orValue('') != oldObject.metadata.?annotations[?k].orValue(''))))
+      || ('sluice.dev/granted' in oldObject.metadata.?annotations.orValue({}) && ((object.spec.?suspend.orValue(false) && !oldObject.spec.?suspend.orValue(false)) || ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest'].exists(k, object.metadata.?annotations[?k].orValue('') != oldObject.metadata.?annotations[?k].orValue(''))
+        || (['sluice.dev/granted', 'sluice.dev/slots'].all(k, k in oldObject.metadata.?annotations.orValue({}))
+        && (object.spec.?parallelism.orValue(1) > oldObject.spec.?parallelism.orValue(1)
+          || [object.spec].map(spec,
+        [int(spec.?parallelism.orValue(1)), int(spec.?completions.orValue(spec.?parallelism.orValue(1)))].min())[0]
+          > [oldObject.spec].map(spec,
+        [int(spec.?parallelism.orValue(1)), int(spec.?completions.orValue(spec.?parallelism.orValue(1)))].min())[0])
+        && !oldObject.?status.?conditions.orValue([]).exists(c, c.type in ['Failed', 'Complete'] && c.status == 'True'))))
   # If the pod template also has a request, that one applies, and the "hint" policy compares the two.
   - name: requests-outside-its-template
     expression: >-
@@ -4877,7 +5098,25 @@ spec:
       this suspends a Job that has its slots: Kubernetes deletes its pods, but the Job keeps the slots until it
       finishes. If the manifest contains "suspend: true", remove that line; Sluice suspends and resumes the Job
       automatically
-  - expression: "request.operation != 'CREATE' || !('kueue.x-k8s.io/queue-name' in object.metadata.?labels.orValue({}))"
+  # The "job-guard" policy denies this edit of other Jobs.
+  - expression: >-
+      !variables.hasSlots || !(['sluice.dev/granted', 'sluice.dev/slots'].all(k, k in oldObject.metadata.?annotations.orValue({}))
+        && (object.spec.?parallelism.orValue(1) > oldObject.spec.?parallelism.orValue(1)
+          || [object.spec].map(spec,
+        [int(spec.?parallelism.orValue(1)), int(spec.?completions.orValue(spec.?parallelism.orValue(1)))].min())[0]
+          > [oldObject.spec].map(spec,
+        [int(spec.?parallelism.orValue(1)), int(spec.?completions.orValue(spec.?parallelism.orValue(1)))].min())[0])
+        && !oldObject.?status.?conditions.orValue([]).exists(c, c.type in ['Failed', 'Complete'] && c.status == 'True'))
+      || ![object, oldObject].exists(version, version != null
+      && (version.metadata.?ownerReferences.orValue([]).exists(owner, owner.?controller.orValue(false))
+        || 'velero.io/restore-name' in version.metadata.?labels.orValue({})))
+    message: >-
+      this Job already has its slots, so the pods that a higher parallelism adds would exceed the limit. Create a new Job with a
+      higher count in sluice.dev/slots; for a Job that scales, put the annotation in spec.template.metadata.annotations
+  # The "template" and "hint" policies cover a Job without a controller.
+  - expression: >-
+      request.operation != 'CREATE' || !('kueue.x-k8s.io/queue-name' in object.metadata.?labels.orValue({}))
+      || !object.metadata.?ownerReferences.orValue([]).exists(o, o.?controller.orValue(false))
     message: >-
       Kueue starts this Job (label kueue.x-k8s.io/queue-name), so its sluice.dev annotations have no effect: move them to
       spec.template.metadata.annotations, so that each pod waits for its own slots
@@ -5189,6 +5428,9 @@ spec:
 # idleSeconds. Backups are often restored without owner references; the sluice.dev/parent-generation annotation then
 # identifies a worker limit, and the controller restores its owner. Like the other cages, this applies in every
 # namespace, served or not. (The "status" policy covers status writes.)
+#
+# It also denies two mistakes of users. A CRD rule could not exempt a restored limit, because it cannot read labels, and would
+# slow down every status write.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -5211,10 +5453,24 @@ spec:
       resources: [concurrencylimits, locks]
       scope: "*"
   matchConditions:
-  - name: our-accounts
+  - name: our-accounts-or-a-setting-to-check
     expression: >-
       request.userInfo.username in ['system:serviceaccount:sluice-system:sluice', 'system:serviceaccount:sluice-system:sluice-cleanup']
+      || (request.operation != 'DELETE' && true
+        && (has(object.spec.perWorker) || has(object.spec.allowedNamespaces.selector)))
   variables:
+  - name: caged
+    expression: request.userInfo.username in ['system:serviceaccount:sluice-system:sluice', 'system:serviceaccount:sluice-system:sluice-cleanup']
+  - name: isExempt
+    expression: >-
+      variables.caged || [object, oldObject].exists(version, version != null
+      && (version.metadata.?ownerReferences.orValue([]).exists(owner, owner.?controller.orValue(false))
+        || 'velero.io/restore-name' in version.metadata.?labels.orValue({})))
+  - name: addsIgnoredSelector
+    expression: >-
+      (has(object.spec.allowedNamespaces.selector) && object.spec.allowedNamespaces.from != 'Selector')
+      && !(request.operation == 'UPDATE' && (has(oldObject.spec.allowedNamespaces.selector) && oldObject.spec.allowedNamespaces.from != 'Selector')
+        && object.spec.allowedNamespaces.selector == oldObject.spec.allowedNamespaces.selector)
   - name: wasRestoredWithoutOwner
     expression: >-
       request.operation == 'UPDATE' && 'sluice.dev/parent-generation' in oldObject.metadata.?annotations.orValue({})
@@ -5222,13 +5478,25 @@ spec:
   validations:
   # A create has no oldObject, and a delete has no object.
   - expression: >-
-      (variables.wasRestoredWithoutOwner ? [object] : [object, oldObject]).all(limit, limit == null
+      !variables.caged
+      || (variables.wasRestoredWithoutOwner ? [object] : [object, oldObject]).all(limit, limit == null
         || limit.metadata.?ownerReferences.orValue([]).exists(owner, owner.?controller.orValue(false) && owner.kind == 'ConcurrencyLimit' && owner.apiVersion.startsWith('sluice.dev/')))
       || (request.operation == 'DELETE' && request.resource.resource == 'locks' && has(dyn(oldObject).spec.idleSeconds))
     message: >-
       Sluice's service account may only create, change and delete the limits of a family's workers, and delete locks
       that have spec.idleSeconds
     reason: Forbidden
+  - expression: variables.isExempt || !variables.addsIgnoredSelector
+    message: >-
+      spec.allowedNamespaces.selector has no effect unless spec.allowedNamespaces.from is Selector: set "from: Selector", or
+      remove the selector
+  - expression: >-
+      variables.isExempt || !(request.operation == 'UPDATE' && has(dyn(object).spec.perWorker) && !has(dyn(oldObject).spec.perWorker)
+      && (dyn(oldObject).?status.?leases.orValue([]) + dyn(oldObject).?status.?adopted.orValue([]))
+        .exists(holder, holder.?kind.orValue('') == 'Claim'))
+    message: >-
+      adding spec.perWorker while a claim holds this limit grants its slots again, because the claim counts for no worker. Run
+      `sluice pause`, wait until `sluice holders` lists no claims, add the field, and run `sluice resume`
 ---
 # Warns about slot names that have no effect. It denies nothing: a scaled-down limit has unused names too, and must be
 # restorable from a backup. An update causes a warning only if it changes a field that the warning is about.
@@ -5418,6 +5686,7 @@ spec:
     reason: Forbidden
 ---
 # Validates the request annotations of a new pod, and reports the invalid entry. The "guard" policy validates edits.
+# In an excluded namespace, it only denies a request that would have no effect.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -5447,16 +5716,21 @@ spec:
   # any user can set the mirror annotation.
   - name: concerns-sluice
     expression: >-
-      ((has(object.metadata.annotations) && object.metadata.annotations.exists(k, k.startsWith('sluice.dev/')))
+      ((has(object.metadata.annotations) && object.metadata.annotations.exists(k, k.startsWith('sluice')))
         || (has(object.metadata.finalizers) && object.metadata.finalizers.exists(k, k.startsWith('sluice.dev/')))
-        || (has(object.spec.schedulingGates) && object.spec.schedulingGates.exists(g, g.name == 'sluice.dev/slots')))
-      && !(request.namespace in ['kube-system'])
+        || (has(object.spec.schedulingGates) && object.spec.schedulingGates.exists(g, g.name == 'sluice.dev/slots'))
+        || (!(has(object.metadata.ownerReferences) && object.metadata.ownerReferences.exists(o, o.?controller.orValue(false)))
+          && (has(object.metadata.labels) && object.metadata.labels.exists(k, k in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest']))))
+      && ((!(request.namespace in ['kube-system']))
+        || (true && (has(object.metadata.annotations) && object.metadata.annotations.exists(k, k.startsWith('sluice.dev/')))))
       && request.userInfo.username != 'system:serviceaccount:sluice-system:sluice'
       && !('kubernetes.io/config.mirror' in object.metadata.?annotations.orValue({})
         && 'system:nodes' in request.userInfo.groups)
   variables:
+  - name: isServed
+    expression: "!(request.namespace in ['kube-system'])"
   - name: annotations
-    expression: object.metadata.?annotations.orValue({})
+    expression: "variables.isServed ? object.metadata.?annotations.orValue({}) : {}"
   - name: before
     expression: "{}"
   # New or changed sluice.dev annotations.
@@ -5519,10 +5793,30 @@ spec:
     expression: >-
       ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].exists(k, k in variables.annotations)
   - name: gated
-    expression: object.spec.?schedulingGates.orValue([]).exists(g, g.name == 'sluice.dev/slots')
+    expression: variables.isServed && object.spec.?schedulingGates.orValue([]).exists(g, g.name == 'sluice.dev/slots')
   - name: nonRequestKeys
     expression: >-
       variables.fresh.filter(k, !(k in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest', 'sluice.dev/rules']))
+  - name: mistakes
+    expression: >-
+      [object, oldObject].exists(version, version != null
+      && (version.metadata.?ownerReferences.orValue([]).exists(owner, owner.?controller.orValue(false))
+        || 'velero.io/restore-name' in version.metadata.?labels.orValue({}))) ? []
+      : variables.isServed ? (object.metadata.?annotations.orValue({}).filter(k, k.startsWith('sluice') && (k.startsWith('sluice.dev/') ? !(k in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest', 'sluice.dev/rules']) && !(k in ['sluice.dev/attempt', 'sluice.dev/granted', 'sluice.dev/tokens', 'sluice.dev/lock-tokens', 'sluice.dev/confirmed-by'] || k.startsWith('sluice.dev/slot-names.')) : k.matches('^sluice(([.-][a-z]+)?[/.](slot|lock|rate-limit)s?)?$')))
+          .map(k, 'annotation ' + k + ' is unknown and has no effect; ' + (k == 'sluice'
+          ? 'helm --set splits a key at its dots, so put a backslash before the dot of sluice.dev, and quote the argument'
+          : 'supported annotations are sluice.dev/slots, locks, rate-limits, timeout, on-timeout, priority, if-missing and only-latest; set sluice.dev/worker as a label'))
+        + object.metadata.?labels.orValue({}).filter(k, k in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest']
+            && object.metadata.labels[?k] != object.metadata.?annotations[?k])
+          .map(k, 'label ' + k + ' has no effect: use annotations to request slots and locks, and move it to ' + 'metadata.' + 'annotations')
+        + (('sluice.dev/on-timeout' in object.metadata.?annotations.orValue({}) && !('sluice.dev/timeout' in object.metadata.?annotations.orValue({})))
+          ? ['annotation sluice.dev/on-timeout has no effect without a timeout: remove it, or add sluice.dev/timeout, such as 1h'] : []))
+      : 'kubernetes.io/config.mirror' in object.metadata.?annotations.orValue({})
+        || object.metadata.?labels[?'sluice.dev/managed'].orValue('') == 'true' ? []
+      : ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].filter(k, k in object.metadata.?annotations.orValue({}))
+        .map(k, 'annotation ' + k + ' cannot make pods wait in namespace ' + request.namespace
+      + ' (chart value admission.excludedNamespaces): use another namespace. To start them immediately and only count them as'
+      + ' holders, add sluice.dev/managed: "true" to ' + 'metadata.' + 'labels')
   validations:
   - expression: >-
       !variables.requestsSlots || object.spec.?nodeName.orValue('') == ''
@@ -5652,7 +5946,7 @@ spec:
       ? ': only the Sluice controller may write it; remove it from the manifest'
       : ' is unknown; supported annotations are sluice.dev/slots, locks, rate-limits, timeout, on-timeout, priority, if-missing and only-latest; set sluice.dev/worker as a label')
   - expression: >-
-      !object.metadata.?finalizers.orValue([]).exists(f, f.startsWith('sluice.dev/'))
+      !variables.isServed || !object.metadata.?finalizers.orValue([]).exists(f, f.startsWith('sluice.dev/'))
       || (request.userInfo.username == 'system:serviceaccount:sluice-system:sluice-cleanup'
         || authorizer.group('sluice.dev').resource('concurrencylimits').check('bypass').allowed())
     message: >-
@@ -5683,6 +5977,8 @@ spec:
     message: >-
       a pod with the scheduling gate sluice.dev/slots must be created with the label sluice.dev/managed: "true", because
       the controller watches only pods with that label
+  - expression: variables.mistakes.size() == 0
+    messageExpression: variables.mistakes[0]
 ---
 # The status of a limit or lock lists its holders, and the status of a claim is its grant. Only the controller can write
 # them, regardless of other users' roles, and the "bypass" verb does not apply. (To repair a status manually, delete
@@ -5719,7 +6015,8 @@ spec:
     reason: Forbidden
 ---
 # Validates workload pod templates with the same grammar as pods, so that the error goes to the user immediately rather
-# than to the workload controller that creates the pods later.
+# than to the workload controller that creates the pods later. It also denies the mistakes of _mistakes.tpl, which is its only
+# check in an excluded namespace.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -5747,23 +6044,218 @@ spec:
       resources: [jobs, cronjobs]
       scope: "*"
   matchConditions:
-  - name: served
-    expression: "!(request.namespace in ['kube-system'])"
   - name: concerns-sluice
     expression: >-
-      (request.kind.kind == 'CronJob' ? object.spec.jobTemplate.spec.template : object.spec.template)
-        .?metadata.?annotations.orValue({}).exists(k, k.startsWith('sluice.dev/'))
+      (!(request.namespace in ['kube-system'])
+        && (request.kind.kind == 'CronJob' ? object.spec.jobTemplate : object).spec.template.?metadata.?annotations.orValue({}).exists(k, k.startsWith('sluice.dev/')))
+      || (true
+        && request.userInfo.username != 'system:serviceaccount:sluice-system:sluice'
+        && [dyn(object), dyn((request.kind.kind == 'CronJob' ? object.spec.jobTemplate : object)), dyn((request.kind.kind == 'CronJob' ? object.spec.jobTemplate : object).spec.template)].exists(place, has(place.metadata)
+          && ((has(place.metadata.annotations) && place.metadata.annotations.exists(k, k.startsWith('sluice')))
+            || (has(place.metadata.labels) && place.metadata.labels.exists(k, k in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest'])))))
   variables:
-  - name: template
-    expression: "request.kind.kind == 'CronJob' ? object.spec.jobTemplate.spec.template : object.spec.template"
-  - name: oldTemplate
+  - name: kind
+    expression: request.kind.kind
+  - name: hasJobSpec
+    expression: variables.kind in ['Job', 'CronJob']
+  - name: isServed
+    expression: "!(request.namespace in ['kube-system'])"
+  - name: isExempt
     expression: >-
-      request.kind.kind == 'CronJob' ? oldObject.spec.jobTemplate.spec.template : oldObject.spec.template
+      [object, oldObject].exists(version, version != null
+        && (version.metadata.?ownerReferences.orValue([]).exists(owner, owner.?controller.orValue(false))
+          || 'velero.io/restore-name' in version.metadata.?labels.orValue({})))
+  - name: job
+    expression: "variables.kind == 'CronJob' ? object.spec.jobTemplate : object"
+  - name: podTemplate
+    expression: "variables.kind == 'Pod' ? object : variables.job.spec.template"
+  - name: podAnnotations
+    expression: variables.podTemplate.?metadata.?annotations.orValue({})
+  - name: podLabels
+    expression: variables.podTemplate.?metadata.?labels.orValue({})
+  - name: jobAnnotations
+    expression: "variables.hasJobSpec ? variables.job.?metadata.?annotations.orValue({}) : {}"
+  # A request on the Job rather than in its pod template covers all of its pods together.
+  - name: isWholeJob
+    expression: >-
+      variables.hasJobSpec && has(variables.job.metadata) && (['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].exists(k, k in variables.job.metadata.?annotations.orValue({}))
+          && !['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].exists(k, k in variables.job.spec.template.?metadata.?annotations.orValue({}))
+          && !('kueue.x-k8s.io/queue-name' in variables.job.metadata.?labels.orValue({}))
+          && !variables.job.metadata.?ownerReferences.orValue([]).exists(o, o.?controller.orValue(false)
+            && !(o.kind == 'CronJob' && o.apiVersion.startsWith('batch/'))))
+  # The only annotations that the controller reads.
+  - name: effective
+    expression: "variables.isWholeJob ? variables.jobAnnotations : variables.podAnnotations"
+  # For a Job, both versions use the new value, because scaling a workload introduces no mistake.
+  - name: parallelPods
+    expression: >-
+      !variables.hasJobSpec ? 1 : [(variables.kind == 'Job' ? object : variables.job).spec].map(spec,
+          [int(spec.?parallelism.orValue(1)), int(spec.?completions.orValue(spec.?parallelism.orValue(1)))].min())[0]
+  - name: unknownAnnotations
+    expression: >-
+      variables.podAnnotations.filter(k, k.startsWith('sluice') && (k.startsWith('sluice.dev/') ? !(k in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest', 'sluice.dev/rules']) && !(k in ['sluice.dev/attempt', 'sluice.dev/granted', 'sluice.dev/tokens', 'sluice.dev/lock-tokens', 'sluice.dev/confirmed-by'] || k.startsWith('sluice.dev/slot-names.')) : k.matches('^sluice(([.-][a-z]+)?[/.](slot|lock|rate-limit)s?)?$')))
+        .map(k, [string(k), string(variables.podAnnotations[k])])
+      + variables.jobAnnotations.filter(k, k.startsWith('sluice') && (k.startsWith('sluice.dev/') ? !(k in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest', 'sluice.dev/rules']) && !(k in ['sluice.dev/attempt', 'sluice.dev/granted', 'sluice.dev/tokens', 'sluice.dev/lock-tokens', 'sluice.dev/confirmed-by'] || k.startsWith('sluice.dev/slot-names.')) : k.matches('^sluice(([.-][a-z]+)?[/.](slot|lock|rate-limit)s?)?$')))
+        .map(k, [string(k), string(variables.jobAnnotations[k])])
+      + object.metadata.?annotations.orValue({}).filter(k, k.startsWith('sluice') && (k.startsWith('sluice.dev/') ? !(k in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest', 'sluice.dev/rules']) && !(k in ['sluice.dev/attempt', 'sluice.dev/granted', 'sluice.dev/tokens', 'sluice.dev/lock-tokens', 'sluice.dev/confirmed-by'] || k.startsWith('sluice.dev/slot-names.')) : k.matches('^sluice(([.-][a-z]+)?[/.](slot|lock|rate-limit)s?)?$')))
+        .map(k, [string(k), string(object.metadata.?annotations.orValue({})[k])])
+  # Tools often write the same annotations and labels on a workload and on its template, which is harmless.
+  - name: misplacedAnnotations
+    expression: >-
+      ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest'].map(k, [k]
+        + [dyn(object.metadata.?annotations.orValue({})), dyn(variables.jobAnnotations), dyn(variables.podAnnotations)]
+          .filter(place, k in place && place[?k] != variables.effective[?k]).map(place, string(place[k])))
+        .filter(mistake, mistake.size() > 1)
+  - name: requestLabels
+    expression: >-
+      ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest'].map(k, [k]
+        + [dyn(object.metadata.?labels.orValue({})), dyn(variables.job.?metadata.?labels.orValue({})), dyn(variables.podLabels)]
+          .filter(place, k in place && place[?k] != variables.effective[?k]).map(place, string(place[k])))
+        .filter(mistake, mistake.size() > 1)
+  - name: missingTimeouts
+    expression: >-
+      ('sluice.dev/on-timeout' in variables.effective && !('sluice.dev/timeout' in variables.effective))
+      ? [['sluice.dev/on-timeout', string(variables.effective['sluice.dev/on-timeout'])]] : []
+  - name: limitsWithoutCount
+    expression: >-
+      variables.isWholeJob && variables.parallelPods > 1
+      ? variables.effective[?'sluice.dev/slots'].orValue('').split(',').map(e, e.trim())
+        .filter(e, e.matches('^[-a-z0-9./:]{1,320}$')).map(e, [e])
+      : []
+  - name: exclusiveLocks
+    expression: >-
+      variables.podAnnotations[?'sluice.dev/locks'].orValue('').split(',').map(e, e.trim())
+        .filter(e, e.matches('^[-a-z0-9./:]{1,330}$') && !e.endsWith(':shared'))
+  # Only one replica can run, and Kubernetes stops it only if all of them may be unavailable. It rounds a percentage down, and
+  # allows one unavailable pod if the result and maxSurge are both 0. Both versions use the new number of replicas.
+  - name: deadlockedRollouts
+    expression: >-
+      variables.kind == 'Deployment' && has(object.spec.strategy.rollingUpdate) && variables.exclusiveLocks.size() > 0
+      && [string(object.spec.strategy.rollingUpdate.maxUnavailable)].all(written, [
+        written.endsWith('%') ? int(written.replace('%', '')) * int(object.spec.replicas) / 100 : int(written),
+        string(object.spec.strategy.rollingUpdate.maxSurge).matches('^0+%?$') ? 1 : 0].max() < object.spec.replicas)
+      ? [['strategy']] : []
+  # The label gets the holders counted. Both versions use a whole Job's new label, because removing it starts the Job manually.
+  - name: excludedRequests
+    expression: >-
+      (variables.kind == 'Job' && variables.isWholeJob ? object : variables.isWholeJob ? variables.job : variables.podTemplate)
+        .?metadata.?labels[?'sluice.dev/managed'].orValue('') == 'true' ? []
+      : ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].map(k, [k] + [dyn(object.metadata.?annotations.orValue({})), dyn(variables.jobAnnotations), dyn(variables.podAnnotations)]
+        .filter(place, k in place).map(place, string(place[k]))).filter(mistake, mistake.size() > 1)
+  # The same for the stored object. Variables are lazy, so these are evaluated only if an update has a mistake.
+  - name: old_job
+    expression: "variables.kind == 'CronJob' ? oldObject.spec.jobTemplate : oldObject"
+  - name: old_podTemplate
+    expression: "variables.kind == 'Pod' ? oldObject : variables.old_job.spec.template"
+  - name: old_podAnnotations
+    expression: variables.old_podTemplate.?metadata.?annotations.orValue({})
+  - name: old_podLabels
+    expression: variables.old_podTemplate.?metadata.?labels.orValue({})
+  - name: old_jobAnnotations
+    expression: "variables.hasJobSpec ? variables.old_job.?metadata.?annotations.orValue({}) : {}"
+  - name: old_isWholeJob
+    expression: >-
+      variables.hasJobSpec && has(variables.old_job.metadata) && (['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].exists(k, k in variables.old_job.metadata.?annotations.orValue({}))
+          && !['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].exists(k, k in variables.old_job.spec.template.?metadata.?annotations.orValue({}))
+          && !('kueue.x-k8s.io/queue-name' in variables.old_job.metadata.?labels.orValue({}))
+          && !variables.old_job.metadata.?ownerReferences.orValue([]).exists(o, o.?controller.orValue(false)
+            && !(o.kind == 'CronJob' && o.apiVersion.startsWith('batch/'))))
+  - name: old_effective
+    expression: "variables.old_isWholeJob ? variables.old_jobAnnotations : variables.old_podAnnotations"
+  - name: old_parallelPods
+    expression: >-
+      !variables.hasJobSpec ? 1 : [(variables.kind == 'Job' ? object : variables.old_job).spec].map(spec,
+          [int(spec.?parallelism.orValue(1)), int(spec.?completions.orValue(spec.?parallelism.orValue(1)))].min())[0]
+  - name: old_unknownAnnotations
+    expression: >-
+      variables.old_podAnnotations.filter(k, k.startsWith('sluice') && (k.startsWith('sluice.dev/') ? !(k in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest', 'sluice.dev/rules']) && !(k in ['sluice.dev/attempt', 'sluice.dev/granted', 'sluice.dev/tokens', 'sluice.dev/lock-tokens', 'sluice.dev/confirmed-by'] || k.startsWith('sluice.dev/slot-names.')) : k.matches('^sluice(([.-][a-z]+)?[/.](slot|lock|rate-limit)s?)?$')))
+        .map(k, [string(k), string(variables.old_podAnnotations[k])])
+      + variables.old_jobAnnotations.filter(k, k.startsWith('sluice') && (k.startsWith('sluice.dev/') ? !(k in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest', 'sluice.dev/rules']) && !(k in ['sluice.dev/attempt', 'sluice.dev/granted', 'sluice.dev/tokens', 'sluice.dev/lock-tokens', 'sluice.dev/confirmed-by'] || k.startsWith('sluice.dev/slot-names.')) : k.matches('^sluice(([.-][a-z]+)?[/.](slot|lock|rate-limit)s?)?$')))
+        .map(k, [string(k), string(variables.old_jobAnnotations[k])])
+      + oldObject.metadata.?annotations.orValue({}).filter(k, k.startsWith('sluice') && (k.startsWith('sluice.dev/') ? !(k in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest', 'sluice.dev/rules']) && !(k in ['sluice.dev/attempt', 'sluice.dev/granted', 'sluice.dev/tokens', 'sluice.dev/lock-tokens', 'sluice.dev/confirmed-by'] || k.startsWith('sluice.dev/slot-names.')) : k.matches('^sluice(([.-][a-z]+)?[/.](slot|lock|rate-limit)s?)?$')))
+        .map(k, [string(k), string(oldObject.metadata.?annotations.orValue({})[k])])
+  - name: old_misplacedAnnotations
+    expression: >-
+      ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest'].map(k, [k]
+        + [dyn(oldObject.metadata.?annotations.orValue({})), dyn(variables.old_jobAnnotations), dyn(variables.old_podAnnotations)]
+          .filter(place, k in place && place[?k] != variables.old_effective[?k]).map(place, string(place[k])))
+        .filter(mistake, mistake.size() > 1)
+  - name: old_requestLabels
+    expression: >-
+      ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest'].map(k, [k]
+        + [dyn(oldObject.metadata.?labels.orValue({})), dyn(variables.old_job.?metadata.?labels.orValue({})), dyn(variables.old_podLabels)]
+          .filter(place, k in place && place[?k] != variables.old_effective[?k]).map(place, string(place[k])))
+        .filter(mistake, mistake.size() > 1)
+  - name: old_missingTimeouts
+    expression: >-
+      ('sluice.dev/on-timeout' in variables.old_effective && !('sluice.dev/timeout' in variables.old_effective))
+      ? [['sluice.dev/on-timeout', string(variables.old_effective['sluice.dev/on-timeout'])]] : []
+  - name: old_limitsWithoutCount
+    expression: >-
+      variables.old_isWholeJob && variables.old_parallelPods > 1
+      ? variables.old_effective[?'sluice.dev/slots'].orValue('').split(',').map(e, e.trim())
+        .filter(e, e.matches('^[-a-z0-9./:]{1,320}$')).map(e, [e])
+      : []
+  - name: old_exclusiveLocks
+    expression: >-
+      variables.old_podAnnotations[?'sluice.dev/locks'].orValue('').split(',').map(e, e.trim())
+        .filter(e, e.matches('^[-a-z0-9./:]{1,330}$') && !e.endsWith(':shared'))
+  - name: old_deadlockedRollouts
+    expression: >-
+      variables.kind == 'Deployment' && has(oldObject.spec.strategy.rollingUpdate) && variables.old_exclusiveLocks.size() > 0
+      && [string(oldObject.spec.strategy.rollingUpdate.maxUnavailable)].all(written, [
+        written.endsWith('%') ? int(written.replace('%', '')) * int(object.spec.replicas) / 100 : int(written),
+        string(oldObject.spec.strategy.rollingUpdate.maxSurge).matches('^0+%?$') ? 1 : 0].max() < object.spec.replicas)
+      ? [['strategy']] : []
+  - name: old_excludedRequests
+    expression: >-
+      (variables.kind == 'Job' && variables.old_isWholeJob ? object : variables.old_isWholeJob ? variables.old_job : variables.old_podTemplate)
+        .?metadata.?labels[?'sluice.dev/managed'].orValue('') == 'true' ? []
+      : ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].map(k, [k] + [dyn(oldObject.metadata.?annotations.orValue({})), dyn(variables.old_jobAnnotations), dyn(variables.old_podAnnotations)]
+        .filter(place, k in place).map(place, string(place[k]))).filter(mistake, mistake.size() > 1)
+  - name: hasRequest
+    expression: >-
+      ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].exists(k, k in variables.effective)
+  - name: jobMetadataPath
+    expression: "(variables.kind == 'CronJob' ? 'spec.jobTemplate.' : '') + 'metadata.'"
+  - name: podMetadataPath
+    expression: >-
+      variables.kind == 'Pod' ? 'metadata.' : (variables.kind == 'CronJob' ? 'spec.jobTemplate.' : '') + 'spec.template.metadata.'
+  - name: effectivePath
+    expression: "variables.isWholeJob ? variables.jobMetadataPath : variables.podMetadataPath"
+  - name: new_excludedRequests
+    expression: >-
+      variables.isExempt || variables.isServed ? [] : variables.excludedRequests.filter(mistake,
+        (request.operation == 'CREATE' || !variables.old_excludedRequests.exists(stored, mistake.all(part, part in stored))))
+  - name: new_unknownAnnotations
+    expression: >-
+      variables.isExempt || !variables.isServed ? [] : variables.unknownAnnotations.filter(mistake,
+        (request.operation == 'CREATE' || !variables.old_unknownAnnotations.exists(stored, mistake.all(part, part in stored))))
+  - name: new_requestLabels
+    expression: >-
+      variables.isExempt || !variables.isServed ? [] : variables.requestLabels.filter(mistake,
+        (request.operation == 'CREATE' || !variables.old_requestLabels.exists(stored, mistake.all(part, part in stored))))
+  - name: new_misplacedAnnotations
+    expression: >-
+      variables.isExempt || !variables.isServed ? [] : variables.misplacedAnnotations.filter(mistake,
+        (variables.hasRequest || mistake[0] in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits']) &&
+        (request.operation == 'CREATE' || !variables.old_misplacedAnnotations.exists(stored, mistake.all(part, part in stored))))
+  - name: new_missingTimeouts
+    expression: >-
+      variables.isExempt || !variables.isServed ? [] : variables.missingTimeouts.filter(mistake,
+        (request.operation == 'CREATE' || !variables.old_missingTimeouts.exists(stored, mistake.all(part, part in stored))))
+  - name: new_limitsWithoutCount
+    expression: >-
+      variables.isExempt || !variables.isServed ? [] : variables.limitsWithoutCount.filter(mistake,
+        (request.operation == 'CREATE' || !variables.old_limitsWithoutCount.exists(stored, mistake.all(part, part in stored))))
+  - name: new_deadlockedRollouts
+    expression: >-
+      variables.isExempt || !variables.isServed ? [] : variables.deadlockedRollouts.filter(mistake,
+        (request.operation == 'CREATE' || !variables.old_deadlockedRollouts.exists(stored, mistake.all(part, part in stored))))
   - name: annotations
-    expression: variables.template.?metadata.?annotations.orValue({})
+    expression: "variables.isServed ? variables.podAnnotations : {}"
   - name: before
-    expression: >-
-      request.operation == 'CREATE' ? {} : variables.oldTemplate.?metadata.?annotations.orValue({})
+    expression: "request.operation == 'CREATE' ? {} : variables.old_podAnnotations"
   # New or changed sluice.dev annotations.
   - name: fresh
     expression: >-
@@ -5942,11 +6434,52 @@ spec:
           + ' sluice.dev/slots, locks, rate-limits, timeout, on-timeout, priority and if-missing')
   - expression: >-
       !variables.fresh.exists(k, k in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'])
-      || variables.template.spec.?nodeName.orValue('') == ''
+      || variables.podTemplate.spec.?nodeName.orValue('') == ''
     message: >-
       a pod template with spec.nodeName set creates pods that cannot wait for slots or locks: remove spec.nodeName (use
       a nodeSelector or node affinity to select the node), or remove the annotations sluice.dev/slots, sluice.dev/locks
       and sluice.dev/rate-limits
+  - expression: variables.new_excludedRequests.size() == 0
+    messageExpression: >-
+      'annotation ' + variables.new_excludedRequests[0][0] + ' cannot make pods wait in namespace ' + request.namespace
+        + ' (chart value admission.excludedNamespaces): use another namespace. To start them immediately and only count them as'
+        + ' holders, add sluice.dev/managed: "true" to ' + variables.effectivePath + 'labels'
+  - expression: variables.new_unknownAnnotations.size() == 0
+    messageExpression: >-
+      'annotation ' + variables.new_unknownAnnotations[0][0] + ' is unknown and has no effect; ' + (variables.new_unknownAnnotations[0][0] == 'sluice'
+        ? 'helm --set splits a key at its dots, so put a backslash before the dot of sluice.dev, and quote the argument'
+        : 'supported annotations are sluice.dev/slots, locks, rate-limits, timeout, on-timeout, priority, if-missing and only-latest; set sluice.dev/worker as a label')
+  - expression: variables.new_requestLabels.size() == 0
+    messageExpression: >-
+      'label ' + variables.new_requestLabels[0][0] + ' has no effect: use annotations to request slots and locks, and move it to ' + variables.effectivePath + 'annotations'
+  - expression: variables.new_misplacedAnnotations.size() == 0
+    messageExpression: >-
+      'annotation ' + variables.new_misplacedAnnotations[0][0] + ' has no effect '
+      + (variables.isWholeJob
+        ? 'outside the Job, which requests slots as a whole: move it to ' + variables.jobMetadataPath + 'annotations'
+        : variables.new_misplacedAnnotations[0][0] != 'sluice.dev/only-latest'
+        ? (variables.hasJobSpec && 'kueue.x-k8s.io/queue-name' in variables.job.?metadata.?labels.orValue({})
+            ? 'on a Job that Kueue starts (label kueue.x-k8s.io/queue-name)' : 'outside the pod template')
+          + ': move it to ' + variables.podMetadataPath + 'annotations'
+        : variables.hasJobSpec && variables.hasRequest
+        ? 'on a request in the pod template: move the request to ' + variables.jobMetadataPath + 'annotations'
+        : 'except on a pod or a Job with its own request: remove it from the annotations')
+      + ' of this ' + variables.kind
+      + (variables.new_misplacedAnnotations[0][0] in variables.effective ? ', and merge it with the different value there' : '')
+  - expression: variables.new_missingTimeouts.size() == 0
+    messageExpression: >-
+      'annotation sluice.dev/on-timeout has no effect without a timeout: remove it, or add sluice.dev/timeout, such as 1h'
+  - expression: variables.new_limitsWithoutCount.size() == 0
+    messageExpression: >-
+      'up to ' + string(variables.parallelPods) + ' pods of this Job run in parallel on one slot of ' + variables.new_limitsWithoutCount[0][0]
+      + ': for one slot per pod, move the annotation to ' + variables.podMetadataPath + 'annotations, or write '
+      + variables.new_limitsWithoutCount[0][0] + '=' + string(variables.parallelPods)
+      + ' to start the pods together. If they do share one slot, write ' + variables.new_limitsWithoutCount[0][0] + '=1'
+  - expression: variables.new_deadlockedRollouts.size() == 0
+    messageExpression: >-
+      'a rolling update of this Deployment can never finish: new pods wait for the exclusive lock '
+      + variables.exclusiveLocks[0] + ', and the old pod keeps it until they are ready. Set "maxUnavailable: 100%" in'
+      + ' spec.strategy.rollingUpdate; see "Deployments: rolling updates can deadlock" in the manual'
 ---
 # Warns about annotations on an Argo Workflow or a JobSet that do not reach the pods, because the pods would silently
 # run without their slots. It denies nothing, and has no effect if these tools are not installed.

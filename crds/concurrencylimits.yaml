@@ -80,7 +80,7 @@ spec:
                     - Selector
                     type: string
                   selector:
-                    description: 'Label selector for the allowed namespaces. Required with `from: Selector` and ignored otherwise. An empty selector matches every namespace.'
+                    description: 'Label selector for the allowed namespaces. Required with `from: Selector` and denied otherwise. An empty selector matches every namespace.'
                     properties:
                       matchExpressions:
                         description: matchExpressions is a list of label selector requirements. The requirements are ANDed.

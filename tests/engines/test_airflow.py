@@ -113,21 +113,17 @@ def test_operator_retries_with_a_new_pod(airflow, namespace):
     assert task_state(airflow) == "failed"
 
 
-def test_operator_logs_the_denial_of_a_misspelt_key(airflow, namespace):
-    run = start_operator(airflow, namespace, False, {"sluice.dev/slots": "sluice.dev/slot"})
-    assert "annotation sluice.dev/slot is unknown" in run.finish(succeeds=False)
-
-
 @pytest.mark.parametrize("key", ["sluice.dev/slot", "sluice.io/slots"])
-def test_operator_logs_the_event_of_a_misspelt_key(airflow, namespace, key):
-    if key.startswith("sluice.dev/"):
-        shutil.copy(namespace.cluster.kubeconfig, airflow.home / "kubeconfig")
-    # Airflow reads events only while a pod is Pending, and a simulated kubelet has no image to pull.
-    slow_start = '"testenv.sluice.dev/init-for": "3s"}, init_containers=[k8s.V1Container(name="pull", image="pull")]'
-    run = start_operator(airflow, namespace, False, {REQUEST + "}": f'"{key}": "matlab", {slow_start}'})
-    run.wait_for_output(f'annotation "{key}" is unknown and has no effect; use sluice.dev/slots')
-    [pod] = namespace.pods()
-    namespace.wait_for_phase(pod["metadata"]["name"], "Running")
+def test_operator_logs_the_denial_of_a_misspelt_key(airflow, namespace, key):
+    run = start_operator(airflow, namespace, False, {"sluice.dev/slots": key})
+    assert f"annotation {key} is unknown" in run.finish(succeeds=False)
+    assert not namespace.pods()
+
+
+def test_operator_logs_the_denial_to_an_administrator(airflow, namespace):
+    shutil.copy(namespace.cluster.kubeconfig, airflow.home / "kubeconfig")
+    run = start_operator(airflow, namespace, False, {"sluice.dev/slots": "sluice.dev/slot"})
+    assert "annotation sluice.dev/slot is unknown and has no effect" in run.finish(succeeds=False)
 
 
 def start_scheduler(airflow, namespace, code_changes, config_changes):

@@ -1,39 +1,32 @@
 {{/*
 The warnings of the "hint" policy. Each template has the variables and the validation of one warning, and
-admission/hint.yaml lists them. A warning can read its own variables, and the shared ones in that file.
+admission/hint.yaml lists them. A warning can read its own variables, and those of _mistakes.tpl.
 
 The policy ignores evaluation errors, so a mistake here silently disables a warning. Check `variables.kind` before you read
 a field that only some kinds have, and test each kind.
 */}}
 
-{{/* CEL: the object is a Job or a CronJob. */}}
-{{- define "sluice.hint.hasJobSpec" -}}
-variables.kind in ['Job', 'CronJob']
-{{- end -}}
-
-{{/* CEL: the spec of that Job, or of the CronJob's Jobs. It is an error for other kinds. */}}
-{{- define "sluice.hint.jobSpec" -}}
-variables.kind == 'Job' ? object.spec : object.spec.jobTemplate.spec
+{{/* The warning for a mistake of _mistakes.tpl that is not denied. Argument: a dict with the "name" of the list of mistakes, and
+optionally "unless", a CEL condition under which the warning is omitted. */}}
+{{- define "sluice.hint.mistake" }}
+validations:
+- expression: >-
+    variables.{{ .name }}.size() == 0 || variables.isDenied
+    {{- with .unless }}
+    || ({{ . }})
+    {{- end }}
+  messageExpression: >-
+    {{ include (printf "sluice.mistakes.message.%s" .name) (printf "variables.%s[0][0]" .name) }}
 {{- end -}}
 
 {{/* An annotation key is misspelt. */}}
 {{- define "sluice.hint.unknownAnnotation" }}
-{{- $ownAnnotations := "object.metadata.?annotations.orValue({})" }}
-{{- $jobTemplateAnnotations := "variables.jobTemplateMetadata.?annotations.orValue({})" }}
-{{- $isUnknown := include "sluice.isUnknownKey" "k" }}
-variables:
-- name: unknownAnnotations
-  expression: >-
-    variables.podAnnotations.filter(k, {{ $isUnknown }})
-    + (variables.kind == 'Pod' ? [] : ({{ $ownAnnotations }}.map(k, k)
-      + {{ $jobTemplateAnnotations }}.map(k, k)).filter(k, {{ $isUnknown }}))
-validations:
-- expression: variables.unknownAnnotations.size() == 0
-  messageExpression: >-
-    'annotation ' + variables.unknownAnnotations[0]
-    + ' is unknown and has no effect; ' + (variables.unknownAnnotations[0] == 'sluice'
-      ? 'helm --set splits a key at its dots, so put a backslash before the dot of sluice.dev, and quote the argument'
-      : '{{ include "sluice.grammar.supported" . }}')
+{{- include "sluice.hint.mistake" (dict "name" "unknownAnnotations") }}
+{{- end -}}
+
+{{/* There is an action on timeout, but no timeout. */}}
+{{- define "sluice.hint.missingTimeout" }}
+{{- include "sluice.hint.mistake" (dict "name" "missingTimeouts") }}
 {{- end -}}
 
 {{/* A pod sets its own slot names. */}}
@@ -58,28 +51,10 @@ validations:
     + ' from the manifest; to select a particular resource, give that resource a separate limit or lock'
 {{- end -}}
 
-{{/* The parallel pods of a whole Job would all share one slot. */}}
+{{/* The parallel pods of a whole Job would all share one slot. Later updates of a Job do not repeat the warning. */}}
 {{- define "sluice.hint.sharedSlot" }}
-variables:
-# The limits that a whole Job with parallel pods requests without a slot count. Later updates of a Job do not repeat
-# the warning.
-- name: limitsWithoutCount
-  expression: >-
-    variables.isWholeJob && 'sluice.dev/slots' in variables.jobAnnotations && variables.parallelPods > 1
-    && (variables.kind == 'CronJob' || request.operation == 'CREATE'
-      || object.spec.?parallelism != oldObject.spec.?parallelism)
-    ? variables.jobAnnotations['sluice.dev/slots'].split(',').map(e, e.trim())
-      .filter(e, e.matches('^[-a-z0-9./:]{1,320}$'))
-    : []
-validations:
-- expression: variables.limitsWithoutCount.size() == 0
-  messageExpression: >-
-    'up to ' + string(variables.parallelPods) + ' pods of this Job run in parallel on one slot of '
-    + variables.limitsWithoutCount[0]
-    + ': for one slot per pod, move the annotation to ' + variables.podMetadataPath + 'annotations, or write '
-    + variables.limitsWithoutCount[0] + '=' + string(variables.parallelPods)
-    + ' to start the pods together. If they do share one'
-    + ' slot, write ' + variables.limitsWithoutCount[0] + '=1'
+{{- $keepsParallelism := "variables.kind == 'Job' && request.operation == 'UPDATE' && dyn(object.spec).?parallelism == dyn(oldObject.spec).?parallelism" }}
+{{- include "sluice.hint.mistake" (dict "name" "limitsWithoutCount" "unless" $keepsParallelism) }}
 {{- end -}}
 
 {{/* A slot count is written as a worker. */}}
@@ -114,8 +89,8 @@ variables:
   expression: >-
     [{{ include "sluice.keys.resources" . }}].exists(k, k in variables.podAnnotations)
     && (dyn(variables.podTemplate).spec.?schedulingGroup.hasValue()
-      || ({{ include "sluice.hint.hasJobSpec" . }} && dyn({{ include "sluice.hint.jobSpec" . }}).?scheduling.hasValue()
-        && (variables.parallelPods > 1 || dyn({{ include "sluice.hint.jobSpec" . }}).scheduling.?schedulingPolicy.?gang.hasValue())))
+      || (variables.hasJobSpec && dyn(variables.job.spec).?scheduling.hasValue()
+        && (variables.parallelPods > 1 || dyn(variables.job.spec).scheduling.?schedulingPolicy.?gang.hasValue())))
 validations:
 - expression: "!variables.requestsSlotsInGroup"
   message: >-
@@ -124,33 +99,11 @@ validations:
     annotations of a Job, and none in the pod template, or remove spec.scheduling and spec.schedulingGroup
 {{- end -}}
 
-{{/* An exclusive lock deadlocks every rolling update of a Deployment. */}}
+{{/* An exclusive lock deadlocks every rolling update of a Deployment. An update repeats the warning only if it concerns the
+rollout. */}}
 {{- define "sluice.hint.deadlockedRollout" }}
-variables:
-# The exclusive locks of a Deployment with rolling updates. An update repeats the warning only if it concerns the rollout.
-- name: rolloutLocks
-  expression: >-
-    variables.kind == 'Deployment' && 'sluice.dev/locks' in variables.podAnnotations && has(object.spec.strategy.rollingUpdate)
-    && (request.operation == 'CREATE' || object.spec.replicas != oldObject.spec.replicas
-      || object.spec.strategy != oldObject.spec.strategy || object.spec.template != oldObject.spec.template)
-    ? variables.podAnnotations['sluice.dev/locks'].split(',').map(e, e.trim())
-      .filter(e, e.matches('^[-a-z0-9./:]{1,330}$') && !e.endsWith(':shared'))
-    : []
-# Kubernetes rounds a percentage down, and allows one unavailable pod if the result and maxSurge are both 0.
-- name: maxUnavailable
-  expression: >-
-    [string(object.spec.strategy.rollingUpdate.maxUnavailable)].map(written, [
-      written.endsWith('%') ? int(written.replace('%', '')) * object.spec.replicas / 100 : int(written),
-      string(object.spec.strategy.rollingUpdate.maxSurge).matches('^0+%?$') ? 1 : 0].max())[0]
-# Only one replica can run, and Kubernetes stops it only if all of them may be unavailable.
-- name: deadlocksRollout
-  expression: variables.rolloutLocks.size() > 0 && variables.maxUnavailable < object.spec.replicas
-validations:
-- expression: "!variables.deadlocksRollout"
-  messageExpression: >-
-    'a rolling update of this Deployment can never finish: new pods wait for the exclusive lock '
-    + variables.rolloutLocks[0] + ', and the old pod keeps it until they are ready. Set "strategy: {type: Recreate}",'
-    + ' or maxUnavailable to 100%; see "Deployments: rolling updates can deadlock" in the manual'
+{{- $keepsRollout := "request.operation == 'UPDATE' && dyn(object.spec).replicas == dyn(oldObject.spec).replicas && dyn(object.spec).strategy == dyn(oldObject.spec).strategy && variables.podTemplate == variables.old_podTemplate" }}
+{{- include "sluice.hint.mistake" (dict "name" "deadlockedRollouts" "unless" $keepsRollout) }}
 {{- end -}}
 
 {{/* A pod's label has Sluice's prefix. */}}
@@ -161,7 +114,7 @@ variables:
   expression: >-
     variables.podLabels.filter(k, {{ $isOurs }} && !(k in ['sluice.dev/managed', 'sluice.dev/worker']))
 validations:
-- expression: variables.reservedLabels.size() == 0
+- expression: variables.reservedLabels.size() == 0 || variables.isDenied
   messageExpression: >-
     'label ' + variables.reservedLabels[0]
     + (variables.reservedLabels[0] in [{{ include "sluice.keys.request" . }}]
@@ -182,32 +135,11 @@ validations:
 
 {{/* A request annotation is outside the metadata that the controller reads. */}}
 {{- define "sluice.hint.misplacedAnnotation" }}
-{{- $ownAnnotations := "object.metadata.?annotations.orValue({})" }}
-variables:
-# Tools often write the same annotations and labels on a workload and on its template, which is harmless.
-- name: misplacedAnnotations
-  expression: >-
-    variables.kind == 'Pod' ? []
-    : [{{ include "sluice.keys.request" . }}].filter(k,
-        [dyn({{ $ownAnnotations }}), dyn(variables.jobAnnotations){{ if not .Values.admission.podRules }}, dyn(variables.podAnnotations){{ end }}].exists(place,
-          k in place && !(k in variables.effective && variables.effective[k] == place[k])))
-validations:
-- expression: variables.misplacedAnnotations.size() == 0
-  messageExpression: >-
-    'annotation ' + variables.misplacedAnnotations[0] + ' has no effect '
-    + (variables.isWholeJob
-      ? 'outside the Job, which requests slots as a whole: move it to ' + variables.jobMetadataPath + 'annotations'
-      : variables.misplacedAnnotations[0] != 'sluice.dev/only-latest'
-      ? 'outside the pod template: move it to ' + variables.podMetadataPath + 'annotations'
-      : {{ include "sluice.hint.hasJobSpec" . }} && variables.hasRequest
-      ? 'on a request in the pod template: move the request to ' + variables.jobMetadataPath + 'annotations'
-      : 'except on a pod or a Job with its own request: remove it from the annotations')
-    + ' of this ' + variables.kind
-    + (variables.misplacedAnnotations[0] in variables.effective ? ', and merge it with the different value there' : '')
+{{- include "sluice.hint.mistake" (dict "name" "misplacedAnnotations") }}
 {{- end -}}
 
-{{/* An option such as sluice.dev/timeout has no request. It reads the variables of unknownAnnotation and
-misplacedAnnotation, whose warnings take precedence. */}}
+{{/* An option such as sluice.dev/timeout has no request. The warnings unknownAnnotation and misplacedAnnotation take
+precedence. */}}
 {{- define "sluice.hint.optionWithoutRequest" }}
 variables:
 # A pod rule can add the request that the options of a pod template apply to.
@@ -257,11 +189,11 @@ variables:
     : object.metadata.?labels.orValue({}).filter(k,
         {{ $isLabelMissingFromPods }}
         && !(variables.kind == 'Job' && {{ $isAllowedOnJob }}))
-      + variables.jobTemplateMetadata.?labels.orValue({}).filter(k,
+      + (variables.kind == 'CronJob' ? variables.job.?metadata.?labels.orValue({}) : {}).filter(k,
         {{ $isLabelMissingFromPods }}
         && !({{ $isAllowedOnJob }}))
 validations:
-- expression: variables.misplacedLabels.size() == 0
+- expression: variables.misplacedLabels.size() == 0 || variables.isDenied
   messageExpression: >-
     'label ' + variables.misplacedLabels[0] + ' has no effect outside the pod template: move it to '
     + variables.podMetadataPath + (variables.misplacedLabels[0] == 'sluice.dev/worker' ? 'labels' : 'annotations')

@@ -13,6 +13,30 @@ a controller other than a CronJob. */}}
           && !(o.kind == 'CronJob' && o.apiVersion.startsWith('batch/'))))
 {{- end -}}
 
+{{/* The highest number of pods that run in parallel. Argument: the Job's spec. */}}
+{{- define "sluice.job.parallelPods" -}}
+[{{ . }}].map(spec,
+        [int(spec.?parallelism.orValue(1)), int(spec.?completions.orValue(spec.?parallelism.orValue(1)))].min())[0]
+{{- end -}}
+
+{{/* The Job is Complete or Failed. */}}
+{{- define "sluice.job.hasFinished" -}}
+{{ . }}.?status.?conditions.orValue([]).exists(c, c.type in ['Failed', 'Complete'] && c.status == 'True')
+{{- end -}}
+
+{{/* CEL: an update lets a Job run more pods on the slots that it was granted. An indexed Job's completions can change too. */}}
+{{- define "sluice.job.outgrowsSlots" -}}
+(['sluice.dev/granted', 'sluice.dev/slots'].all(k, k in oldObject.metadata.?annotations.orValue({}))
+        && (object.spec.?parallelism.orValue(1) > oldObject.spec.?parallelism.orValue(1)
+          || {{ include "sluice.job.parallelPods" "object.spec" }}
+          > {{ include "sluice.job.parallelPods" "oldObject.spec" }})
+        && !{{ include "sluice.job.hasFinished" "oldObject" }})
+{{- end -}}
+{{- define "sluice.job.outgrowsSlotsMessage" -}}
+this Job already has its slots, so the pods that a higher parallelism adds would exceed the limit. Create a new Job with a
+higher count in sluice.dev/slots; for a Job that scales, put the annotation in spec.template.metadata.annotations
+{{- end -}}
+
 {{/* The Job requests slots as a whole, and has the label by which the controller watches it. */}}
 {{- define "sluice.job.managed" -}}
 ({{ . }}.metadata.?labels[?'sluice.dev/managed'].orValue('') == 'true'

@@ -85,7 +85,7 @@ pub struct AllowedNamespaces {
     /// match `selector`.
     #[serde(default)]
     pub from: FromNamespaces,
-    /// Label selector for the allowed namespaces. Required with `from: Selector` and ignored
+    /// Label selector for the allowed namespaces. Required with `from: Selector` and denied
     /// otherwise. An empty selector matches every namespace.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub selector: Option<LabelSelector>,

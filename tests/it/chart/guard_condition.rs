@@ -28,7 +28,7 @@ fn skipped_fields(spec: &Value) -> Vec<String> {
         panic!("expected one match condition");
     };
     let condition = condition["expression"].as_str().unwrap().replace('?', "");
-    // The cage has no such restriction, and `confirms` only exempts a change of the finalizers.
+    // The cage has no such restriction, and `confirms` and `isExempt` only exempt changes of other fields.
     let is_cage = |it: &Value| {
         it["expression"]
             .as_str()
@@ -37,7 +37,8 @@ fn skipped_fields(spec: &Value) -> Vec<String> {
     };
     let all = ["variables", "validations"].map(|list| spec[list].as_array().unwrap());
     let checked = all.into_iter().flatten();
-    let checked = checked.filter(|it| !is_cage(it) && it["name"] != "confirms");
+    let is_exemption = |it: &Value| it["name"] == "confirms" || it["name"] == "isExempt";
+    let checked = checked.filter(|it| !is_cage(it) && !is_exemption(it));
     let read: BTreeSet<String> = checked.flat_map(|it| fields(&it["expression"])).collect();
     assert!(read.contains("metadata.annotations"), "{read:?}");
     let is_compared = |it: &String| condition.contains(&format!("object.{it} != oldObject.{it}"));

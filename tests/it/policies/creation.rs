@@ -8,6 +8,7 @@ use super::cluster::{
     GATE, PolicyCluster, annotated, annotation, assert_denied, create_dry, denial_message,
     is_gated, pod, policy_cluster, requesting_pod, webhook_cluster, workload,
 };
+use super::manifests::restored;
 
 by_policy_and_webhook! {
     requests_are_gated_and_labelled,
@@ -19,7 +20,7 @@ by_policy_and_webhook! {
     copied_pod_makes_a_new_request,
     unknown_annotations_are_denied,
     gate_without_label_is_denied,
-    excluded_namespace_is_ignored,
+    excluded_namespace_has_no_gates,
 }
 
 /// Builds a pod that requests a slot, with these fields added to its spec.
@@ -199,7 +200,7 @@ async fn pod_cannot_choose_its_slot_names(cluster: PolicyCluster) {
     assert_denied("template", cluster.create_dry_run(&template).await, key);
 }
 
-/// The controller emits an event for exactly the pods that the policy labels.
+/// The controller emits an event for exactly the pods that the policy labels, and that are denied unless exempt.
 #[tokio::test]
 async fn pod_with_misspelt_key_is_labelled_not_gated() {
     let (cluster, older) = tokio::join!(policy_cluster("misspelt"), webhook_cluster("misspelt"));
@@ -217,6 +218,10 @@ async fn pod_with_misspelt_key_is_labelled_not_gated() {
         let reported = unknown_annotation(&annotations);
         assert_eq!(reported.is_some(), is_misspelt, "{key}");
         let object = pod("pod", json!({"annotations": annotations}));
+        let created = create_dry(&cluster.operator(), &cluster.namespace, &object).await;
+        assert_eq!(created.is_err(), is_misspelt, "{key}");
+
+        let object = restored(&object);
         for (cluster, is_labelled) in [(&cluster, is_misspelt), (&older, false)] {
             let created = create_dry(&cluster.operator(), &cluster.namespace, &object).await;
             let created = created.unwrap();
@@ -236,9 +241,8 @@ async fn unknown_annotations_are_denied(cluster: PolicyCluster) {
             message.contains(name) && message.contains("is unknown"),
             "{message}"
         );
-        create_dry(&cluster.operator(), &cluster.namespace, &unknown)
-            .await
-            .unwrap();
+        let result = create_dry(&cluster.operator(), &cluster.namespace, &unknown).await;
+        assert_denied("request", result, "is unknown");
     }
 }
 
@@ -257,10 +261,12 @@ async fn gate_without_label_is_denied(cluster: PolicyCluster) {
     assert_eq!(annotation(&edited, "sluice.dev/attempt"), Some("1"));
 }
 
-async fn excluded_namespace_is_ignored(cluster: PolicyCluster) {
+async fn excluded_namespace_has_no_gates(cluster: PolicyCluster) {
     for slots in ["gpu", "NONSENSE"] {
         let object = pod("pod", json!({"annotations": {"sluice.dev/slots": slots}}));
-        let created = create_dry(&cluster.dev(), "kube-system", &object).await;
+        let result = create_dry(&cluster.dev(), "kube-system", &object).await;
+        assert_denied("request", result, "admission.excludedNamespaces");
+        let created = create_dry(&cluster.dev(), "kube-system", &restored(&object)).await;
         assert!(!is_gated(&created.unwrap()), "{slots}");
     }
 }

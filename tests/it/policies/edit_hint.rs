@@ -48,7 +48,7 @@ async fn late_annotations_are_reported(cluster: PolicyCluster) {
             "sluice.dev/slots=db",
             "already has its slots",
         ),
-        ("pod/waiting", "sluice.dev/timout=1h", unknown),
+        ("pod/plain", "sluice.dev/timout=1h", unknown),
         (
             "pod/granted",
             "sluice.dev/slot-names.db=amber",
@@ -73,6 +73,11 @@ async fn late_annotations_are_reported(cluster: PolicyCluster) {
         let stderr = annotate(&cluster, "operator", object, annotation);
         assert_eq!(stderr, "", "{object} {annotation}");
     }
+
+    // Without a controller, the pod is not exempt.
+    let denied = annotate(&cluster, "operator", "pod/waiting", "sluice.dev/timout=1h");
+    assert_eq!(denied.matches(unknown).count(), 1, "{denied}");
+    assert!(denied.contains("denied request"), "{denied}");
 
     let denied = annotate(&cluster, "dev", "pod/plain", "sluice.dev/slots=db");
     assert_eq!(denied.matches(LATE).count(), 1, "{denied}");

@@ -3,7 +3,7 @@
 
 use serde_json::Value;
 
-use super::cluster::{PolicyCluster, policy_cluster};
+use super::cluster::{PolicyCluster, create_dry, policy_cluster};
 use crate::support::repository;
 use crate::support::{Markdown, Output, files, run_to_exit};
 
@@ -51,6 +51,25 @@ async fn deployments_of_examples_and_manual_cause_no_warning() {
         deployment["metadata"]["namespace"] = cluster.namespace.as_str().into();
         assert_eq!(cluster.apply_warnings(&deployment), "", "{deployment}");
     }
+}
+
+/// No complete pod, workload, limit or lock in the manual has a mistake that is denied.
+#[tokio::test]
+async fn policies_deny_no_manifest_of_the_manual() {
+    let cluster = policy_cluster("examples-denials").await;
+    let mut accepted = 0;
+    for mut object in [example_objects(), documented_objects()].concat() {
+        if !object["apiVersion"].is_string() || object["kind"] == "SlotClaim" {
+            continue;
+        }
+        object["metadata"]["namespace"] = cluster.namespace.as_str().into();
+        // Other errors are expected, for fragments and for kinds that are not installed.
+        match create_dry(&cluster.plane.client(), &cluster.namespace, &object).await {
+            Ok(_) => accepted += 1,
+            Err(error) => assert!(!error.contains("denied request"), "{object}: {error}"),
+        }
+    }
+    assert!(accepted >= 40, "only {accepted} objects");
 }
 
 /// Returns the objects in `examples/`.

@@ -52,11 +52,15 @@ impl Case {
         format!("{}{}", self.value.repeat(self.times), self.end)
     }
 
-    /// Returns metadata with the annotation. Adds a valid request unless the annotation is itself a request.
+    /// Returns metadata with the annotation. Adds a valid request unless the annotation is itself a request, and the timeout that
+    /// an action needs.
     fn metadata(&self) -> Value {
         let mut metadata = json!({"annotations": {"sluice.dev/slots": "gpu"}});
         if self.annotation == "sluice.dev/locks" {
             metadata = json!({"annotations": {}});
+        }
+        if self.annotation == "sluice.dev/on-timeout" {
+            metadata["annotations"]["sluice.dev/timeout"] = "1h".into();
         }
         metadata["annotations"][&self.annotation] = self.text().into();
         metadata
@@ -97,7 +101,12 @@ async fn annotation_cases(cluster: PolicyCluster) {
         // The cases rotate through the workload kinds, because the policy uses the same grammar for all kinds.
         let kind = WORKLOADS[number % WORKLOADS.len()];
         let on_pod = ("request", pod("case", case.metadata()));
-        let on_template = ("template", workload(kind, "case", &case.metadata()));
+        let mut with_template = workload(kind, "case", &case.metadata());
+        // With the default strategy, a valid exclusive lock is denied too.
+        if kind == "Deployment" {
+            with_template["spec"]["strategy"] = json!({"type": "Recreate"});
+        }
+        let on_template = ("template", with_template);
         // A pod template must not have this annotation, whatever its value.
         let is_for_pods = case.annotation == "sluice.dev/only-latest";
         let on_job = whole_job(["Job", "CronJob"][number % 2], &case.metadata());

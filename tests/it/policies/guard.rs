@@ -65,7 +65,7 @@ async fn users_cannot_change_a_granted_request() {
 }
 
 #[tokio::test]
-async fn bypass_allows_every_pod_edit() {
+async fn bypass_allows_every_pod_edit_but_a_mistake() {
     let cluster = policy_cluster("bypass").await;
     cluster.create_granted_pod("pod").await;
     let path = format!("/api/v1/namespaces/{}/pods/pod", cluster.namespace);
@@ -75,6 +75,9 @@ async fn bypass_allows_every_pod_edit() {
             let as_controller = format!("{path}?fieldManager=sluice");
             let patched = patch_at(&cluster.operator(), &as_controller, &edit, false).await;
             patched.unwrap();
+        } else if edit["metadata"]["annotations"]["sluice.dev/anything"].is_string() {
+            let result = cluster.edit(&cluster.operator(), "pod", &edit).await;
+            assert_denied("guard", result, "is unknown");
         } else {
             cluster.edited(&cluster.operator(), "pod", &edit).await;
         }

@@ -2,7 +2,7 @@
 //! name has no effect.
 //!
 //! The tests apply objects as an administrator, because the other policies restrict administrators
-//! least.
+//! least. A manifest that proves its mistake gets only a warning if it is restored from a backup.
 
 use std::io::Write as _;
 use std::process::{Command, Stdio};
@@ -15,6 +15,7 @@ use super::cluster::{
     PolicyCluster, create, create_dry, grouping_cluster, pod, policy_cluster, workload,
 };
 use super::grammar::{WORKLOADS, whole_job};
+use super::manifests::restored;
 use crate::chart::helm::wait_for;
 use crate::support::{Output, SLUICE, run_to_exit, words};
 
@@ -64,6 +65,7 @@ impl PolicyCluster {
     /// Waits for the warning policies, which the API server loads shortly after the install.
     pub(super) async fn wait_for_warnings(&self) {
         let typo = pod("typo", json!({"annotations": {"sluice.dev/slot": "gpu"}}));
+        let typo = restored(&typo);
         wait_for("warnings", async || match self.apply_warnings(&typo) {
             warnings if warnings.contains("Warning:") => Ok(()),
             warnings => Err(warnings),
@@ -89,7 +91,7 @@ async fn ineffective_pod_metadata_causes_a_warning() {
             "label sluice.dev/slots has no effect: use annotations to request slots and locks",
         ),
     ] {
-        let warnings = cluster.apply_warnings(&pod("pod", metadata));
+        let warnings = cluster.apply_warnings(&restored(&pod("pod", metadata)));
         assert!(warnings.contains(expected), "{warnings}");
     }
     let valid =
@@ -195,7 +197,7 @@ async fn metadata_outside_pod_template_causes_a_warning() {
         };
         let mut outside = workload(kind, "outside", &json!({}));
         outside["metadata"]["annotations"] = requesting["annotations"].clone();
-        let warnings = cluster.apply_warnings(&outside);
+        let warnings = cluster.apply_warnings(&restored(&outside));
         let expected = format!(
             "annotation sluice.dev/slots has no effect outside the pod template: move it to {location}annotations of this {kind}"
         );
@@ -210,7 +212,7 @@ async fn metadata_outside_pod_template_causes_a_warning() {
 
         let mut label = workload(kind, "label", &json!({}));
         label["metadata"]["labels"] = json!({"sluice.dev/slots": "gpu"});
-        let warnings = cluster.apply_warnings(&label);
+        let warnings = cluster.apply_warnings(&restored(&label));
         assert!(
             warnings.contains("label sluice.dev/slots has no effect outside"),
             "{warnings}"
@@ -220,7 +222,7 @@ async fn metadata_outside_pod_template_causes_a_warning() {
             "label",
             &json!({"labels": {"sluice.dev/slots": "gpu"}}),
         );
-        let warnings = cluster.apply_warnings(&label);
+        let warnings = cluster.apply_warnings(&restored(&label));
         assert!(
             warnings.contains("label sluice.dev/slots has no effect: "),
             "{warnings}"
@@ -272,7 +274,7 @@ async fn misspelt_key_gets_the_same_hint_in_every_place() {
             objects.extend((key == "sluice.io/slots").then(|| workload(kind, "inside", &metadata)));
         }
         for object in objects {
-            let warnings = cluster.apply_warnings(&object);
+            let warnings = cluster.apply_warnings(&restored(&object));
             let expected = format!("annotation {key} is unknown and has no effect; supported");
             assert!(warnings.contains(&expected), "{object}: {warnings}");
             assert_eq!(warnings.lines().count(), 1, "{object}: {warnings}");
@@ -297,9 +299,11 @@ async fn parallel_pods_on_one_slot_cause_a_warning() {
             let spec = job.pointer_mut(pointer).unwrap();
             spec["parallelism"] = parallelism.into();
             spec["completions"] = completions.into();
-            let warnings = cluster.apply_warnings(&job);
+            let warnings = cluster.apply_warnings(&restored(&job));
             assert_eq!(warnings.contains(expected), warns, "{job}: {warnings}");
             assert_eq!(warnings.is_empty(), !warns, "{job}: {warnings}");
+            let denial = cluster.create_dry_run(&job).await.err();
+            assert_eq!(denial.is_some(), warns, "{job}: {denial:?}");
         }
     }
 }

@@ -20,6 +20,24 @@ pub(super) fn labelled(name: &str, value: impl Into<Value>) -> Value {
     json!({"metadata": {"labels": {(name): value.into()}}})
 }
 
+/// The label of an object that Velero restores.
+pub(super) const RESTORED: &str = "velero.io/restore-name";
+
+/// Returns the object as a backup restores it, so that its mistakes are not denied.
+pub(super) fn restored(object: &Value) -> Value {
+    let mut object = object.clone();
+    object["metadata"]["labels"][RESTORED] = "backup".into();
+    object
+}
+
+/// Returns the object with a controller of this version and kind.
+pub(super) fn owned_by(api_version: &str, kind: &str, object: &Value) -> Value {
+    let mut object = object.clone();
+    object["metadata"]["ownerReferences"] = json!([{"apiVersion": api_version, "kind": kind,
+        "name": "owner", "uid": "1", "controller": true, "blockOwnerDeletion": true}]);
+    object
+}
+
 /// Builds a pod with one container and this metadata.
 pub(super) fn pod(name: &str, metadata: Value) -> Value {
     let mut object = json!({"apiVersion": "v1", "kind": "Pod", "metadata": metadata,

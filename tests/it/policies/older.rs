@@ -15,6 +15,7 @@ use super::cluster::{
     ApiResult, GATE, annotated, annotation, create, create_dry, create_users, delete_at,
     denial_message, is_gated, patch, patch_at, pod, requesting_pod, workload,
 };
+use super::manifests::restored;
 use super::replicas::{CONFIGURATION, Replicas, wait_until_gating};
 use crate::chart::helm::{Helm, NAMESPACE, RELEASE, wait_for};
 use crate::support::{Output, SLUICE, run_to_exit};
@@ -169,7 +170,7 @@ impl WebhookRelease {
         owned["metadata"]["ownerReferences"] = json!([{"apiVersion": "example.com/v1", "kind": "Owner",
             "name": "owner", "uid": "1", "controller": true}]);
         let per_pod = workload("Job", "train", &request);
-        for ignored in [queued, owned, annotated_job(&request), per_pod] {
+        for ignored in [restored(&queued), owned, annotated_job(&request), per_pod] {
             let created = self.create_dry_run(&ignored).await;
             created.unwrap_or_else(|error| panic!("{ignored}: {error}"));
         }

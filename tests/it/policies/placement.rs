@@ -1,4 +1,4 @@
-//! Tests that every annotation, in every place, takes effect or gets a warning whose advice works.
+//! Tests that every annotation, in every place, takes effect, or gets a denial or a warning whose advice works.
 
 use std::collections::BTreeMap;
 
@@ -92,7 +92,7 @@ impl Manifest {
             "Pod" => pod("work", json!({})),
             kind => workload(kind, "work", &json!({})),
         };
-        // A rolling update with a lock gets a separate warning, which does not concern placement.
+        // A rolling update with a lock is denied for a reason that does not concern placement.
         if self.kind == "Deployment" {
             object["spec"]["strategy"] = json!({"type": "Recreate"});
         }
@@ -126,7 +126,19 @@ impl Manifest {
         all.all(|(key, value)| effective.get(key) == Some(&value) && value != "10")
     }
 
-    /// Edits the manifest as a warning advises.
+    /// A manifest proves a mistake if it has a request, and an annotation whose value is not the one in effect, or an action on
+    /// timeout without a timeout (docs/pod-reference.md).
+    fn proves_mistake(&self) -> bool {
+        let pod = self.places.last().unwrap();
+        let effective = self.at(self.effective_place().unwrap_or(pod));
+        let mut all = self.places.iter().flat_map(|place| self.at(place));
+        let is_misplaced = all.any(|(key, value)| effective.get(key) != Some(&value));
+        let lacks_timeout = effective.contains_key("sluice.dev/on-timeout")
+            && !effective.contains_key("sluice.dev/timeout");
+        (is_misplaced && self.annotations.iter().any(Annotation::is_request)) || lacks_timeout
+    }
+
+    /// Edits the manifest as a denial or a warning advises.
     fn follow(&mut self, warning: &str) {
         let is_named = |it: &Annotation| warning.contains(&format!("annotation {} ", it.key));
         if warning.contains(": remove it") {
@@ -169,9 +181,16 @@ fn manifests() -> Vec<Manifest> {
     all
 }
 
+/// What the API server reports about a write.
+#[derive(Debug)]
+struct Response {
+    denial: Option<String>,
+    warnings: Vec<String>,
+}
+
 impl PolicyCluster {
-    /// Sends a request that must succeed, and returns its warnings.
-    async fn warnings(&self, request: http::request::Builder, body: &Value) -> Vec<String> {
+    /// Sends a request as an administrator.
+    async fn send(&self, request: http::request::Builder, body: &Value) -> Response {
         let request = request.body(body.to_string().into_bytes().into()).unwrap();
         let (head, response) = self
             .plane
@@ -181,12 +200,18 @@ impl PolicyCluster {
             .unwrap()
             .into_parts();
         let response = response.collect_bytes().await.unwrap();
-        assert!(head.status.is_success(), "{body}: {response:?}");
+        let response: Value = serde_json::from_slice(&response).unwrap();
+        let denial = (!head.status.is_success()).then(|| {
+            let message = response["message"].as_str().unwrap();
+            let (_, denial) = message.split_once("denied request: ").expect(message);
+            denial.to_owned()
+        });
         let warnings = head.headers.get_all("warning").iter();
-        warnings.map(|it| it.to_str().unwrap().to_owned()).collect()
+        let warnings = warnings.map(|it| it.to_str().unwrap().to_owned()).collect();
+        Response { denial, warnings }
     }
 
-    async fn creation_warnings(&self, manifest: &Manifest) -> Vec<String> {
+    async fn send_creation(&self, manifest: &Manifest) -> Response {
         let object = manifest.object();
         let root = if manifest.kind == "Pod" {
             "api"
@@ -200,7 +225,7 @@ impl PolicyCluster {
             manifest.kind.to_lowercase()
         );
         let request = http::Request::post(path).header("content-type", "application/json");
-        self.warnings(request, &object).await
+        self.send(request, &object).await
     }
 }
 
@@ -210,13 +235,16 @@ async fn every_annotation_takes_effect_or_gets_advice_that_works() {
     for original in manifests() {
         let mut manifest = original.clone();
         for step in 0.. {
-            let warnings = cluster.creation_warnings(&manifest).await;
-            assert_eq!(
-                warnings.is_empty(),
-                manifest.takes_effect(),
-                "{manifest:?}: {warnings:?}"
-            );
-            let Some(warning) = warnings.first() else {
+            let Response { denial, warnings } = cluster.send_creation(&manifest).await;
+            let context = format!("{manifest:?}: {denial:?} {warnings:?}");
+            assert_eq!(denial.is_some(), manifest.proves_mistake(), "{context}");
+            let repeats_denial =
+                |warning: &String| denial.as_ref().is_some_and(|text| warning.contains(text));
+            assert!(!warnings.iter().any(repeats_denial), "{context}");
+
+            let advice = denial.as_ref().or(warnings.first());
+            assert_eq!(advice.is_none(), manifest.takes_effect(), "{context}");
+            let Some(warning) = advice else {
                 break;
             };
             assert!(
@@ -247,7 +275,7 @@ async fn every_annotation_takes_effect_or_gets_advice_that_works() {
 }
 
 #[tokio::test]
-async fn key_from_an_unescaped_helm_value_gets_a_warning_in_every_place() {
+async fn key_from_an_unescaped_helm_value_is_denied_in_every_place() {
     let cluster = PolicyCluster::with_warnings("placement-helm").await;
     for (kind, places) in KINDS {
         let empty = Manifest {
@@ -257,8 +285,8 @@ async fn key_from_an_unescaped_helm_value_gets_a_warning_in_every_place() {
         };
         for place in places {
             let manifest = empty.with(place, &[("sluice", "map[dev/slots:gpu]")]);
-            let warnings = cluster.creation_warnings(&manifest).await.join("\n");
-            assert!(warnings.contains("helm --set"), "{manifest:?}: {warnings}");
+            let denial = cluster.send_creation(&manifest).await.denial.unwrap();
+            assert!(denial.contains("helm --set"), "{manifest:?}: {denial}");
         }
     }
 }
@@ -277,7 +305,9 @@ async fn edit_of_a_whole_job_gets_a_warning_only_after_its_grant() {
         );
         let request =
             http::Request::patch(path).header("content-type", "application/merge-patch+json");
-        cluster.warnings(request, &body).await
+        let response = cluster.send(request, &body).await;
+        assert_eq!(response.denial, None, "{body}");
+        response.warnings
     };
     let grow = || patch("?dryRun=All", annotated("sluice.dev/slots", "gpu=6"));
     assert_eq!(grow().await, [""; 0]);

@@ -1,11 +1,12 @@
-//! Tests the warning about a Deployment whose rolling updates an exclusive lock deadlocks.
+//! Tests the denial of, and the warning about, a Deployment whose rolling updates an exclusive lock deadlocks.
 
 use serde_json::{Value, json};
 
-use super::cluster::{PolicyCluster, workload};
+use super::cluster::{PolicyCluster, assert_denied, workload};
+use super::manifests::restored;
 use crate::support::run_to_exit;
 
-const WARNING: &str = r#"Set "strategy: {type: Recreate}""#;
+const ADVICE: &str = r#"Set "maxUnavailable: 100%""#;
 
 fn deployment(replicas: u32, locks: &str, strategy: &Value) -> Value {
     let metadata = json!({"annotations": {"sluice.dev/locks": locks}});
@@ -20,7 +21,7 @@ fn rolling(surge: impl Into<Value>, unavailable: impl Into<Value>) -> Value {
 }
 
 #[tokio::test]
-async fn deployment_that_can_never_roll_out_causes_a_warning() {
+async fn deployment_that_can_never_roll_out_is_denied_unless_restored() {
     let cluster = PolicyCluster::with_warnings("hint-rollout").await;
     let default = json!({});
     for (replicas, locks, strategy, warns) in [
@@ -47,10 +48,18 @@ async fn deployment_that_can_never_roll_out_causes_a_warning() {
         (0, "leader", default.clone(), false),
         (2, "leader:shared, schema:shared", default, false),
     ] {
-        let warnings = cluster.apply_warnings(&deployment(replicas, locks, &strategy));
+        let deployment = deployment(replicas, locks, &strategy);
+        let warnings = cluster.apply_warnings(&restored(&deployment));
         let row = format!("{replicas} {locks} {strategy}: {warnings}");
-        assert_eq!(warnings.contains(WARNING), warns, "{row}");
+        assert_eq!(warnings.contains(ADVICE), warns, "{row}");
         assert_eq!(warnings.lines().count(), usize::from(warns), "{row}");
+
+        let created = cluster.create_dry_run(&deployment).await;
+        if warns {
+            assert_denied("template", created, ADVICE);
+        } else {
+            created.expect(&row);
+        }
     }
 
     for (kind, key) in [
@@ -66,8 +75,7 @@ async fn deployment_that_can_never_roll_out_causes_a_warning() {
 #[tokio::test]
 async fn update_repeats_the_warning_only_if_it_concerns_the_rollout() {
     let cluster = PolicyCluster::with_warnings("hint-rollout-update").await;
-    let stored = deployment(1, "leader", &json!({}));
-    cluster.create(&cluster.dev(), &stored).await.unwrap();
+    cluster.store(&deployment(1, "leader", &json!({}))).await;
     let restart = json!({"metadata": {"annotations": {"example.com/restarted": "1"}}});
     let recreate = json!({"type": "Recreate", "rollingUpdate": null});
     for (edit, warns) in [
@@ -84,6 +92,6 @@ async fn update_repeats_the_warning_only_if_it_concerns_the_rollout() {
         kubectl.args(["-n", &cluster.namespace, "-p", &edit.to_string()]);
         let output = run_to_exit(&mut kubectl);
         assert_eq!(output.code, Some(0), "{edit}: {}", output.stderr);
-        assert_eq!(output.stderr.contains(WARNING), warns, "{edit}");
+        assert_eq!(output.stderr.contains(ADVICE), warns, "{edit}");
     }
 }

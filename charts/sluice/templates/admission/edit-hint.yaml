@@ -63,10 +63,14 @@ spec:
       variables.wasGated && 'sluice.dev/priority' in variables.changed
       && object.metadata.annotations['sluice.dev/priority'].matches('^-?[0-9]{1,10}$')
       && int(object.metadata.annotations['sluice.dev/priority']) > variables.priorityMax
-  # The denial of the "guard" policy already gives the cause to other users.
+  - name: isExempt
+    expression: >-
+      {{ include "sluice.mistakes.isExempt" . }}
+  # The denial of the "guard" policy already gives the cause.
   - name: isDenied
     expression: >-
-      variables.changed.exists(k, k.startsWith('sluice.dev/')) && !{{ include "sluice.bypasses" . }}
+      (variables.changed.exists(k, k.startsWith('sluice.dev/')) && !{{ include "sluice.bypasses" . }})
+      || {{ include "sluice.mistakes.ofPodEdit" . | indent 4 | trim }}.size() > 0
   validations:
   - expression: >-
       variables.removedGates.size() < 2 || !('sluice.dev/slots' in variables.removedGates) || !{{ include "sluice.bypasses" . }}

@@ -48,6 +48,12 @@ spec:
     message: >-
       the mode of a worker's limit follows its family, so Sluice reverts this edit; to pause only this worker, set its
       spec.slots to 0
+  # The "limit-cage" policy denies this edit of other limits.
+  - expression: >-
+      !{{ include "sluice.mistakes.dropsClaims" . }}
+      || !{{ include "sluice.mistakes.isExempt" . }}
+    message: >-
+      {{- include "sluice.mistakes.dropsClaimsMessage" . | nindent 6 }}
 ---
 {{ include "sluice.binding" (list . "family-hint" "Warn") }}
 {{- end }}

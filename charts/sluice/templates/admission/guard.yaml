@@ -6,6 +6,7 @@
 #   change Sluice's state on it. Releasing slots depends on this: a user who could edit `granted` could free slots that
 #   are in use.
 # - Users can still edit the request while the pod is waiting, with the same grammar as in the "request" policy.
+# - No user can introduce a mistake of _mistakes.tpl.
 # - Sluice's service accounts cannot change anything else; see _cage.tpl.
 #
 #   a user without "bypass" changes        while the pod is waiting    later, or in a status write
@@ -42,7 +43,7 @@ spec:
     expression: >-
       {{ include "sluice.ourAccounts" . }}
       || ({{ include "sluice.serves" . }} && (
-        {{ include "sluice.hasOurs" "object.metadata.annotations" }}
+        {{ include "sluice.hasSimilar" "object.metadata.annotations" }}
         || {{ include "sluice.hasOurs" "oldObject.metadata.annotations" }}
         || {{ include "sluice.hasOurs" "object.metadata.labels" }}
         || {{ include "sluice.hasOurs" "oldObject.metadata.labels" }}
@@ -119,6 +120,13 @@ spec:
   - name: bypasses
     expression: >-
       {{ include "sluice.bypasses" . }}
+  - name: isExempt
+    expression: >-
+      {{ include "sluice.mistakes.isExempt" . }}
+  - name: newMistakes
+    expression: >-
+      !variables.guarded || variables.isStatus ? []
+      : {{ include "sluice.mistakes.ofPodEdit" . | indent 4 | trim }}
   # The baseline for the checks of _grammar.tpl. Only the controller can change sluice.dev annotations in a status write.
   - name: before
     expression: "variables.isStatus ? variables.annotations : variables.oldAnnotations"
@@ -242,6 +250,8 @@ spec:
       concurrencylimits.sluice.dev
     reason: Forbidden
   {{- include "sluice.grammar.validations" (dict "Exempt" "!variables.guarded") | nindent 2 }}
+  - expression: variables.newMistakes.size() == 0
+    messageExpression: "variables.newMistakes.size() == 0 ? '' : variables.newMistakes[0]"
   {{- include "sluice.cage.validations" . | nindent 2 }}
 ---
 {{ include "sluice.binding" (list . "guard" "Deny") }}

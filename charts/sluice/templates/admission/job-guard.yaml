@@ -1,7 +1,7 @@
 {{- if .Values.admission.guards }}
 # Only the controller and users with the "bypass" verb on concurrencylimits.sluice.dev can change Sluice's state on a
 # Job that requests slots as a whole. Other users can edit the request of a waiting Job, but cannot start it. No user can
-# start a Job that the controller is failing.
+# start a Job that the controller is failing, or raise the parallelism of one that has its slots.
 #
 # The match conditions inspect oldObject, because a user could remove the label first.
 apiVersion: admissionregistration.k8s.io/v1
@@ -84,7 +84,7 @@ spec:
   - name: isBeingFailed
     expression: >-
       variables.oldAttempt == 'timed-out' && oldObject.spec.?parallelism.orValue(1) == 0 && !oldObject.spec.?suspend.orValue(false)
-      && !oldObject.?status.?conditions.orValue([]).exists(c, c.type in ['Failed', 'Complete'] && c.status == 'True')
+      && !{{ include "sluice.job.hasFinished" "oldObject" }}
   - name: keepsManagedLabel
     expression: variables.labels[?'sluice.dev/managed'].orValue('') == variables.oldLabels[?'sluice.dev/managed'].orValue('')
   # Without the attempt or the label, this policy would not recognise the Job in the next write.
@@ -143,6 +143,12 @@ spec:
     message: >-
       Sluice is failing this Job, because it timed out waiting for slots or was superseded. Retry this write once the Job
       has failed; to run the work, create a new Job
+    reason: Forbidden
+  - expression: >-
+      !{{ include "sluice.job.outgrowsSlots" . }}
+      || {{ include "sluice.mistakes.isExempt" . }}
+    message: >-
+      {{- include "sluice.job.outgrowsSlotsMessage" . | nindent 6 }}
     reason: Forbidden
 ---
 {{ include "sluice.binding" (list . "job-guard" "Deny") }}

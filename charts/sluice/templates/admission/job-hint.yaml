@@ -9,7 +9,7 @@
 {{- $ownWorker := "object.metadata.?labels[?'sluice.dev/worker']" }}
 {{- if .Values.admission.guards }}
 # Warns when a Job's annotations have no effect because another controller starts the Job, when they are added after its
-# creation, when a Job that has its slots is edited, moved or suspended, when a Job's label overrides an edit of its
+# creation, when a Job that has its slots is edited, moved, scaled or suspended, when a Job's label overrides an edit of its
 # template's, when an edit removes the request of a waiting Job or raises its priority above the maximum, when
 # podReplacementPolicy is not Failed, and when managedBy or a gang's minCount weakens a guarantee. It denies nothing.
 apiVersion: admissionregistration.k8s.io/v1
@@ -36,7 +36,8 @@ spec:
       || {{ $isRelabelled }}
       || {{ $dropsRequest }}
       || {{ $isReprioritised }}
-      || ({{ $isGranted }} && ({{ $isSuspended }} || {{ $isEdited }}))
+      || ({{ $isGranted }} && ({{ $isSuspended }} || {{ $isEdited }}
+        || {{ include "sluice.job.outgrowsSlots" . }}))
   # If the pod template also has a request, that one applies, and the "hint" policy compares the two.
   - name: requests-outside-its-template
     expression: >-
@@ -120,7 +121,16 @@ spec:
       this suspends a Job that has its slots: Kubernetes deletes its pods, but the Job keeps the slots until it
       finishes. If the manifest contains "suspend: true", remove that line; Sluice suspends and resumes the Job
       automatically
-  - expression: "request.operation != 'CREATE' || !('kueue.x-k8s.io/queue-name' in object.metadata.?labels.orValue({}))"
+  # The "job-guard" policy denies this edit of other Jobs.
+  - expression: >-
+      !variables.hasSlots || !{{ include "sluice.job.outgrowsSlots" . }}
+      || !{{ include "sluice.mistakes.isExempt" . }}
+    message: >-
+      {{- include "sluice.job.outgrowsSlotsMessage" . | nindent 6 }}
+  # The "template" and "hint" policies cover a Job without a controller.
+  - expression: >-
+      request.operation != 'CREATE' || !('kueue.x-k8s.io/queue-name' in object.metadata.?labels.orValue({}))
+      || !object.metadata.?ownerReferences.orValue([]).exists(o, o.?controller.orValue(false))
     message: >-
       Kueue starts this Job (label kueue.x-k8s.io/queue-name), so its sluice.dev annotations have no effect: move them to
       spec.template.metadata.annotations, so that each pod waits for its own slots

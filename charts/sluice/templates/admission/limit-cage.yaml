@@ -4,6 +4,9 @@
 # idleSeconds. Backups are often restored without owner references; the sluice.dev/parent-generation annotation then
 # identifies a worker limit, and the controller restores its owner. Like the other cages, this applies in every
 # namespace, served or not. (The "status" policy covers status writes.)
+#
+# It also denies two mistakes of users. A CRD rule could not exempt a restored limit, because it cannot read labels, and would
+# slow down every status write.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -20,10 +23,23 @@ spec:
       resources: [concurrencylimits, locks]
       scope: "*"
   matchConditions:
-  - name: our-accounts
+  - name: our-accounts-or-a-setting-to-check
     expression: >-
-      request.userInfo.username in [{{ include "sluice.controllerUser" . | squote }}, {{ include "sluice.cleanupUser" . | squote }}]
+      {{ include "sluice.ourAccounts" . }}
+      || (request.operation != 'DELETE' && {{ include "sluice.watches" . }}
+        && (has(object.spec.perWorker) || has(object.spec.allowedNamespaces.selector)))
   variables:
+  - name: caged
+    expression: {{ include "sluice.ourAccounts" . }}
+  - name: isExempt
+    expression: >-
+      variables.caged || {{ include "sluice.mistakes.isExempt" . }}
+  {{- $ignoresSelector := "(has(%[1]s.spec.allowedNamespaces.selector) && %[1]s.spec.allowedNamespaces.from != 'Selector')" }}
+  - name: addsIgnoredSelector
+    expression: >-
+      {{ printf $ignoresSelector "object" }}
+      && !(request.operation == 'UPDATE' && {{ printf $ignoresSelector "oldObject" }}
+        && object.spec.allowedNamespaces.selector == oldObject.spec.allowedNamespaces.selector)
   - name: wasRestoredWithoutOwner
     expression: >-
       request.operation == 'UPDATE' && 'sluice.dev/parent-generation' in oldObject.metadata.?annotations.orValue({})
@@ -33,13 +49,22 @@ spec:
   {{- $deletesIdleLock := "(request.operation == 'DELETE' && request.resource.resource == 'locks' && has(dyn(oldObject).spec.idleSeconds))" }}
   # A create has no oldObject, and a delete has no object.
   - expression: >-
-      (variables.wasRestoredWithoutOwner ? [object] : [object, oldObject]).all(limit, limit == null
+      !variables.caged
+      || (variables.wasRestoredWithoutOwner ? [object] : [object, oldObject]).all(limit, limit == null
         || {{ $isOwnedByFamily }})
       || {{ $deletesIdleLock }}
     message: >-
       Sluice's service account may only create, change and delete the limits of a family's workers, and delete locks
       that have spec.idleSeconds
     reason: Forbidden
+  - expression: variables.isExempt || !variables.addsIgnoredSelector
+    message: >-
+      spec.allowedNamespaces.selector has no effect unless spec.allowedNamespaces.from is Selector: set "from: Selector", or
+      remove the selector
+  - expression: >-
+      variables.isExempt || !{{ include "sluice.mistakes.dropsClaims" . }}
+    message: >-
+      {{- include "sluice.mistakes.dropsClaimsMessage" . | nindent 6 }}
 ---
 {{ include "sluice.binding" (list . "limit-cage" "Deny") }}
 {{- end }}

@@ -1,5 +1,6 @@
 {{- if .Values.admission.guards }}
 # Validates the request annotations of a new pod, and reports the invalid entry. The "guard" policy validates edits.
+# In an excluded namespace, it only denies a request that would have no effect.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -23,18 +24,24 @@ spec:
   matchConditions:
   # The cheap check first: most pods do not use Sluice. Mirror pods are exempt only when a node creates them, because
   # any user can set the mirror annotation.
+  {{- $hasController := "(has(object.metadata.ownerReferences) && object.metadata.ownerReferences.exists(o, o.?controller.orValue(false)))" }}
   - name: concerns-sluice
     expression: >-
-      ({{ include "sluice.hasOurs" "object.metadata.annotations" }}
+      ({{ include "sluice.hasSimilar" "object.metadata.annotations" }}
         || {{ include "sluice.hasOurs" "object.metadata.finalizers" }}
-        || (has(object.spec.schedulingGates) && object.spec.schedulingGates.exists(g, g.name == 'sluice.dev/slots')))
-      && {{ include "sluice.serves" . }}
+        || (has(object.spec.schedulingGates) && object.spec.schedulingGates.exists(g, g.name == 'sluice.dev/slots'))
+        || (!{{ $hasController }}
+          && {{ include "sluice.mistakes.hasRequestLabel" "object.metadata" }}))
+      && (({{ include "sluice.serves" . }})
+        || ({{ include "sluice.watches" . }} && {{ include "sluice.hasOurs" "object.metadata.annotations" }}))
       && request.userInfo.username != {{ include "sluice.controllerUser" . | squote }}
       && !('kubernetes.io/config.mirror' in object.metadata.?annotations.orValue({})
         && 'system:nodes' in request.userInfo.groups)
   variables:
+  - name: isServed
+    expression: "{{ include "sluice.serves" . }}"
   - name: annotations
-    expression: object.metadata.?annotations.orValue({})
+    expression: "variables.isServed ? object.metadata.?annotations.orValue({}) : {}"
   - name: before
     expression: "{}"
   {{- include "sluice.grammar.variables" . | nindent 2 }}
@@ -42,10 +49,18 @@ spec:
     expression: >-
       [{{ include "sluice.keys.resources" . }}].exists(k, k in variables.annotations)
   - name: gated
-    expression: object.spec.?schedulingGates.orValue([]).exists(g, g.name == 'sluice.dev/slots')
+    expression: variables.isServed && object.spec.?schedulingGates.orValue([]).exists(g, g.name == 'sluice.dev/slots')
   - name: nonRequestKeys
     expression: >-
       variables.fresh.filter(k, !(k in [{{ include "sluice.keys.request" . }}, 'sluice.dev/rules']))
+  - name: mistakes
+    expression: >-
+      {{ include "sluice.mistakes.isExempt" . }} ? []
+      : variables.isServed ? {{ include "sluice.mistakes.ofPod" "object" | indent 4 | trim }}
+      : 'kubernetes.io/config.mirror' in object.metadata.?annotations.orValue({})
+        || object.metadata.?labels[?'sluice.dev/managed'].orValue('') == 'true' ? []
+      : [{{ include "sluice.keys.resources" . }}].filter(k, k in object.metadata.?annotations.orValue({}))
+        .map(k, {{ include "sluice.mistakes.namespaceIsExcluded" (dict "key" "k" "path" "'metadata.'") }})
   validations:
   - expression: >-
       !variables.requestsSlots || object.spec.?nodeName.orValue('') == ''
@@ -66,7 +81,7 @@ spec:
       ? ': only the Sluice controller may write it; remove it from the manifest'
       : ' is unknown; {{ include "sluice.grammar.supported" . }}')
   - expression: >-
-      !object.metadata.?finalizers.orValue([]).exists(f, f.startsWith('sluice.dev/'))
+      !variables.isServed || !object.metadata.?finalizers.orValue([]).exists(f, f.startsWith('sluice.dev/'))
       || {{ include "sluice.bypasses" . }}
     message: >-
       only the Sluice controller may add sluice.dev finalizers; remove them from the manifest
@@ -100,6 +115,8 @@ spec:
     message: >-
       a pod with the scheduling gate sluice.dev/slots must be created with the label sluice.dev/managed: "true", because
       the controller watches only pods with that label
+  - expression: variables.mistakes.size() == 0
+    messageExpression: variables.mistakes[0]
 ---
 {{ include "sluice.binding" (list . "request" "Deny") }}
 {{- end }}

@@ -1,6 +1,7 @@
 {{- if .Values.admission.guards }}
 # Validates workload pod templates with the same grammar as pods, so that the error goes to the user immediately rather
-# than to the workload controller that creates the pods later.
+# than to the workload controller that creates the pods later. It also denies the mistakes of _mistakes.tpl, which is its only
+# check in an excluded namespace.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -22,22 +23,22 @@ spec:
       resources: [jobs, cronjobs]
       scope: "*"
   matchConditions:
-  {{- include "sluice.served" . | nindent 2 }}
+  {{- $job := "(request.kind.kind == 'CronJob' ? object.spec.jobTemplate : object)" }}
   - name: concerns-sluice
     expression: >-
-      (request.kind.kind == 'CronJob' ? object.spec.jobTemplate.spec.template : object.spec.template)
-        .?metadata.?annotations.orValue({}).exists(k, k.startsWith('sluice.dev/'))
+      ({{ include "sluice.serves" . }}
+        && {{ $job }}.spec.template.?metadata.?annotations.orValue({}).exists(k, k.startsWith('sluice.dev/')))
+      || ({{ include "sluice.watches" . }}
+        && request.userInfo.username != {{ include "sluice.controllerUser" . | squote }}
+        && [dyn(object), dyn({{ $job }}), dyn({{ $job }}.spec.template)].exists(place, has(place.metadata)
+          && ({{ include "sluice.hasSimilar" "place.metadata.annotations" }}
+            || {{ include "sluice.mistakes.hasRequestLabel" "place.metadata" }})))
   variables:
-  - name: template
-    expression: "request.kind.kind == 'CronJob' ? object.spec.jobTemplate.spec.template : object.spec.template"
-  - name: oldTemplate
-    expression: >-
-      request.kind.kind == 'CronJob' ? oldObject.spec.jobTemplate.spec.template : oldObject.spec.template
+  {{- include "sluice.mistakes.variables" . | nindent 2 }}
   - name: annotations
-    expression: variables.template.?metadata.?annotations.orValue({})
+    expression: "variables.isServed ? variables.podAnnotations : {}"
   - name: before
-    expression: >-
-      request.operation == 'CREATE' ? {} : variables.oldTemplate.?metadata.?annotations.orValue({})
+    expression: "request.operation == 'CREATE' ? {} : variables.old_podAnnotations"
   {{- include "sluice.grammar.variables" . | nindent 2 }}
   - name: unsupportedKeys
     expression: >-
@@ -53,11 +54,12 @@ spec:
           + ' sluice.dev/slots, locks, rate-limits, timeout, on-timeout, priority and if-missing')
   - expression: >-
       !variables.fresh.exists(k, k in [{{ include "sluice.keys.resources" . }}])
-      || variables.template.spec.?nodeName.orValue('') == ''
+      || variables.podTemplate.spec.?nodeName.orValue('') == ''
     message: >-
       a pod template with spec.nodeName set creates pods that cannot wait for slots or locks: remove spec.nodeName (use
       a nodeSelector or node affinity to select the node), or remove the annotations sluice.dev/slots, sluice.dev/locks
       and sluice.dev/rate-limits
+  {{- include "sluice.mistakes.validations" . | trim | nindent 2 }}
 ---
 {{ include "sluice.binding" (list . "template" "Deny") }}
 {{- end }}

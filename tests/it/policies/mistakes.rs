@@ -1,0 +1,417 @@
+//! Tests that a manifest that proves its own mistake is denied, but only in the write that introduces the mistake.
+//!
+//! An operator writes the objects, because "bypass" is no exemption.
+
+use serde_json::{Value, json};
+
+use super::cluster::{
+    ApiResult, PolicyCluster, annotated, assert_denied, create, create_dry, delete_at, labelled,
+    patch_at, pod, policy_cluster, requesting_pod, workload,
+};
+use super::grammar::{WORKLOADS, whole_job};
+use super::manifests::{RESTORED, owned_by, restored};
+use crate::support::run_to_exit;
+
+const SLOTS: &str = "sluice.dev/slots";
+const KUEUE: &str = "kueue.x-k8s.io/queue-name";
+const EXCLUDED: &str = "kube-system";
+
+fn path(namespace: &str, object: &Value) -> String {
+    let text = |pointer: &str| object.pointer(pointer).unwrap().as_str().unwrap();
+    let (version, name) = (text("/apiVersion"), text("/metadata/name"));
+    let root = if version == "v1" { "api" } else { "apis" };
+    let kind = text("/kind").to_lowercase();
+    format!("/{root}/{version}/namespaces/{namespace}/{kind}s/{name}")
+}
+
+/// Returns the object after a JSON merge patch.
+fn with(object: &Value, patch: &Value) -> Value {
+    let mut object = object.clone();
+    for (key, value) in patch.as_object().unwrap() {
+        object[key] = if value.is_object() && object[key].is_object() {
+            with(&object[key], value)
+        } else {
+            value.clone()
+        };
+    }
+    object
+}
+
+/// Returns a patch of the spec of a Job, or of a CronJob's Jobs.
+fn job_spec(kind: &str, spec: Value) -> Value {
+    match kind {
+        "CronJob" => json!({"spec": {"jobTemplate": {"spec": spec}}}),
+        _ => json!({"spec": spec}),
+    }
+}
+
+/// Turns a patch of an object's metadata into one of its pod template.
+fn in_template(kind: &str, patch: Value) -> Value {
+    job_spec(kind, json!({"template": patch}))
+}
+
+fn request() -> Value {
+    json!({"annotations": {SLOTS: "gpu"}})
+}
+
+fn limit(kind: &str, spec: Value) -> Value {
+    json!({"apiVersion": "sluice.dev/v1alpha1", "kind": kind, "metadata": {"name": "gpu"}, "spec": spec})
+}
+
+impl PolicyCluster {
+    /// Stores an object with its mistakes and without an exemption, as an earlier version would.
+    pub(super) async fn store(&self, object: &Value) {
+        self.store_in(&self.namespace, object).await;
+    }
+
+    async fn store_in(&self, namespace: &str, object: &Value) {
+        let operator = self.operator();
+        let created = create(&operator, namespace, &restored(object)).await;
+        created.unwrap_or_else(|error| panic!("{object}: {error}"));
+        let unlabel = labelled(RESTORED, Value::Null);
+        let patched = patch_at(&operator, &path(namespace, object), &unlabel, false).await;
+        patched.unwrap_or_else(|error| panic!("{object}: {error}"));
+    }
+
+    async fn edit_dry_run(&self, object: &Value, edit: &Value) -> ApiResult {
+        patch_at(&self.operator(), &path(&self.namespace, object), edit, true).await
+    }
+
+    /// Patches an object with kubectl in a dry run, which must succeed. Returns the warnings.
+    fn patch_warnings(&self, object: &Value, edit: &Value) -> String {
+        let name = object["metadata"]["name"].as_str().unwrap();
+        let kind = object["kind"].as_str().unwrap();
+        let arguments = ["patch", kind, name, "--type=merge", "--dry-run=server"];
+        let mut kubectl = self.plane.kubectl(&arguments).unwrap();
+        let output = run_to_exit(kubectl.args(["-n", &self.namespace, "-p", &edit.to_string()]));
+        assert_eq!(output.code, Some(0), "{edit}: {}", output.stderr);
+        output.stderr
+    }
+}
+
+/// A valid object, and an edit that gives it a mistake.
+struct Mistake {
+    valid: Value,
+    edit: Value,
+    advice: &'static str,
+}
+
+impl Mistake {
+    fn new(valid: &Value, edit: Value, advice: &'static str) -> Self {
+        let valid = valid.clone();
+        Self {
+            valid,
+            edit,
+            advice,
+        }
+    }
+
+    /// Returns the policies that deny the creation and the edit.
+    fn policies(&self) -> [&'static str; 2] {
+        match self.valid["kind"].as_str().unwrap() {
+            "Pod" => ["request", "guard"],
+            "ConcurrencyLimit" | "Lock" => ["limit-cage"; 2],
+            _ => ["template"; 2],
+        }
+    }
+}
+
+/// Returns edits of a pod's metadata that are mistakes, and their advice.
+fn mistakes_of_pods() -> [(Value, &'static str); 3] {
+    [
+        (annotated("sluice.io/locks", "db"), "is unknown"),
+        (labelled("sluice.dev/locks", "db"), "use annotations"),
+        (
+            annotated("sluice.dev/on-timeout", "Wait"),
+            "add sluice.dev/timeout",
+        ),
+    ]
+}
+
+fn mistakes() -> Vec<Mistake> {
+    let waiting = requesting_pod("case");
+    let mut all = Vec::new();
+    for (edit, advice) in mistakes_of_pods() {
+        all.push(Mistake::new(&waiting, edit.clone(), advice));
+        all.push(Mistake::new(
+            &whole_job("Job", &request()),
+            edit.clone(),
+            advice,
+        ));
+        for kind in ["Deployment", "CronJob"] {
+            let valid = workload(kind, "case", &request());
+            let edit = in_template(kind, edit.clone());
+            all.push(Mistake::new(&valid, edit, advice));
+        }
+    }
+    let misspelt = annotated("sluice.dev/lock", "db");
+    all.push(Mistake::new(&waiting, misspelt, "is unknown"));
+
+    for kind in WORKLOADS {
+        let valid = workload(kind, "case", &request());
+        all.push(Mistake::new(&valid, annotated(SLOTS, "db"), "move it to"));
+    }
+
+    let scheduled = whole_job("CronJob", &request());
+    let queued = json!({"spec": {"jobTemplate": labelled(KUEUE, "team")}});
+    all.push(Mistake::new(&scheduled, queued, "Kueue"));
+    let parallel = job_spec("CronJob", json!({"parallelism": 2}));
+    all.push(Mistake::new(&scheduled, parallel, "write gpu=2"));
+    let counted = whole_job("Job", &json!({"annotations": {SLOTS: "gpu=2"}}));
+    let counted = with(&counted, &job_spec("Job", json!({"parallelism": 2})));
+    let uncounted = annotated(SLOTS, "gpu");
+    all.push(Mistake::new(&counted, uncounted, "write gpu=2"));
+
+    let rolling = workload("Deployment", "case", &json!({}));
+    let lock = in_template("Deployment", annotated("sluice.dev/locks", "db"));
+    all.push(Mistake::new(&rolling, lock, "maxUnavailable: 100%"));
+
+    for (kind, from) in [("ConcurrencyLimit", "Same"), ("Lock", "All")] {
+        let valid = limit(kind, json!({"allowedNamespaces": {"from": from}}));
+        let selector = json!({"selector": {"matchLabels": {"team": "a"}}});
+        let edit = json!({"spec": {"allowedNamespaces": selector}});
+        all.push(Mistake::new(&valid, edit, "from: Selector"));
+    }
+    all
+}
+
+fn named(name: &str, object: &Value) -> Value {
+    with(object, &json!({"metadata": {"name": name}}))
+}
+
+#[tokio::test]
+async fn only_the_write_that_introduces_a_mistake_is_denied() {
+    let cluster = policy_cluster("mistakes").await;
+    let operator = cluster.operator();
+    for (index, mistake) in mistakes().into_iter().enumerate() {
+        let [on_creation, on_edit] = mistake.policies();
+        let valid = named(&format!("valid-{index}"), &mistake.valid);
+        let wrong = named(&format!("wrong-{index}"), &with(&valid, &mistake.edit));
+        println!("{wrong}");
+
+        let created = create_dry(&operator, &cluster.namespace, &wrong).await;
+        assert_denied(on_creation, created, mistake.advice);
+        cluster.create(&operator, &valid).await.unwrap();
+        let edited = cluster.edit_dry_run(&valid, &mistake.edit).await;
+        assert_denied(on_edit, edited, mistake.advice);
+
+        let owned = owned_by("example.com/v1", "Owner", &wrong);
+        let created = create_dry(&operator, &cluster.namespace, &owned).await;
+        created.unwrap();
+
+        cluster.store(&wrong).await;
+        let mut edits = vec![mistake.edit, annotated("example.com/note", "x")];
+        if wrong["kind"] == "Deployment" {
+            let restart = annotated("kubectl.kubernetes.io/restartedAt", "now");
+            edits.push(in_template("Deployment", restart));
+            edits.push(json!({"spec": {"replicas": 3}}));
+        }
+        for edit in edits {
+            let edited = cluster.edit_dry_run(&wrong, &edit).await;
+            edited.unwrap_or_else(|error| panic!("{edit}: {error}"));
+        }
+    }
+    cluster.delete_namespace().await;
+}
+
+#[tokio::test]
+async fn manifest_that_proves_nothing_is_accepted() {
+    let cluster = policy_cluster("no-proof").await;
+    let everywhere = json!({"annotations": {SLOTS: "gpu", "sluice.dev/timeout": "1h"},
+        "labels": {SLOTS: "gpu", "sluice.dev/worker": "w1"}});
+    let mut objects = vec![
+        pod("case", everywhere.clone()),
+        pod("case", json!({"labels": {"sluice.dev/customer": "acme"}})),
+        pod("case", json!({"annotations": {"sluice.io/owner": "a"}})),
+        with(
+            &workload("Job", "case", &request()),
+            &labelled(KUEUE, "team"),
+        ),
+    ];
+    for kind in WORKLOADS {
+        let plain = workload(kind, "case", &json!({}));
+        objects.push(with(&plain, &labelled("sluice.dev/worker", "w1")));
+        objects.push(with(&plain, &annotated("sluice.dev/priority", "-1")));
+        let both = workload(kind, "case", &everywhere);
+        objects.push(with(&both, &json!({"metadata": everywhere})));
+    }
+    for key in ["sluice.dev/locks", "sluice.dev/rate-limits"] {
+        let job = whole_job("Job", &json!({"annotations": {key: "db"}}));
+        objects.push(with(&job, &json!({"spec": {"parallelism": 3}})));
+    }
+
+    for object in objects {
+        let created = cluster.create_dry_run(&object).await;
+        created.unwrap_or_else(|error| panic!("{object}: {error}"));
+    }
+}
+
+#[tokio::test]
+async fn stored_mistake_keeps_its_warning_and_cannot_change() {
+    let cluster = PolicyCluster::with_warnings("stored").await;
+    let plain = workload("Deployment", "web", &json!({}));
+    let outside = with(&plain, &annotated(SLOTS, "gpu"));
+    cluster.store(&outside).await;
+
+    let warnings = cluster.patch_warnings(&outside, &labelled("team", "a"));
+    assert!(warnings.contains("outside the pod template"), "{warnings}");
+    for edit in [annotated(SLOTS, "db"), annotated("sluice.dev/locks", "db")] {
+        let edited = cluster.edit_dry_run(&outside, &edit).await;
+        assert_denied("template", edited, "outside the pod template");
+    }
+    let repair = in_template("Deployment", annotated(SLOTS, "gpu"));
+    assert_eq!(cluster.patch_warnings(&outside, &repair), "");
+}
+
+#[tokio::test]
+async fn scale_that_introduces_a_mistake_causes_only_a_warning() {
+    let cluster = PolicyCluster::with_warnings("scaled").await;
+    let lock = json!({"annotations": {"sluice.dev/locks": "db"}});
+    let stopped = json!({"spec": {"replicas": 0}});
+    let serial = json!({"spec": {"completions": 8}});
+    for (object, scale, warning) in [
+        (
+            with(&workload("Deployment", "web", &lock), &stopped),
+            json!({"spec": {"replicas": 1}}),
+            "can never finish",
+        ),
+        (
+            with(&whole_job("Job", &request()), &serial),
+            json!({"spec": {"parallelism": 4}}),
+            "write gpu=4",
+        ),
+    ] {
+        cluster.create(&cluster.dev(), &object).await.unwrap();
+        let warnings = cluster.patch_warnings(&object, &scale);
+        assert!(warnings.contains(warning), "{warnings}");
+    }
+}
+
+/// Without its owner, the Job requests slots as a whole, and has no count.
+#[tokio::test]
+async fn job_can_be_orphaned() {
+    let cluster = policy_cluster("orphaned").await;
+    let parallel = json!({"spec": {"parallelism": 2}});
+    let job = with(&whole_job("Job", &request()), &parallel);
+    let job = owned_by("example.com/v1", "Owner", &job);
+    cluster.create(&cluster.dev(), &job).await.unwrap();
+
+    let orphan = json!({"metadata": {"ownerReferences": null}});
+    cluster.edit_dry_run(&job, &orphan).await.unwrap();
+}
+
+#[tokio::test]
+async fn granted_job_cannot_raise_its_parallelism() {
+    let cluster = PolicyCluster::with_warnings("raised").await;
+    let controller = cluster.controller().await;
+    let granted = async |name: &str, key: &str, value: &str, fields: Value| {
+        let job = whole_job("Job", &json!({"annotations": {key: value}}));
+        let job = with(&named(name, &job), &json!({"spec": {"parallelism": 2}}));
+        let job = with(&job, &fields);
+        cluster.create(&cluster.dev(), &job).await.unwrap();
+        let resume = json!({"spec": {"suspend": false}});
+        let grant = with(&resume, &annotated("sluice.dev/granted", "{}"));
+        let patched = patch_at(&controller, &path(&cluster.namespace, &job), &grant, false).await;
+        patched.unwrap();
+        job
+    };
+    let parallelism = |pods: u32| json!({"spec": {"parallelism": pods}});
+    let advice = "Create a new Job with a higher count";
+
+    let job = granted("counted", SLOTS, "gpu=2", json!({})).await;
+    let raised = cluster.edit_dry_run(&job, &parallelism(3)).await;
+    assert_denied("job-guard", raised, advice);
+    for pods in [0, 1, 2] {
+        assert_eq!(cluster.patch_warnings(&job, &parallelism(pods)), "");
+    }
+
+    let indexed = json!({"spec": {"completionMode": "Indexed", "completions": 1}});
+    let job = granted("indexed", SLOTS, "gpu", indexed).await;
+    let completions = json!({"spec": {"completions": 2}});
+    let raised = cluster.edit_dry_run(&job, &completions).await;
+    assert_denied("job-guard", raised, advice);
+
+    let job = granted("locked", "sluice.dev/locks", "db", json!({})).await;
+    assert_eq!(cluster.patch_warnings(&job, &parallelism(3)), "");
+
+    let job = granted("restored", SLOTS, "gpu=2", labelled(RESTORED, "backup")).await;
+    let warnings = cluster.patch_warnings(&job, &parallelism(3));
+    assert!(warnings.contains(advice), "{warnings}");
+}
+
+#[tokio::test]
+async fn limit_cannot_become_a_family_while_a_claim_holds_it() {
+    let cluster = PolicyCluster::with_warnings("family").await;
+    let controller = cluster.controller().await;
+    let held = async |name: &str, kind: &str, fields: Value| {
+        let limit = with(&limit("ConcurrencyLimit", json!({})), &fields);
+        let limit = named(name, &limit);
+        cluster.create(&cluster.dev(), &limit).await.unwrap();
+        let lease = json!({"uid": "1", "name": "a", "kind": kind, "slots": 1, "token": 1,
+            "grantedAt": "2026-01-01T00:00:00Z"});
+        let status = json!({"status": {"lastToken": 1, "leases": [lease]}});
+        let path = format!("{}/status", path(&cluster.namespace, &limit));
+        patch_at(&controller, &path, &status, false).await.unwrap();
+        limit
+    };
+    let family = json!({"spec": {"perWorker": {"podLabel": "customer"}}});
+    let advice = "wait until `sluice holders` lists no claims";
+
+    let limit = held("claim", "Claim", json!({})).await;
+    let edited = cluster.edit_dry_run(&limit, &family).await;
+    assert_denied("limit-cage", edited, advice);
+    let resize = json!({"spec": {"slots": 2}});
+    assert_eq!(cluster.patch_warnings(&limit, &resize), "");
+
+    let limit = held("pod", "Pod", json!({})).await;
+    assert_eq!(cluster.patch_warnings(&limit, &family), "");
+    let limit = held("family", "Claim", family.clone()).await;
+    assert_eq!(cluster.patch_warnings(&limit, &resize), "");
+
+    let limit = held("restored", "Claim", labelled(RESTORED, "backup")).await;
+    let warnings = cluster.patch_warnings(&limit, &family);
+    assert!(warnings.contains(advice), "{warnings}");
+}
+
+#[tokio::test]
+async fn request_in_an_excluded_namespace_is_denied_unless_it_is_counted() {
+    let cluster = policy_cluster("excluded").await;
+    let operator = cluster.operator();
+    let counted = labelled("sluice.dev/managed", "true");
+    let mut rows = vec![
+        ("request", requesting_pod("case"), counted.clone()),
+        ("template", whole_job("Job", &request()), counted.clone()),
+        (
+            "template",
+            whole_job("CronJob", &request()),
+            json!({"spec": {"jobTemplate": counted}}),
+        ),
+    ];
+    // No pod waits there, so the lock deadlocks no rollout.
+    let lock = json!({"annotations": {"sluice.dev/locks": "db"}});
+    rows.extend(WORKLOADS.map(|kind| {
+        let label = in_template(kind, counted.clone());
+        ("template", workload(kind, "case", &lock), label)
+    }));
+
+    for (policy, object, label) in rows {
+        let created = create_dry(&operator, EXCLUDED, &object).await;
+        assert_denied(policy, created, "admission.excludedNamespaces");
+        let owned = owned_by("example.com/v1", "Owner", &object);
+        for exempt in [with(&object, &label), restored(&object), owned] {
+            let created = create_dry(&operator, EXCLUDED, &exempt).await;
+            created.unwrap_or_else(|error| panic!("{exempt}: {error}"));
+        }
+    }
+
+    let mirror = json!({"metadata": {"annotations": {"kubernetes.io/config.mirror": "x"}},
+        "spec": {"nodeName": "node-1", "automountServiceAccountToken": false}});
+    let mirror = with(&requesting_pod("case"), &mirror);
+    create_dry(&operator, EXCLUDED, &mirror).await.unwrap();
+
+    let stored = workload("CronJob", &cluster.namespace, &lock);
+    cluster.store_in(EXCLUDED, &stored).await;
+    let (path, suspend) = (path(EXCLUDED, &stored), json!({"spec": {"suspend": true}}));
+    patch_at(&operator, &path, &suspend, false).await.unwrap();
+    delete_at(&operator, &path, false).await.unwrap();
+}
