@@ -10,6 +10,7 @@
 mod clients;
 mod earlier_client;
 mod holds;
+mod mistakes;
 mod named_slots;
 mod startup;
 mod workers;
