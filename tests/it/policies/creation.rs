@@ -13,6 +13,7 @@ use super::manifests::restored;
 by_policy_and_webhook! {
     requests_are_gated_and_labelled,
     user_fields_are_preserved,
+    grace_period_of_zero_is_raised_in_gated_pods_with_an_owner,
     other_pods_are_unchanged,
     pod_cannot_choose_its_slot_names,
     pod_with_node_name_is_denied,
@@ -74,6 +75,32 @@ async fn user_fields_are_preserved(cluster: PolicyCluster) {
     let container = &created.data["spec"]["containers"][0];
     assert_eq!(container["env"].as_array().unwrap().len(), 2);
     assert_eq!(container["ports"].as_array().unwrap().len(), 2);
+}
+
+async fn grace_period_of_zero_is_raised_in_gated_pods_with_an_owner(cluster: PolicyCluster) {
+    let owners =
+        json!([{"apiVersion": "apps/v1", "kind": "ReplicaSet", "name": "web", "uid": "1"}]);
+    let request = json!({"sluice.dev/locks": "deploy"});
+    for (metadata, written, expected) in [
+        (
+            json!({"annotations": request, "ownerReferences": owners}),
+            0,
+            1,
+        ),
+        (
+            json!({"annotations": request, "ownerReferences": owners}),
+            5,
+            5,
+        ),
+        (json!({"annotations": request}), 0, 0),
+        (json!({"ownerReferences": owners}), 0, 0),
+    ] {
+        let mut object = pod("pod", metadata);
+        object["spec"]["terminationGracePeriodSeconds"] = written.into();
+        let created = cluster.create_dry_run(&object).await.unwrap();
+        let grace = &created.data["spec"]["terminationGracePeriodSeconds"];
+        assert_eq!(*grace, expected, "{object}");
+    }
 }
 
 async fn other_pods_are_unchanged(cluster: PolicyCluster) {
