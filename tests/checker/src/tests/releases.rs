@@ -38,6 +38,7 @@ fn confirmed_limit_freed_without_proof_is_reported() {
 fn lease_removal_during_the_first_grace_period_is_reported() {
     let force_deleted = |then: &str| {
         let mut script = Script::from("at 1; limit gpu 1; holder a gpu; run a");
+        script.play("write gpu epoch=1 leader=p");
         for grace in [40, 0] {
             script.edit("a", |it| {
                 it["metadata"]["deletionTimestamp"] = json!("2026-11-21T10:00:00Z");
@@ -51,6 +52,12 @@ fn lease_removal_during_the_first_grace_period_is_reported() {
     assert_violation(&early, Release, "during its grace period");
     assert_valid(&force_deleted("delete a; at 41; write gpu -a"));
     assert_valid(&force_deleted("finish a; delete a; write gpu -a"));
+
+    // The next leader knows the grace period only if the lease records it.
+    let failover = "delete a; at 15; write gpu -a epoch=2 leader=q";
+    assert_valid(&force_deleted(failover));
+    let recorded = force_deleted(&format!("linger gpu 50; {failover}"));
+    assert_violation(&recorded, Release, "during its grace period");
 }
 
 #[test]
