@@ -157,9 +157,8 @@ admission:
   # controller or a claim's owner. Without them, a user who can edit annotations can exceed a limit, and the leader lists
   # the metadata of all pods as often as every five seconds.
   guards: true
-  # -- Namespaces that the admission policies ignore. Pods there are not gated: they start immediately and count as
-  # holders of the slots they request. The controller discovers them within ten minutes, or immediately if their
-  # template has the label `sluice.dev/managed: "true"`. Until then, their slots can be granted to other requests.
+  # -- Namespaces whose pods are never gated. A request there is denied, unless the pod or its template has the label
+  # `sluice.dev/managed: "true"`: such a pod starts immediately, and counts as a holder of the slots it requests.
   excludedNamespaces: [kube-system]
   # -- Rules that add a request to new pods, for pods that you cannot annotate and for limits that tenants must not
   # avoid. At most 16. Each has a `name`, a `namespaceSelector` and a `podSelector` (one of them can be `{}`), and the
