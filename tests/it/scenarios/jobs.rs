@@ -185,6 +185,45 @@ async fn deleted_job_keeps_its_slots_while_its_pods_stop() {
     fixture.finish().await;
 }
 
+/// Both Jobs' pods have a grace period of ten minutes, and both are absent from the next list.
+#[tokio::test]
+async fn deleted_job_waits_for_a_grace_period_only_if_its_pod_was_force_deleted() {
+    let fixture = Fixture::new("job-forced").await;
+    for (name, stops_after) in [("forced", "1h"), ("ordinary", "4s")] {
+        let spec = json!({"slots": 1, "settleSeconds": 1});
+        fixture.create_ready_limit_with(name, spec).await;
+        job(&fixture, name, slots(name), |spec| {
+            slow(spec);
+            spec["template"]["metadata"]["annotations"][STOP_AFTER] = stops_after.into();
+            spec["template"]["spec"]["terminationGracePeriodSeconds"] = 600.into();
+        })
+        .await;
+    }
+    let both_run = async || {
+        let pods = fixture.list_pods().await;
+        pods.iter().filter(|pod| pod.phase() == "Running").count() == 2
+    };
+    fixture.wait_for("both pods to run", both_run).await;
+
+    delete(&fixture, "forced", PropagationPolicy::Background).await;
+    let is_recorded = async || {
+        let limit = fixture.get_limit("forced").await;
+        limit.status()["leases"][0]["lingerSeconds"].as_i64() > Some(500)
+    };
+    fixture.wait_for("the grace period", is_recorded).await;
+    fixture.run_kubectl("delete pod -l job-name=forced --force");
+    delete(&fixture, "ordinary", PropagationPolicy::Background).await;
+    fixture.wait_for_holders("ordinary", []).await;
+
+    fixture.wait_for_holders("forced", ["forced"]).await;
+    let why = fixture.run_sluice("why climit/forced");
+    let expected = "a deleted pod may still be running (released within ";
+    assert!(why.contains(expected), "{why}");
+    fixture.run_sluice("release forced --holder forced --force --reason test");
+    fixture.wait_for_holders("forced", []).await;
+    fixture.finish().await;
+}
+
 #[tokio::test]
 async fn forcibly_released_job_keeps_running_beside_the_next_holder() {
     let fixture = Fixture::with_limit("job-released", "gpu", 1).await;
