@@ -65,6 +65,15 @@ def test_nested_block_raises(backend: Backend, client: sluice.Client, kind: str)
     enter(sluice.concurrency("gpu", 2, lock="deploy", timeout=TIMEOUT))
 
 
+def test_nested_block_of_a_pooled_claim_raises(backend: Backend, client: sluice.Client) -> None:
+    backend.create({"gpu": 1})
+    request = sluice.concurrency("gpu")
+    for _ in range(10):
+        enter(request)
+    with request, pytest.raises(sluice.Denied, match="deadlock"):
+        enter(request)
+
+
 @pytest.mark.usefixtures("threads")
 def test_wait_that_blocks_the_loop_of_the_holders_raises(backend: Backend, client: sluice.Client) -> None:
     backend.create({"gpu": 2})

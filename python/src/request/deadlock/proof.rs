@@ -51,7 +51,8 @@ struct Stuck {
 /// A requested limit or lock of which some slots are stuck.
 struct Suspect {
     overlap: Overlap,
-    tokens: Vec<i64>,
+    /// The names of their claims. A token would not do, because each use of a pooled claim has its own.
+    claims: Vec<String>,
 }
 
 /// The part of a proof that needs no read.
@@ -90,6 +91,9 @@ impl Suspects {
             if origin.client != client.id || origin.has_max_hold {
                 continue;
             }
+            let Some(claim) = held.read(client::Slots::claim).flatten() else {
+                continue;
+            };
 
             for token in held.valid_tokens() {
                 // An exclusive holder blocks a shared request too.
@@ -102,14 +106,14 @@ impl Suspects {
                 if let Some(requested) = requested
                     && token.namespace == found.client.namespace()
                 {
-                    found.add(token, requested, holder);
+                    found.add(token, claim.clone(), requested, holder);
                 }
             }
         }
         Ok(found)
     }
 
-    fn add(&mut self, token: Token, requested: u32, holder: Holder) {
+    fn add(&mut self, token: Token, claim: String, requested: u32, holder: Holder) {
         let held = token.slots.max(1);
         let is_same = |known: &&mut Suspect| {
             known.overlap.is_lock == token.lock && known.overlap.key == token.key
@@ -117,10 +121,10 @@ impl Suspects {
         match self.suspects.iter_mut().find(is_same) {
             Some(known) => {
                 known.overlap.held = known.overlap.held.saturating_add(held);
-                known.tokens.push(token.token);
+                known.claims.push(claim);
             }
             None => self.suspects.push(Suspect {
-                tokens: vec![token.token],
+                claims: vec![claim],
                 overlap: Overlap {
                     is_lock: token.lock,
                     key: token.key,
@@ -158,8 +162,11 @@ impl Suspects {
 
 impl Suspect {
     fn blocks_request(&self, found: &Found) -> bool {
-        let is_counted = self.tokens.iter().all(|token| found.tokens.contains(token));
-        if found.is_disabled || !is_counted {
+        let is_counted = |claim| {
+            let mut holders = found.holders.iter();
+            holders.any(|holder| holder.claim.as_ref() == Some(claim))
+        };
+        if found.is_disabled || !self.claims.iter().all(is_counted) {
             return false;
         }
         let Some(slots) = found.slots else {
