@@ -30,7 +30,8 @@ def ctrl_c() -> Iterator[None]:
 @pytest.mark.usefixtures("ctrl_c")
 def test_ctrl_c_cancels_a_wait_without_leaking() -> None:
     with sluice.embedded({"gpu": 1}) as client:
-        with sluice.concurrency("gpu"):
+        # With a reference to the slots, a late signal cannot make the wait a proven deadlock.
+        with sluice.concurrency("gpu") as _slots:
             timer = threading.Timer(0.2, os.kill, (os.getpid(), signal.SIGINT))
             timer.start()
             started = time.monotonic()
