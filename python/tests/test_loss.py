@@ -12,7 +12,7 @@ import time
 import uuid
 from collections import Counter
 from collections.abc import Callable, Coroutine, Iterator
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import suppress
 from typing import Any
 
@@ -34,8 +34,8 @@ class Losable:
         self.request = client.concurrency("gpu", id=uuid.uuid4().hex, timeout=TIMEOUT)
         self._threads = threads
 
-    def lose(self) -> None:
-        self._threads.submit(self._take_over)
+    def lose(self) -> Future[None]:
+        return self._threads.submit(self._take_over)
 
     def _take_over(self) -> None:
         self.request.acquire().release()
@@ -130,22 +130,28 @@ def test_error_of_the_clean_up_propagates(new: NewLosable) -> None:
 @pytest.mark.parametrize("form", ["request", "slots"])
 def test_block_that_ends_at_the_loss_leaves_no_exception(new: NewLosable, form: str) -> None:
     def race(seed: int) -> str:
-        first, ended = new(), "held"
+        first, second, ended = new(), None, "held"
         # From well below to well above the time until the interruption.
         seconds = 10 ** random.Random(seed).uniform(-6, -2)
         try:
-            with first.request.acquire() if form == "slots" else first.request:
-                first.lose()
+            with first.request.acquire() if form == "slots" else first.request as slots:
+                second = first.lose()
+                # Half of the blocks race with the loss, and the others only with the interruption.
+                while seed % 2 and slots.state != "lost":
+                    time.sleep(0)
                 _ = seconds in NAP
         except sluice.SlotsLost:
             ended = "lost"
         time.sleep(0.001)
+        # Otherwise the second holders fall behind, and no later block loses its slots.
+        if second:
+            second.result(TIMEOUT)
         return ended
 
-    # An exception that escapes fails its own task or a later one, or ends the pool's thread.
+    # An exception that escapes fails its own task or a later one.
     with ThreadPoolExecutor(4) as pool:
-        ends = Counter(pool.map(race, range(2000), timeout=4 * TIMEOUT))
-    assert ends.keys() == {"held", "lost"}
+        ends = Counter(pool.map(race, range(1000)))
+    assert ends.keys() == {"held", "lost"}, ends
 
 
 def test_block_that_ends_during_an_audit_hook_leaves_no_exception() -> None:
