@@ -9,7 +9,7 @@ mod requests;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use sluice_checker::{Assumptions, HistoryChecker, Scope, Write};
+use sluice_checker::{Assumptions, HistoryChecker, Kind, ObjectRef, Scope, Write};
 use sluice_core::testing::random;
 use sluice_core::testing::server::{Change, Entry};
 use sluice_core::{GrantedLease, Uid};
@@ -18,7 +18,10 @@ use sluice_core::{GrantedLease, Uid};
 fn checker() -> random::EntryCheck {
     let assumptions = Assumptions::none().exact_times().watch_gaps();
     let mut checker = HistoryChecker::new(&Scope::Everything, assumptions);
-    let mut revision = 0;
+    let mut revision = 1;
+    // Without its Node, the checker would accept every release of a pod that is gone.
+    let node = ObjectRef::new(Kind::Node, "", "node-1");
+    checker.write(revision, node, Write::Node(true), 0);
     // The holders that each limit counts, and deleted Jobs whose pods may still be running.
     let (mut counted, mut jobs) = (BTreeMap::new(), BTreeSet::new());
     Box::new(move |entry: &Entry| {

@@ -56,10 +56,18 @@ pub(super) fn kubelet_acts(harness: &mut Harness) {
         harness.server.put_pod(view);
     } else if harness.rng.one_in(3) {
         terminate(harness, &view.uid);
-    } else if view.deleting {
-        // The pod is slow to stop, so its user deletes it again, by force.
+    } else if view.job.is_none() && !view.finalizer && harness.rng.one_in(3) {
+        delete_or_force(harness, &view);
+    }
+}
+
+/// Deletes a running pod with a grace period, or by force if it is already terminating.
+fn delete_or_force(harness: &mut Harness, view: &RequestView) {
+    if view.deleting {
         harness.server.stop_pod(&view.uid, 0);
         harness.server.delete_pod(&view.uid);
+    } else {
+        harness.server.stop_pod(&view.uid, 60);
     }
 }
 
@@ -322,12 +330,8 @@ fn unlabel(harness: &mut Harness) {
     }
 }
 
-fn is_bound_and_live(view: &RequestView) -> bool {
-    view.job.is_none() && view.node.is_some() && view.progress.phase == PodPhase::Live
-}
-
-/// Force-deletes a running pod, or first deletes it with a grace period. A pod with our finalizer
-/// remains until its kubelet has terminated it.
+/// Force-deletes a running pod. A pod with our finalizer remains until its kubelet has terminated
+/// it.
 fn force_delete(harness: &mut Harness) {
     let is_job = harness.rng.one_in(2);
     let pods = harness.server.pods.values();
@@ -340,8 +344,6 @@ fn force_delete(harness: &mut Harness) {
         view.deleting = true;
         let uid = harness.server.put_pod(view).uid;
         terminate(harness, &uid);
-    } else if is_bound_and_live(&view) && !view.deleting {
-        harness.server.stop_pod(&view.uid, 60);
     } else {
         harness.server.delete_pod(&view.uid);
     }
