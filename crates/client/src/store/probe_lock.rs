@@ -9,7 +9,6 @@ use sluice_api::claim::{ClaimLock, ClaimPhase, MIN_LEASE_DURATION_SECONDS, SlotC
 use sluice_api::status::LockMode;
 use sluice_core::Reason;
 
-use super::explain::NO_CONTROLLER;
 use super::{ClaimVersion, DECISION_TIMEOUT, NewClaim, Priority, Retry, Store, StoreError};
 use crate::data::random;
 
@@ -47,7 +46,9 @@ pub(super) async fn is_available(
 
     decided.map_err(|_| {
         StoreError::Unknown(format!(
-            "timed out checking whether lock {key} exists: {NO_CONTROLLER}"
+            "timed out checking whether lock {key} exists: the controller made no decision within \
+             {} s (run `sluice check` for details)",
+            DECISION_TIMEOUT.as_secs()
         ))
     })??;
     let is_out_of_reach = matches!(
