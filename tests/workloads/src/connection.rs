@@ -50,6 +50,9 @@ pub struct Connection {
     plan: Mutex<FaultPlan>,
     /// Watches that started before the latest increment deliver nothing.
     watch_epoch: AtomicUsize,
+    /// Each request that is waiting for its response has a clone.
+    in_flight: Arc<()>,
+    in_flight_peak: AtomicUsize,
 }
 
 /// How a working connection is impaired.
@@ -90,6 +93,8 @@ impl Connection {
             degradation: Mutex::default(),
             plan: Mutex::default(),
             watch_epoch: AtomicUsize::new(0),
+            in_flight: Arc::default(),
+            in_flight_peak: AtomicUsize::new(0),
         })
     }
 
@@ -146,7 +151,7 @@ impl Connection {
     }
 
     /// Returns the number of requests whose verb and plural start with `operation`.
-    pub(crate) fn count(&self, operation: &str) -> usize {
+    pub fn count(&self, operation: &str) -> usize {
         let requests = &self.plan().requests;
         requests
             .iter()
@@ -154,7 +159,16 @@ impl Connection {
             .count()
     }
 
+    /// Returns the highest number of requests that were waiting for their responses together.
+    pub fn in_flight_peak(&self) -> usize {
+        self.in_flight_peak.load(Ordering::Relaxed)
+    }
+
     async fn send(self: Arc<Self>, request: Request<Body>) -> Result<Response<Chunks>, BoxError> {
+        let in_flight = Arc::clone(&self.in_flight);
+        self.in_flight_peak
+            .fetch_max(Arc::strong_count(&in_flight) - 1, Ordering::Relaxed);
+
         let (head, body) = request.into_parts();
         let body = body.collect_bytes().await?;
         assert_session_is_labelled(&body);

@@ -4,6 +4,7 @@
 
 mod generator;
 mod login;
+mod many_waiters;
 mod patched;
 mod requests;
 mod scenarios;
