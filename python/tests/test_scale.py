@@ -1,4 +1,4 @@
-"""Tests that memory and time grow linearly with the number of waiting asyncio tasks."""
+"""Tests that memory and time grow linearly with the number of waiting asyncio tasks, and open files not at all."""
 
 from __future__ import annotations
 
@@ -6,7 +6,9 @@ import subprocess
 import sys
 from pathlib import Path
 
-from conftest import TIMEOUT
+import pytest
+
+from conftest import TIMEOUT, Backend, Cluster
 
 PROGRAM = Path(__file__).parent / "programs/waiting_tasks.py"
 
@@ -24,3 +26,11 @@ def test_cost_is_linear_in_waiting_tasks() -> None:
     assert many - base <= 15 * (few - base)
     # Quadratic time would give a factor of 100.
     assert many_seconds <= 30 * few_seconds
+
+
+@pytest.mark.parametrize("backend", ["cluster"], indirect=True)
+def test_burst_leaves_files_for_the_application(backend: Backend) -> None:
+    assert isinstance(backend, Cluster)
+    backend.create({"etl": 300})
+    program = PROGRAM.with_name("few_files.py")
+    subprocess.run([sys.executable, str(program), backend.namespace], check=True, timeout=8 * TIMEOUT)
