@@ -3,7 +3,7 @@
 //! - `kubeconfig`, `client_config`: select the server and the user;
 //! - `credentials`, `static_credentials`, `exec_plugin`: obtain and refresh credentials;
 //! - `auth_client`: authenticates each request;
-//! - `connector`, `proxy_login`, `socks`, `tls`, `verifier`: open connections;
+//! - `connector`, `tls`, `verifier`: open connections;
 //! - `hedge`: repeats a request that has no response on a new connection;
 //! - `object_check`: rejects a proxy's JSON response for the CLI, which uses untyped objects.
 //!
@@ -19,10 +19,8 @@ mod exec_plugin;
 mod hedge;
 mod kubeconfig;
 mod object_check;
-mod proxy_login;
 #[cfg(feature = "testing")]
 pub(crate) mod scripted;
-mod socks;
 mod static_credentials;
 #[cfg(test)]
 mod tests;
