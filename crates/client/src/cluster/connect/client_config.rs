@@ -1,5 +1,7 @@
-//! Builds a kube `Config` from a kubeconfig cluster and user, with kubectl's validation and its
-//! handling of proxies, schemes and certificates.
+//! Builds a kube `Config` from a kubeconfig cluster and user, with kubectl's handling of proxies,
+//! schemes and certificates.
+//!
+//! kube's own conversion rejects an empty entry in `NO_PROXY`, which `NO_PROXY=$NO_PROXY,x` produces.
 //!
 //! Never sends a request or runs a plugin; `credentials` obtains the credentials.
 
@@ -11,19 +13,13 @@ use http::uri::Scheme;
 use hyper_util::client::proxy::matcher::Matcher;
 use k8s_openapi::ByteString;
 use kube::Config;
-use kube::config::{AuthInfo, Cluster, ExecAuthCluster, ExecConfig};
+use kube::config::{AuthInfo, Cluster, ExecAuthCluster};
 use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject as _;
 
 use super::static_credentials::impersonation;
 
-/// Supported API versions of credential plugins.
-const PLUGIN_VERSIONS: [&str; 2] = [
-    "client.authentication.k8s.io/v1",
-    "client.authentication.k8s.io/v1beta1",
-];
-
-/// Validates a cluster and a user, and builds their configuration.
+/// Builds the configuration for a cluster and a user.
 pub(super) fn configuration(cluster: &Cluster, user: AuthInfo) -> Result<Config, String> {
     let server = cluster
         .server
@@ -60,7 +56,6 @@ pub(super) fn configuration(cluster: &Cluster, user: AuthInfo) -> Result<Config,
         None => proxy_of_environment(&url, &|name| std::env::var(name).ok())?,
     };
 
-    check(&user)?;
     config.auth_info = if url.scheme() == Some(&Scheme::HTTPS) {
         user
     } else {
@@ -154,11 +149,6 @@ fn proxy_of_environment(
     };
 
     let no_proxy = lookup("NO_PROXY").unwrap_or_default();
-    // The matcher applies `*` to host names only; Go applies it to IP addresses too.
-    if no_proxy.split(',').any(|entry| entry.trim() == "*") {
-        return Ok(None);
-    }
-
     let no_proxy = no_proxy
         .split(',')
         .filter_map(|entry| no_proxy_entry(entry.trim(), server));
@@ -199,68 +189,6 @@ fn no_proxy_entry<'a>(entry: &'a str, server: &Uri) -> Option<&'a str> {
     (port.parse() == Ok(server_port)).then(|| host.trim_matches(['[', ']']))
 }
 
-/// Rejects a user that kubectl would reject.
-fn check(user: &AuthInfo) -> Result<(), String> {
-    let reject = |why: &str| Err(why.to_owned());
-    let certificate = &user.client_certificate;
-    let key = &user.client_key;
-    let certificate_data = &user.client_certificate_data;
-    let key_data = &user.client_key_data;
-    let has_certificate = certificate.is_some() || certificate_data.is_some();
-    let groups = user.impersonate_groups.iter().flatten().count();
-    let extra = user.impersonate_user_extra.iter().flatten().count();
-    let has_impersonation_details = user.impersonate_uid.is_some() || groups > 0 || extra > 0;
-
-    if has_certificate && key.is_none() && key_data.is_none() {
-        return reject("the user has a client certificate without a key");
-    }
-    if certificate.is_some() && certificate_data.is_some() {
-        return reject("client-certificate and client-certificate-data are mutually exclusive");
-    }
-    if has_certificate && key.is_some() && key_data.is_some() {
-        return reject("client-key and client-key-data are mutually exclusive");
-    }
-    if user.token.is_some() && (user.username.is_some() || user.password.is_some()) {
-        return reject("the user has both a token and a password");
-    }
-    if has_impersonation_details && user.impersonate.is_none() {
-        return reject("as-uid, as-groups and as-user-extra require `as`");
-    }
-    if user.exec.is_some() && user.auth_provider.is_some() {
-        return reject("exec and auth-provider are mutually exclusive");
-    }
-    user.exec.as_ref().map_or(Ok(()), check_plugin)
-}
-
-fn check_plugin(exec: &ExecConfig) -> Result<(), String> {
-    let version = exec.api_version.as_deref().unwrap_or_default();
-    if exec.command.is_none() {
-        return Err("the credential plugin (exec) has no command".to_owned());
-    }
-    if !PLUGIN_VERSIONS.contains(&version) {
-        return Err(format!(
-            "the credential plugin (exec) has apiVersion \"{version}\", expected one of {}",
-            PLUGIN_VERSIONS.join(", ")
-        ));
-    }
-    if exec.interactive_mode.is_none() && version == PLUGIN_VERSIONS[0] {
-        return Err(
-            "the credential plugin (exec) must set interactiveMode, such as Never".to_owned(),
-        );
-    }
-
-    let variables = exec.env.iter().flatten();
-    for variable in variables {
-        if variable.get("name").is_none_or(String::is_empty) {
-            return Err(
-                "an environment variable of the credential plugin (exec.env) has no name"
-                    .to_owned(),
-            );
-        }
-    }
-    Ok(())
-}
-
 #[cfg(test)]
 mod tests {
     use serde_json::{Value, json};
@@ -273,35 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn configurations_rejected_by_kubectl_are_rejected() {
-        let server = json!({"server": "https://127.0.0.1:1"});
-        let plugin = |version: &str, more: Value| {
-            let mut exec = json!({"apiVersion": format!("client.authentication.k8s.io/{version}"), "command": "p"});
-            exec.as_object_mut()
-                .unwrap()
-                .extend(more.as_object().unwrap().clone());
-            json!({"exec": exec})
-        };
-        for (user, why) in [
-            (json!({"client-certificate-data": "YQ=="}), "without a key"),
-            (
-                json!({"token": "a", "username": "b"}),
-                "a token and a password",
-            ),
-            (json!({"as-groups": ["a"]}), "require `as`"),
-            (json!({"exec": {"command": "p"}}), "apiVersion \"\""),
-            (plugin("v1alpha1", json!({})), "v1alpha1"),
-            (plugin("v1", json!({})), "interactiveMode"),
-            (
-                plugin("v1beta1", json!({"env": [{"value": "a"}]})),
-                "has no name",
-            ),
-        ] {
-            let error = build(server.clone(), user).unwrap_err();
-            assert!(error.contains(why), "{error}");
-        }
-        assert!(build(server.clone(), plugin("v1beta1", json!({}))).is_ok());
-        assert!(build(server, plugin("v1", json!({"interactiveMode": "Never"}))).is_ok());
+    fn invalid_cluster_is_rejected() {
         for (cluster, why) in [
             (json!({}), "no server"),
             (

@@ -11,19 +11,24 @@
 //! no cluster. Here that happens only if there is no kubeconfig at all, because a lock in the wrong
 //! cluster protects nothing.
 //!
-//! `kube::Config::infer` does not follow these rules: it treats any error as a missing kubeconfig.
-//! `tests/it/cli/kubeconfig.rs` compares this module with a real kubectl.
+//! kube's loaders do not follow these rules. `Config::infer` treats any error as a missing kubeconfig.
+//! `Kubeconfig::read_from` has no size limit, merges the documents that kubectl ignores, and rejects
+//! files that kubectl accepts, such as one with a repeated key or a context without a cluster.
+//!
+//! A file that kubectl accepts selects the same server, user and namespace here, which
+//! `tests/it/cli/kubeconfig.rs` checks. No error quotes a file, because it can contain a token.
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 use std::ffi::OsStr;
 use std::io::{self, Read as _};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use kube::Config;
-use kube::config::{AuthInfo, Cluster, Context};
-use serde::Deserialize as _;
+use kube::config::{AuthInfo, Cluster};
 use serde::de::DeserializeOwned;
+use serde::{Deserialize, Deserializer};
 use serde_json::{Map, Value};
+use serde_saphyr::{DuplicateKeyPolicy, NonFiniteFloatPolicy};
 
 use super::client_config;
 use crate::data::KubeconfigError;
@@ -45,22 +50,18 @@ pub(super) fn configuration(
     context: Option<&str>,
 ) -> Result<Option<Selected>, KubeconfigError> {
     let variable = std::env::var_os("KUBECONFIG").filter(|list| !list.is_empty());
-    let merged = match (file.filter(|file| !file.as_os_str().is_empty()), variable) {
-        (Some(file), _) => Kubeconfig::read(file)?,
-        (None, Some(list)) => Kubeconfig::read_list(&list)?,
+    let files = match (file.filter(|file| !file.as_os_str().is_empty()), variable) {
+        (Some(file), _) => vec![File::read(file)?],
+        (None, Some(list)) => read_list(&list)?,
         (None, None) => match std::env::home_dir() {
-            Some(home) => match Kubeconfig::read(&home.join(".kube").join("config")) {
+            Some(home) => match File::read(&home.join(".kube").join("config")) {
                 Err(error) if error.is_not_found() => return absent(context),
-                read => read?,
+                read => vec![read?],
             },
             None => return absent(context),
         },
     };
-    let name = context.filter(|name| !name.is_empty());
-    Ok(Some(Selected {
-        context: name.or(merged.current.as_deref()).map(str::to_owned),
-        config: merged.configuration(context)?,
-    }))
+    select(&files, context).map(Some)
 }
 
 /// Handles the absence of a kubeconfig, which is an error only if the caller specified a context.
@@ -81,46 +82,62 @@ impl KubeconfigError {
     }
 }
 
-/// The merged contents of all kubeconfigs.
-#[derive(Debug, Default)]
-struct Kubeconfig {
-    clusters: BTreeMap<String, Cluster>,
-    users: BTreeMap<String, AuthInfo>,
-    contexts: BTreeMap<String, Context>,
-    current: Option<String>,
+/// One kubeconfig.
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "kebab-case")]
+struct File {
+    #[serde(deserialize_with = "entries")]
+    clusters: Vec<Entry>,
+    #[serde(deserialize_with = "entries")]
+    users: Vec<Entry>,
+    #[serde(deserialize_with = "entries")]
+    contexts: Vec<Entry>,
+    current_context: Option<String>,
+    /// The absolute path against which relative paths are resolved.
+    #[serde(skip)]
+    folder: PathBuf,
 }
 
-impl Kubeconfig {
-    /// Reads and merges a list of files in the format of `KUBECONFIG`.
-    fn read_list(list: &OsStr) -> Result<Self, KubeconfigError> {
-        let mut merged: Option<Self> = None;
-        for path in std::env::split_paths(list).filter(|path| !path.as_os_str().is_empty()) {
-            match Self::read(&path) {
-                Ok(next) => merged = Some(merged.unwrap_or_default().or(next)),
-                Err(error) if error.is_not_found() => {}
-                Err(error) => return Err(error),
-            }
-        }
+/// A cluster, user or context, with its name.
+#[derive(Deserialize)]
+struct Entry {
+    name: Option<String>,
+    cluster: Option<Map<String, Value>>,
+    user: Option<Map<String, Value>>,
+    context: Option<Context>,
+}
 
-        let list = || list.to_string_lossy().into_owned();
-        merged.ok_or_else(|| KubeconfigError::Missing(list()))
+#[derive(Clone, Default, Deserialize)]
+struct Context {
+    cluster: Option<String>,
+    user: Option<String>,
+    namespace: Option<String>,
+}
+
+/// Parses a list. kubectl writes an empty one as `null`.
+fn entries<'de, D: Deserializer<'de>>(list: D) -> Result<Vec<Entry>, D::Error> {
+    let entries = Option::<Vec<Option<Entry>>>::deserialize(list)?;
+    Ok(entries.into_iter().flatten().flatten().collect())
+}
+
+/// Reads the existing files of a list in the format of `KUBECONFIG`.
+fn read_list(list: &OsStr) -> Result<Vec<File>, KubeconfigError> {
+    let mut files = Vec::new();
+    for path in std::env::split_paths(list).filter(|path| !path.as_os_str().is_empty()) {
+        match File::read(&path) {
+            Err(error) if error.is_not_found() => {}
+            read => files.push(read?),
+        }
     }
 
-    /// Merges two kubeconfigs. Entries of `self` take precedence.
-    fn or(mut self, next: Self) -> Self {
-        fn add<T>(first: &mut BTreeMap<String, T>, next: BTreeMap<String, T>) {
-            for (name, entry) in next {
-                first.entry(name).or_insert(entry);
-            }
-        }
-
-        add(&mut self.clusters, next.clusters);
-        add(&mut self.users, next.users);
-        add(&mut self.contexts, next.contexts);
-        self.current = self.current.or(next.current);
-        self
+    if files.is_empty() {
+        Err(KubeconfigError::Missing(list.to_string_lossy().into()))
+    } else {
+        Ok(files)
     }
+}
 
+impl File {
     fn read(path: &Path) -> Result<Self, KubeconfigError> {
         let unreadable = |source| KubeconfigError::Unreadable {
             path: path.to_owned(),
@@ -141,177 +158,149 @@ impl Kubeconfig {
             return Err(invalid(format!("the file is larger than {SIZE_MAX} bytes")));
         }
 
-        let folder = std::path::absolute(path).map_err(unreadable)?;
-        let folder = folder.parent().unwrap_or(Path::new("/"));
-        let text = decoded(&text).map_err(invalid)?;
+        let mut folder = std::path::absolute(path).map_err(unreadable)?;
+        folder.pop();
         Self::parse(&text, folder).map_err(invalid)
     }
 
-    /// Parses the first YAML document, resolving its paths against `folder`.
-    fn parse(text: &str, folder: &Path) -> Result<Self, String> {
-        super::check_yaml_nesting(text)?;
-        let Some(document) = serde_yaml::Deserializer::from_str(text).next() else {
-            return Ok(Self::default());
-        };
-        let document = match Value::deserialize(document).map_err(|error| error.to_string())? {
-            Value::Null => Map::new(),
-            Value::Object(document) => document,
-            _ => return Err("the document must be a map".to_owned()),
-        };
-
-        for (key, expected) in [("kind", "Config"), ("apiVersion", "v1")] {
-            let value = string_value(document.get(key), key)?;
-            if !value.is_empty() && value != expected {
-                return Err(format!("{key} is {value:?}, expected {expected}"));
-            }
-        }
-
-        let current = string_value(document.get("current-context"), "current-context")?;
-        let mut kubeconfig = Self {
-            clusters: entries(&document, "clusters", "cluster")?,
-            users: entries(&document, "users", "user")?,
-            contexts: entries(&document, "contexts", "context")?,
-            current: Some(current.to_owned()).filter(|name| !name.is_empty()),
-        };
-
-        for cluster in kubeconfig.clusters.values_mut() {
-            resolve(folder, &mut cluster.certificate_authority);
-        }
-        for user in kubeconfig.users.values_mut() {
-            resolve(folder, &mut user.client_certificate);
-            resolve(folder, &mut user.client_key);
-            resolve(folder, &mut user.token_file);
-            // A command without a `/` is resolved through PATH.
-            if let Some(exec) = &mut user.exec
-                && exec
-                    .command
-                    .as_ref()
-                    .is_some_and(|command| command.contains('/'))
-            {
-                resolve(folder, &mut exec.command);
-            }
-        }
-        Ok(kubeconfig)
-    }
-
-    fn configuration(&self, context: Option<&str>) -> Result<Config, KubeconfigError> {
-        let known = || self.contexts.keys().cloned().collect();
-        let Some(name) = context.or(self.current.as_deref()) else {
-            return Err(KubeconfigError::NoContext { known: known() });
-        };
-        let Some(context) = self.contexts.get(name) else {
-            return Err(KubeconfigError::UnknownContext {
-                name: name.to_owned(),
-                known: known(),
-            });
-        };
-
-        let unusable = |why| KubeconfigError::Unusable {
-            context: name.to_owned(),
-            why,
-        };
-        let cluster = match self.clusters.get(&context.cluster) {
-            Some(cluster) => cluster,
-            None if context.cluster.is_empty() => {
-                return Err(unusable("no cluster is specified".to_owned()));
-            }
-            None => {
-                return Err(unusable(format!(
-                    "cluster {} is not defined",
-                    context.cluster
-                )));
-            }
-        };
-
-        let user = match &context.user {
-            None => AuthInfo::default(),
-            Some(user) => match self.users.get(user) {
-                Some(user) => user.clone(),
-                None => return Err(unusable(format!("user {user} is not defined"))),
+    /// Parses the first YAML document of a file in UTF-8, or in the UTF-16 that PowerShell writes.
+    fn parse(mut text: &[u8], folder: PathBuf) -> Result<Self, String> {
+        let options = serde_saphyr::options! {
+            duplicate_keys: DuplicateKeyPolicy::LastWins,
+            // An extension can contain a commit such as 12e4567.
+            non_finite_float_policy: NonFiniteFloatPolicy::AsString,
+            // The file's size bounds the nodes, and a separate limit bounds the expansion of aliases.
+            budget: serde_saphyr::budget! {
+                max_nodes: usize::MAX,
+                max_events: usize::MAX,
+                enforce_alias_anchor_ratio: false,
             },
         };
-
-        let mut config = client_config::configuration(cluster, user).map_err(unusable)?;
-        if let Some(namespace) = &context.namespace {
-            config.default_namespace.clone_from(namespace);
+        let first = serde_saphyr::read_with_options(&mut text, options).next();
+        match first.unwrap_or_else(|| Ok(Self::default())) {
+            Ok(file) => Ok(Self { folder, ..file }),
+            Err(error) => Err(error.without_snippet().to_string()),
         }
-        Ok(config)
     }
 }
 
-/// Decodes a file as UTF-8 or UTF-16 (which PowerShell writes), and strips the byte order mark.
-fn decoded(bytes: &[u8]) -> Result<String, String> {
-    let wide = |bytes: &[u8], unit: fn([u8; 2]) -> u16| {
-        let (pairs, _) = bytes.as_chunks::<2>();
-        let units: Vec<u16> = pairs.iter().map(|pair| unit(*pair)).collect();
-        String::from_utf16(&units).map_err(|error| error.to_string())
+/// Builds the configuration of `context`, or else of the current context.
+fn select(files: &[File], context: Option<&str>) -> Result<Selected, KubeconfigError> {
+    let known = || {
+        let contexts = files.iter().flat_map(|file| &file.contexts);
+        let names: BTreeSet<_> = contexts.filter_map(|entry| entry.name.clone()).collect();
+        Vec::from_iter(names)
+    };
+    let current = || files.iter().find_map(|file| if_set(&file.current_context));
+    let Some(name) = context.or_else(current) else {
+        return Err(KubeconfigError::NoContext { known: known() });
+    };
+    let Some((entry, _)) = find(files, |file| &file.contexts, name) else {
+        return Err(KubeconfigError::UnknownContext {
+            name: name.to_owned(),
+            known: known(),
+        });
     };
 
-    match bytes {
-        [0xff, 0xfe, text @ ..] => wide(text, u16::from_le_bytes),
-        [0xfe, 0xff, text @ ..] => wide(text, u16::from_be_bytes),
-        [0xef, 0xbb, 0xbf, text @ ..] | text => {
-            String::from_utf8(text.to_vec()).map_err(|error| error.to_string())
-        }
-    }
+    let context = entry.context.clone().unwrap_or_default();
+    let config = config_of(files, &context).map_err(|why| KubeconfigError::Unusable {
+        context: name.to_owned(),
+        why,
+    })?;
+    Ok(Selected {
+        config,
+        context: Some(name.to_owned()),
+    })
 }
 
-/// Returns a value as a string, which is empty if the value is absent.
-fn string_value<'a>(value: Option<&'a Value>, what: &str) -> Result<&'a str, String> {
-    match value {
-        None | Some(Value::Null) => Ok(""),
-        Some(Value::String(text)) => Ok(text),
-        Some(_) => Err(format!("{what} must be a string")),
-    }
-}
-
-/// Returns the entries of a list, keyed by name.
-fn entries<T: DeserializeOwned>(
-    document: &Map<String, Value>,
-    list: &str,
-    field: &str,
-) -> Result<BTreeMap<String, T>, String> {
-    let entries = match document.get(list) {
-        None | Some(Value::Null) => return Ok(BTreeMap::new()),
-        Some(Value::Array(entries)) => entries,
-        Some(_) => return Err(format!("{list} must be a list")),
+fn config_of(files: &[File], context: &Context) -> Result<Config, String> {
+    let cluster = cluster(files, if_set(&context.cluster).unwrap_or_default())?;
+    let user = match if_set(&context.user) {
+        Some(name) => user(files, name)?,
+        None => AuthInfo::default(),
     };
 
-    let mut found = BTreeMap::new();
-    for entry in entries {
-        let name = string_value(entry.get("name"), &format!("a name in {list}"))?;
-        let value = match entry.get(field) {
-            None | Some(Value::Null) => Map::new(),
-            Some(Value::Object(value)) => value.clone(),
-            Some(_) => return Err(format!("{field} {name} must be a map")),
-        };
-
-        let parsed = serde_json::from_value(Value::Object(normalize(field, value)))
-            .map_err(|error| format!("{field} {name}: {error}"))?;
-        if found.insert(name.to_owned(), parsed).is_some() {
-            return Err(format!("{list} has two entries named {name}"));
-        }
+    let mut config = client_config::configuration(&cluster, user)?;
+    if let Some(namespace) = if_set(&context.namespace) {
+        config.default_namespace = namespace.to_owned();
     }
-    Ok(found)
+    Ok(config)
+}
+
+fn cluster(files: &[File], name: &str) -> Result<Cluster, String> {
+    let (entry, folder) = match find(files, |file| &file.clusters, name) {
+        Some(found) => found,
+        None if name.is_empty() => return Err("no cluster is specified".to_owned()),
+        None => return Err(format!("cluster {name} is not defined")),
+    };
+
+    let mut cluster: Cluster = convert(&entry.cluster, &format!("cluster {name}"))?;
+    resolve(folder, &mut cluster.certificate_authority);
+    Ok(cluster)
+}
+
+fn user(files: &[File], name: &str) -> Result<AuthInfo, String> {
+    let (entry, folder) = find(files, |file| &file.users, name)
+        .ok_or_else(|| format!("user {name} is not defined"))?;
+
+    let mut user: AuthInfo = convert(&entry.user, &format!("user {name}"))?;
+    resolve(folder, &mut user.client_certificate);
+    resolve(folder, &mut user.client_key);
+    resolve(folder, &mut user.token_file);
+    // A command without a `/` is resolved through PATH.
+    if let Some(exec) = &mut user.exec
+        && if_set(&exec.command).is_some_and(|command| command.contains('/'))
+    {
+        resolve(folder, &mut exec.command);
+    }
+    Ok(user)
+}
+
+/// Returns the first entry with this name in one list of the files, and the folder of its file.
+fn find<'a>(
+    files: &'a [File],
+    list: fn(&File) -> &[Entry],
+    name: &str,
+) -> Option<(&'a Entry, &'a Path)> {
+    let has_name = |entry: &&Entry| if_set(&entry.name).unwrap_or_default() == name;
+    files
+        .iter()
+        .find_map(|file| Some((list(file).iter().find(has_name)?, file.folder.as_path())))
+}
+
+/// Returns a string unless it is empty, which kubectl treats as unset.
+fn if_set(text: &Option<String>) -> Option<&str> {
+    text.as_deref().filter(|text| !text.is_empty())
+}
+
+/// Converts the fields of a cluster or user to kube's type.
+fn convert<T: DeserializeOwned>(
+    fields: &Option<Map<String, Value>>,
+    what: &str,
+) -> Result<T, String> {
+    let fields = normalize(fields.clone().unwrap_or_default());
+    // serde's message would quote the value, which can be a password.
+    serde_json::from_value(Value::Object(fields)).map_err(|_| {
+        format!("{what} has a missing or invalid field; run `kubectl config view` to find it")
+    })
 }
 
 /// Normalizes an entry so that kube reads it as kubectl would.
 ///
 /// Removes empty strings, which kubectl treats as unset and kube as values. Removes the line breaks
-/// that `base64` inserts and kubectl skips. Adds the fields that only kube requires.
-fn normalize(field: &str, mut entry: Map<String, Value>) -> Map<String, Value> {
+/// that `base64` inserts and kubectl skips. Adds the values that a plugin's variables omit.
+fn normalize(mut entry: Map<String, Value>) -> Map<String, Value> {
     let is_empty = |value: &Value| value.is_null() || value.as_str().is_some_and(str::is_empty);
     for (_, value) in entry.iter_mut().filter(|(name, _)| name.ends_with("-data")) {
         if let Value::String(encoded) = value {
             encoded.retain(|character| !matches!(character, '\n' | '\r'));
         }
     }
-
     entry.retain(|_, value| !is_empty(value));
-    if field == "context" {
-        entry.entry("cluster").or_insert_with(|| "".into());
-    }
 
+    if let Some(Value::Object(provider)) = entry.get_mut("auth-provider") {
+        provider.retain(|_, value| !value.is_null());
+    }
     if let Some(Value::Object(exec)) = entry.get_mut("exec") {
         exec.retain(|_, value| !is_empty(value));
         let variables = exec.get_mut("env").and_then(Value::as_array_mut);

@@ -8,13 +8,13 @@ const ONE: &str = r#"
         contexts: [{name: x, context: {cluster: c, user: u, namespace: team}}]
         current-context: x"#;
 
-fn parse(text: &str) -> Result<Kubeconfig, String> {
-    Kubeconfig::parse(&decoded(text.as_bytes())?, Path::new("/etc/site"))
+fn parse(text: &str) -> Result<File, String> {
+    File::parse(text.as_bytes(), "/etc/site".into())
 }
 
 fn chosen(text: &str, context: Option<&str>) -> Result<Config, String> {
-    let config = parse(text)?.configuration(context);
-    config.map_err(|error| error.to_string())
+    let selected = select(&[parse(text)?], context).map_err(|error| error.to_string())?;
+    Ok(selected.config)
 }
 
 #[test]
@@ -29,10 +29,27 @@ fn common_kubeconfigs_parse() {
         format!("\u{feff}{json}"),
         // Only the first document counts.
         format!("{ONE}\n---\ncurrent-context: other\n"),
+        // The last of two equal keys counts.
+        format!("        current-context: other{ONE}"),
+        ONE.replace(
+            "contexts: [",
+            "contexts: [{name: new, context: {}}, {name: 12e4567}, ",
+        ),
+        ONE.replace(
+            "server:",
+            "extensions: [{name: e, extension: 12e4567}], server:",
+        ),
+        ONE.replace("server:", "insecure-skip-tls-verify: yes, server:"),
+        ONE.replace(
+            "token: one",
+            "exec: {command: p, interactiveMode: '', env: null}",
+        ),
+        ONE.replace("token: one", "auth-provider: {name: gcp, config: null}"),
+        ONE.replace("users: [", "users: [null, {name: null, user: null}, "),
         // Empty values count as missing.
         ONE.replace(
             "server:",
-            "certificate-authority-data: '', proxy-url: '', server:",
+            "certificate-authority: '', certificate-authority-data: '', proxy-url: '', server:",
         ),
     ];
     for text in texts {
@@ -42,39 +59,70 @@ fn common_kubeconfigs_parse() {
     }
 }
 
+#[test]
+fn thousands_of_users_may_share_an_anchor() {
+    let users = "{name: other, user: *shared}, ".repeat(10_000);
+    let shared = "{name: first, user: &shared {as-groups: [a, b, c, d, e, f, g, h, i, j, k, l, m, o, p, q, r, s, t, u]}}";
+    let text = ONE.replace("users: [", &format!("users: [{shared}, {users}"));
+    assert_eq!(chosen(&text, None).unwrap().default_namespace, "team");
+}
+
 /// `base64` wraps its output, and users paste it as a block.
 #[test]
 fn base64_may_have_line_breaks() {
     let text = "clusters: [{name: c, cluster: {certificate-authority-data: \"YWJj\\nZGVm\\r\\n\"}}]\n\
                 users: [{name: u, user: {client-key-data: \"\\n\", client-certificate-data: \"YQ==\\n\"}}]";
-    let read = parse(text).unwrap();
-    let authority = read.clusters["c"].certificate_authority_data.as_deref();
-    assert_eq!(authority, Some("YWJjZGVm"));
-    let user = &read.users["u"];
+    let files = [parse(text).unwrap()];
+    let authority = cluster(&files, "c").unwrap().certificate_authority_data;
+    assert_eq!(authority.as_deref(), Some("YWJjZGVm"));
+    let user = user(&files, "u").unwrap();
     assert_eq!(user.client_certificate_data.as_deref(), Some("YQ=="));
     assert!(user.client_key_data.is_none());
 }
 
 #[test]
 fn powershell_utf_16_files_are_decoded() {
-    let units = "\u{feff}kind: Config".encode_utf16();
+    let units = "\u{feff}current-context: x".encode_utf16();
     let bytes: Vec<u8> = units.flat_map(u16::to_le_bytes).collect();
-    assert_eq!(decoded(&bytes).as_deref(), Ok("kind: Config"));
+    let file = File::parse(&bytes, PathBuf::new()).unwrap();
+    assert_eq!(file.current_context.as_deref(), Some("x"));
+}
+
+#[test]
+fn error_never_quotes_a_token() {
+    for user in [
+        "{token: 314159}",
+        "{token: [314159a}",
+        "{token: '314159a}",
+        "{token: 314159a, as: @}",
+        "{token: *314159a}",
+        "{exec: {args: --token=314159a}}",
+        "314159a",
+    ] {
+        let error = chosen(&ONE.replace("{token: one}", user), None).unwrap_err();
+        assert!(!error.contains("314159"), "{error}");
+    }
+}
+
+/// Without a kubeconfig, the caller would select the pod's cluster.
+#[test]
+fn invalid_kubeconfig_is_not_a_missing_one() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    for text in ["", "[", "kind: Secret", "current-context: x"] {
+        std::fs::write(&file, text).unwrap();
+        assert!(configuration(Some(file.path()), None).is_err(), "{text}");
+    }
 }
 
 #[test]
 fn invalid_kubeconfig_is_an_error() {
-    let twice = ONE.replace("users: [", "users: [{name: u, user: {token: two}}, ");
+    let nested = format!("unknown: {}{}", "[".repeat(65), "]".repeat(65));
     for (text, why) in [
-        ("clusters: [\n", "did not find"),
-        ("[]", "must be a map"),
-        ("hello", "must be a map"),
-        (
-            &format!("kind: Secret\n{}", ONE.trim()),
-            "kind is \"Secret\"",
-        ),
-        (&ONE.replace("token: one", "token: 5"), "user u: "),
-        (&twice, "two entries named u"),
+        ("clusters: [\n", "line 1"),
+        ("[]", "expected mapping"),
+        ("hello", "expected mapping"),
+        (&nested, "Depth"),
+        (&ONE.replace("token: one", "token: 5"), "user u has a"),
         (
             &ONE.replace("cluster: c", "cluster: d"),
             "cluster d is not defined",
@@ -97,8 +145,8 @@ fn invalid_kubeconfig_is_an_error() {
 #[test]
 fn first_file_wins_for_each_entry() {
     let first = "users: [{name: u, user: {token: first}}]\ncurrent-context: ''";
-    let merged = parse(first).unwrap().or(parse(ONE).unwrap());
-    let config = merged.configuration(None).unwrap();
+    let files = [first, ONE].map(|text| parse(text).unwrap());
+    let config = select(&files, None).unwrap().config;
     let serialized = serde_json::to_value(&config.auth_info).unwrap();
     assert_eq!(serialized["token"], "first");
     assert_eq!(config.default_namespace, "team");
@@ -108,11 +156,12 @@ fn first_file_wins_for_each_entry() {
 fn paths_are_relative_to_their_kubeconfig() {
     let text = "users: [{name: u, user: {tokenFile: t, client-key: /k, exec: {command: ./p}}}, \
                 {name: v, user: {exec: {command: aws, env: [{name: A}]}}}]";
-    let users = parse(text).unwrap().users;
-    assert_eq!(users["u"].token_file.as_deref(), Some("/etc/site/t"));
-    assert_eq!(users["u"].client_key.as_deref(), Some("/k"));
-    let command = |user: &str| users[user].exec.as_ref().unwrap().command.clone().unwrap();
-    assert_eq!((&*command("u"), &*command("v")), ("/etc/site/./p", "aws"));
+    let files = [parse(text).unwrap()];
+    let [with_paths, with_name] = ["u", "v"].map(|name| user(&files, name).unwrap());
+    assert_eq!(with_paths.token_file.as_deref(), Some("/etc/site/t"));
+    assert_eq!(with_paths.client_key.as_deref(), Some("/k"));
+    let commands = [with_paths, with_name].map(|user| user.exec.unwrap().command.unwrap());
+    assert_eq!(commands, ["/etc/site/./p", "aws"]);
 }
 
 #[test]
@@ -124,7 +173,7 @@ fn kubeconfig_list_skips_missing_but_not_invalid_files() {
     std::fs::write(path("bad"), "clusters: [\n").unwrap();
     let read = |names: &[&str]| {
         let list = std::env::join_paths(names.iter().map(|name| path(name))).unwrap();
-        let read = Kubeconfig::read_list(&list).and_then(|it| it.configuration(None));
+        let read = read_list(&list).and_then(|files| select(&files, None));
         read.map(drop).map_err(|error| error.to_string())
     };
     assert_eq!(read(&["none", "good"]), Ok(()));
