@@ -101,13 +101,13 @@ pub use cluster::apiserver;
 #[doc(hidden)]
 pub use cluster::connect::scripted::{ScriptedPlugin, ScriptedRun};
 #[cfg(feature = "cluster")]
+pub use cluster::connect::{configuration, connect, connect_with};
+#[cfg(feature = "cluster")]
 #[doc(hidden)]
 pub use cluster::connect::{
-    check_yaml_nesting, configuration_of, configuration_with_context, connect_before_login,
-    connect_within, crypto_provider, login_warning, plugin_of,
+    configuration_of, configuration_with_context, connect_before_login, connect_within,
+    crypto_provider, login_warning, plugin_of,
 };
-#[cfg(feature = "cluster")]
-pub use cluster::connect::{configuration, connect, connect_with};
 #[cfg(feature = "cluster")]
 pub use cluster::{Cluster, ServerClock};
 pub use data::{

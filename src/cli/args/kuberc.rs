@@ -19,9 +19,9 @@ const SIZE_MAX: u64 = 1024 * 1024;
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 struct Preference {
-    kind: String,
-    credential_plugin_policy: String,
-    credential_plugin_allowlist: Vec<AllowlistEntry>,
+    kind: Option<String>,
+    credential_plugin_policy: Option<String>,
+    credential_plugin_allowlist: Option<Vec<AllowlistEntry>>,
 }
 
 /// An allowed plugin.
@@ -96,24 +96,23 @@ fn read(file: &Path) -> io::Result<String> {
 /// Evaluates the policy in `text` for `plugin`, returning the reason on denial. `path` is the
 /// executable search path.
 fn evaluate(text: &str, plugin: &str, path: &OsStr) -> Result<(), String> {
-    crate::client::check_yaml_nesting(text)?;
-    for document in serde_yaml::Deserializer::from_str(text) {
-        let preference =
-            Option::<Preference>::deserialize(document).map_err(|error| error.to_string())?;
-        let preference = preference.unwrap_or_default();
-        if preference.kind != "Preference" {
+    let documents: Vec<Preference> =
+        serde_saphyr::from_multiple(text).map_err(|error| error.without_snippet().to_string())?;
+    for preference in documents {
+        let policy = preference.credential_plugin_policy.unwrap_or_default();
+        if preference.kind.as_deref() != Some("Preference") {
             // Skipping this document would allow every plugin.
-            if !preference.credential_plugin_policy.is_empty() {
+            if !policy.is_empty() {
                 return Err("credentialPluginPolicy requires `kind: Preference`".to_owned());
             }
             continue;
         }
 
-        return match preference.credential_plugin_policy.as_str() {
+        return match policy.as_str() {
             "" | "AllowAll" => Ok(()),
             "DenyAll" => Err("credentialPluginPolicy is DenyAll".to_owned()),
             "Allowlist" => {
-                let mut allowed = preference.credential_plugin_allowlist.iter();
+                let mut allowed = preference.credential_plugin_allowlist.iter().flatten();
                 let wanted = resolve(plugin, path);
                 if allowed
                     .any(|entry| matches_entry(&entry.command, plugin, wanted.as_deref(), path))
@@ -176,6 +175,12 @@ mod tests {
         for (text, plugin, allowed) in [
             (String::new(), "sh", true),
             ("kind: Preference\naliases: []".to_owned(), "sh", true),
+            (policy(""), "sh", true),
+            (
+                policy("AllowAll\ncredentialPluginAllowlist:\n---"),
+                "sh",
+                true,
+            ),
             (policy("AllowAll"), "sh", true),
             (policy("DenyAll"), "sh", false),
             (policy("Some"), "sh", false),

@@ -9,7 +9,6 @@ pub(super) mod list;
 pub(super) mod local_time;
 pub(super) mod table;
 pub(super) mod wrap;
-mod yaml;
 
 use std::io::{ErrorKind, Write as _};
 
@@ -78,10 +77,16 @@ impl Output {
                 let json = serde_json::to_string_pretty(item).map_err(render_error)?;
                 printable_json(&json) + "\n"
             }
-            Format::Yaml => yaml::to_string(item).map_err(render_error)?,
+            Format::Yaml => to_yaml(item)?,
         };
         print(&rendered)
     }
+}
+
+/// Returns `item` as a document that YAML 1.1 and 1.2 parsers read back as the same values.
+fn to_yaml(item: &impl Serialize) -> Result<String, CliError> {
+    let options = serde_saphyr::ser_options! { prefer_block_scalars: false };
+    serde_saphyr::to_string_with_options(item, options).map_err(render_error)
 }
 
 /// Returns `true` if the terminal supports redrawing a line. Editor shells and serial consoles set
@@ -143,4 +148,32 @@ pub(super) fn stdout_error(source: std::io::Error) -> CliError {
 /// Prints a line to stdout.
 pub(super) fn print_line(line: &str) -> Result<(), CliError> {
     print(&format!("{line}\n"))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    /// kubectl and PyYAML read `no` as a boolean and `1_0` as a number.
+    #[test]
+    fn ambiguous_yaml_strings_are_quoted_as_keys_and_values() {
+        for text in ["no", "Y", "OFF", "1_0", "1:30", "2026-12-24", "a\nb"] {
+            let quoted = json!(text);
+            let written = to_yaml(&json!({text: [text]})).unwrap();
+            assert_eq!(written, format!("{quoted}:\n- {quoted}\n"));
+        }
+    }
+
+    #[test]
+    fn another_yaml_parser_reads_the_same_values() {
+        let value = json!({
+            "a": {"b": [{"c": 1, "d": [[true, null], []], "e": {}}, "0..3", "1s"], "f": "true"},
+            "g": ["", "x: y", "it's #1", "nope", 0.5, "long word ".repeat(30) + "end", "\u{1b}[2J\u{9b}"],
+        });
+        let written = to_yaml(&value).unwrap();
+        assert!(!written.contains(['\u{1b}', '\u{9b}']), "{written}");
+        assert_eq!(serde_yaml::from_str::<Value>(&written).unwrap(), value);
+    }
 }

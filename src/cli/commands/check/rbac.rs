@@ -136,7 +136,7 @@ fn rules() -> Vec<PolicyRule> {
         }
     }
 
-    serde_yaml::from_str(&yaml).unwrap_or_default()
+    serde_saphyr::from_str(&yaml).unwrap_or_default()
 }
 
 /// Flattens rules into (group, resource, verb) triples.

@@ -184,9 +184,9 @@ fn command(exec: &ExecConfig, interactive: bool) -> Command {
 
 /// Parses and validates a plugin's output.
 fn parse_output(stdout: &[u8], version: &str) -> Result<PluginCredentials, String> {
-    super::check_yaml_nesting(&String::from_utf8_lossy(stdout))?;
-    // JSON is valid YAML, and some plugins write YAML.
-    let output: PluginOutput = serde_yaml::from_slice(stdout).map_err(|error| error.to_string())?;
+    // JSON is valid YAML, and some plugins write YAML. A snippet of the output could contain the token.
+    let output: PluginOutput =
+        serde_saphyr::from_slice(stdout).map_err(|error| error.without_snippet().to_string())?;
     if output.api_version != version {
         return Err(format!(
             "apiVersion is \"{}\", but the kubeconfig specifies {version}",
@@ -236,7 +236,7 @@ mod tests {
         let yaml = format!("apiVersion: {VERSION}\nstatus:\n  token: b\n");
         assert!(parse_output(yaml.as_bytes(), VERSION).is_ok());
         for (stdout, why) in [
-            ("hello".to_owned(), "invalid type"),
+            ("hello".to_owned(), "expected mapping"),
             (output("null"), "no status"),
             (output(r#"{"token": ""}"#), "neither a token"),
             (
@@ -247,6 +247,20 @@ mod tests {
         ] {
             let error = parse_output(stdout.as_bytes(), VERSION).unwrap_err();
             assert!(error.contains(why), "{stdout}: {error}");
+        }
+    }
+
+    #[test]
+    fn error_never_quotes_the_token() {
+        for stdout in [
+            "s3cret".to_owned(),
+            output(r#""s3cret""#),
+            output(r#"{"token": "s3cret""#),
+            output(r#"{"token": ["s3cret"]}"#),
+            output(r#"{"token": "s3cret", "expirationTimestamp": "soon"}"#),
+        ] {
+            let error = parse_output(stdout.as_bytes(), VERSION).unwrap_err();
+            assert!(!error.contains("s3cret"), "{error}");
         }
     }
 

@@ -26,7 +26,6 @@ mod static_credentials;
 mod tests;
 mod tls;
 mod verifier;
-mod yaml_nesting;
 
 use std::io;
 use std::path::Path;
@@ -45,7 +44,6 @@ pub(crate) use auth_client::{AuthClient, PoolBounds};
 use connector::HttpResponse;
 pub(crate) use credentials::{BeforeRenewal, CachedCredentials, Credentials};
 pub use tls::crypto_provider;
-pub use yaml_nesting::check_yaml_nesting;
 
 /// Loads the client configuration as kubectl does: from the kubeconfig if there is one, otherwise
 /// from the pod that this process runs in.
