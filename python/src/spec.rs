@@ -18,23 +18,19 @@ pub(crate) fn template(value: &Bound<'_, PyAny>) -> PyResult<LimitTemplate> {
         .extract()?;
 
     let failed = |cause: String| invalid(format!("invalid limit {value}: {cause}"));
-    let parsed = || -> serde_json::Result<_> {
-        let input: Value = serde_json::from_str(&text)?;
-        let template: LimitTemplate = serde_json::from_value(input.clone())?;
-        let unknown = unknown_field(&input, &serde_json::to_value(&template)?, "");
-        Ok((template, input, unknown))
-    };
+    let input: Value = serde_json::from_str(&text).map_err(|error| failed(error.to_string()))?;
+    let mut unknown = None;
+    let template = serde_ignored::deserialize(&input, |path| {
+        // The path has a `?` for each `Option`.
+        unknown.get_or_insert_with(|| path.to_string().replace("?.", ""));
+    })
+    .map_err(|error| failed(error.to_string()))?;
 
-    match parsed().map_err(|error| failed(error.to_string()))? {
-        (template, input, None) => {
-            complete_names(template, &input).map_err(|why| failed(why.to_string()))
-        }
-        (_, _, Some(pointer)) => {
-            let field = pointer.trim_start_matches('/').replace('/', ".");
-            Err(failed(format!(
-                "unknown field {field:?}; use the fields of a ConcurrencyLimit spec, such as slots, decay and perWorker"
-            )))
-        }
+    match unknown {
+        None => complete_names(template, &input).map_err(|why| failed(why.to_string())),
+        Some(field) => Err(failed(format!(
+            "unknown field {field:?}; use the fields of a ConcurrencyLimit spec, such as slots, decay and perWorker"
+        ))),
     }
 }
 
@@ -54,32 +50,4 @@ fn complete_names(
         _ => {}
     }
     Ok(template)
-}
-
-/// Returns the JSON pointer of the first field at or below `pointer` that parsing has ignored.
-fn unknown_field(input: &Value, parsed: &Value, pointer: &str) -> Option<String> {
-    if parsed.pointer(pointer).is_none() && is_ignored(input, pointer) {
-        return Some(pointer.to_owned());
-    }
-
-    let children: Vec<String> = match input.pointer(pointer)? {
-        Value::Object(fields) => {
-            let escaped = |name: &String| name.replace('~', "~0").replace('/', "~1");
-            fields.keys().map(escaped).collect()
-        }
-        Value::Array(items) => (0..items.len()).map(|index| index.to_string()).collect(),
-        _ => return None,
-    };
-    children
-        .iter()
-        .find_map(|child| unknown_field(input, parsed, &format!("{pointer}/{child}")))
-}
-
-/// Distinguishes an unknown field from a known one that is omitted when empty: no known field accepts a fraction.
-fn is_ignored(input: &Value, pointer: &str) -> bool {
-    let mut probe = input.clone();
-    if let Some(field) = probe.pointer_mut(pointer) {
-        *field = Value::from(0.5);
-    }
-    serde_json::from_value::<LimitTemplate>(probe).is_ok()
 }

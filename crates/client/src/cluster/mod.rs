@@ -107,7 +107,7 @@ impl Cluster {
     ) -> Result<Self, ConnectError> {
         let namespace = namespace.unwrap_or_else(|| config.default_namespace.clone());
         let server = config.cluster_url.to_string();
-        let host = host::annotations(config.cluster_url.host());
+        let host = host::annotations();
 
         let credentials = Credentials::of(&config.auth_info);
         let open = || connect::open(credentials.clone(), config.clone(), None, PoolBounds::SDK);
@@ -124,13 +124,7 @@ impl Cluster {
     /// Wraps an existing kube client, which is also used for renewals.
     pub fn of(client: Client, namespace: Option<String>) -> Self {
         let namespace = namespace.unwrap_or_else(|| client.default_namespace().to_owned());
-        Self::new(
-            client.clone(),
-            client,
-            namespace,
-            None,
-            host::annotations(None),
-        )
+        Self::new(client.clone(), client, namespace, None, host::annotations())
     }
 
     fn new(
