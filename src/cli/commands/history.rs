@@ -22,9 +22,8 @@ use crate::cli::query::model::lock_names::LockNames;
 use crate::cli::query::read::limits;
 use crate::ledger::{LimitKind, Micros};
 use log::Log;
-use reader::{Counts, InputError, Reader};
+use reader::{Counts, ENTRY_BYTES_MAX, InputError, Reader};
 use selection::Selection;
-use splitter::ENTRY_BYTES_MAX;
 use view::{Period, View};
 
 mod cluster;
@@ -40,7 +39,6 @@ mod reader;
 mod record;
 mod render;
 mod selection;
-mod splitter;
 #[cfg(test)]
 mod tests;
 mod usage;
@@ -256,17 +254,7 @@ async fn stdin_has_data() -> bool {
 }
 
 fn read_all(input: impl std::io::Read, reader: &mut Reader) -> Result<(), InputError> {
-    let mut input = BufReader::with_capacity(BUFFER_BYTES, input);
-    loop {
-        let bytes = input.fill_buf()?;
-        let length = bytes.len();
-        if length == 0 {
-            reader.end_input();
-            return Ok(());
-        }
-        reader.feed(bytes)?;
-        input.consume(length);
-    }
+    reader.read(BufReader::with_capacity(BUFFER_BYTES, input))
 }
 
 /// Returns notes about the entries that were skipped.

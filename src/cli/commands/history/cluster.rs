@@ -3,12 +3,12 @@
 //! Only one namespace is searched. Any tenant can create a pod that looks like a controller in its
 //! own namespace, and print history lines there.
 
-use futures::AsyncBufReadExt as _;
+use futures::{AsyncBufReadExt as _, AsyncReadExt as _};
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::{ListParams, LogParams};
 use kube::{Api, Client, ResourceExt as _};
 
-use super::reader::{InputError, Reader};
+use super::reader::{ENTRY_BYTES_MAX, InputError, Reader};
 use crate::cli::api_error::{self, is_forbidden};
 use crate::cli::error::{CliError, failed};
 use crate::cli::objects::namespaced_name;
@@ -54,7 +54,6 @@ pub(super) async fn read(
     for pod in controllers(&pods, namespace).await? {
         for &log in available_logs(&pod) {
             let result = read_log(&pods, &pod.name_any(), log, reader).await;
-            reader.end_input();
             let Err(error) = result else {
                 read_any = true;
                 continue;
@@ -157,13 +156,22 @@ async fn read_log(
     };
     let mut stream = std::pin::pin!(pods.log_stream(name, &params).await?);
 
+    let mut line = Vec::new();
+    let mut is_continuation = false;
     loop {
-        let bytes = stream.fill_buf().await.map_err(InputError::Io)?;
-        let length = bytes.len();
-        if length == 0 {
+        line.clear();
+        let mut part = stream.as_mut().take(ENTRY_BYTES_MAX as u64 + 1);
+        if part
+            .read_until(b'\n', &mut line)
+            .await
+            .map_err(InputError::Io)?
+            == 0
+        {
             return Ok(());
         }
-        reader.feed(bytes)?;
-        stream.consume_unpin(length);
+        if !is_continuation {
+            reader.on_line(&line)?;
+        }
+        is_continuation = !line.ends_with(b"\n");
     }
 }

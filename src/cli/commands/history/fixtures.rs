@@ -1,6 +1,6 @@
 //! Builds history lines for tests, with the formatters that the controller uses.
 
-use std::io::Write;
+use std::io::{BufReader, Write};
 use std::sync::{Arc, Mutex};
 
 use serde_json::{Value, json};
@@ -76,10 +76,7 @@ impl Term {
 
 pub(super) fn read_bytes(bytes: &[u8], chunk: usize) -> (Option<History>, Counts) {
     let mut reader = Reader::new(Log::new(Selection::default()));
-    for chunk in bytes.chunks(chunk) {
-        reader.feed(chunk).unwrap();
-    }
-    reader.end_input();
+    reader.read(BufReader::with_capacity(chunk, bytes)).unwrap();
     let (log, counts) = reader.finish();
     (log.finish(), counts)
 }

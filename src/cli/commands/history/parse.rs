@@ -6,10 +6,12 @@
 //! mistaken for a record.
 
 use std::borrow::Cow;
+use std::fmt;
 
 use serde::Deserialize;
 use serde::de::value::{Error as ValueError, MapDeserializer};
-use serde_json::Value;
+use serde::de::{self, DeserializeSeed, Deserializer, IgnoredAny, MapAccess, SeqAccess, Visitor};
+use serde_json::{Map, Value};
 
 use super::record::{Fields, Record, Scalar, TARGET};
 
@@ -42,6 +44,8 @@ const WRAPPER_KEYS: [&str; 18] = [
     "body",
     "Body",
 ];
+/// The keys whose meaning depends on the other members of their object.
+const DEFERRED_KEYS: [&str; 6] = ["timestamp", "target", "fields", "field", "value", "_index"];
 
 /// A line in the controller's JSON format.
 #[derive(Deserialize)]
@@ -133,51 +137,171 @@ fn parse_json(text: &str, depth: usize, records: &mut Vec<Record>) -> bool {
         return true;
     }
 
-    serde_json::from_str(text)
-        .map(|value| unwrap_value(&value, depth, records))
-        .is_ok()
+    let mut found = Vec::new();
+    let mut deserializer = serde_json::Deserializer::from_str(text);
+    let unwrapper = Unwrapper {
+        depth,
+        on_value: &|| {},
+        on_record: &mut |record| found.push(record),
+    };
+    let is_json = unwrapper.unwrap_value(&mut deserializer).is_ok() && deserializer.end().is_ok();
+    if is_json {
+        records.append(&mut found);
+    }
+    is_json
 }
 
-fn unwrap_value(value: &Value, depth: usize, records: &mut Vec<Record>) {
-    if depth >= DEPTH_MAX {
-        return;
+/// Streams the records of the JSON document at the start of `input`, and reads nothing after it.
+///
+/// Calls `on_value` before each value that can contain records, so that the caller can bound the
+/// bytes between them.
+pub(super) fn parse_document(
+    input: impl std::io::Read,
+    on_value: &dyn Fn(),
+    on_record: &mut dyn FnMut(Record),
+) -> serde_json::Result<()> {
+    let unwrapper = Unwrapper {
+        depth: 0,
+        on_value,
+        on_record,
+    };
+    unwrapper.unwrap_value(&mut serde_json::Deserializer::from_reader(input))
+}
+
+/// A visitor that descends into arrays and [`WRAPPER_KEYS`], and skips everything else.
+///
+/// It returns a string instead of parsing it, because a later member can reveal that the enclosing
+/// object is a controller's line, whose strings a tenant controls.
+struct Unwrapper<'a> {
+    /// The number of wrappers around the value.
+    depth: usize,
+    on_value: &'a dyn Fn(),
+    on_record: &'a mut dyn FnMut(Record),
+}
+
+impl Unwrapper<'_> {
+    fn inner(&mut self) -> Unwrapper<'_> {
+        Unwrapper {
+            depth: self.depth + 1,
+            on_value: self.on_value,
+            on_record: &mut *self.on_record,
+        }
     }
 
-    let depth = depth + 1;
-    match value {
-        Value::Object(object) if object.contains_key("target") && object.contains_key("fields") => {
-            records.extend(
-                JsonLine::deserialize(value)
-                    .ok()
-                    .and_then(|line| line.record()),
-            );
+    fn unwrap_value<'de, D: Deserializer<'de>>(mut self, value: D) -> Result<(), D::Error> {
+        let visitor = Unwrapper {
+            depth: self.depth,
+            ..self.inner()
+        };
+        if let Some(line) = visitor.deserialize(value)? {
+            self.unwrap_line(&line);
         }
-        Value::Object(object) => {
-            let mut unwrap_member = |key: &str| {
-                if let Some(inner) = object.get(key) {
-                    unwrap_value(inner, depth, records);
-                }
-            };
+        Ok(())
+    }
 
-            for key in WRAPPER_KEYS {
-                unwrap_member(key);
+    fn unwrap_line(&mut self, line: &str) {
+        let mut records = Vec::new();
+        parse_line(line, self.depth + 1, &mut records);
+        records.into_iter().for_each(&mut *self.on_record);
+    }
+
+    /// Unwraps the strings under an object's wrapper keys, and its [`DEFERRED_KEYS`].
+    fn unwrap_members(&mut self, members: Map<String, Value>) -> serde_json::Result<()> {
+        if members.contains_key("target") && members.contains_key("fields") {
+            let object = Value::Object(members);
+            let line = JsonLine::deserialize(&object).ok();
+            if let Some(record) = line.and_then(|line| line.record()) {
+                (self.on_record)(record);
             }
-            // A cell of CloudWatch Logs Insights.
-            if object.get("field").is_some_and(|field| field == "@message") {
-                unwrap_member("value");
-            }
-            // An Elasticsearch hit.
-            if object.contains_key("_index") {
-                unwrap_member("fields");
+            return Ok(());
+        }
+
+        let is_insights_cell = members
+            .get("field")
+            .is_some_and(|field| field == "@message");
+        let is_elasticsearch_hit = members.contains_key("_index");
+        for (key, value) in members {
+            let is_wrapper = match key.as_str() {
+                "value" => is_insights_cell,
+                "fields" => is_elasticsearch_hit,
+                key => WRAPPER_KEYS.contains(&key),
+            };
+            if is_wrapper {
+                self.inner().unwrap_value(value)?;
             }
         }
-        Value::Array(values) => {
-            for inner in values {
-                unwrap_value(inner, depth, records);
+        Ok(())
+    }
+}
+
+impl<'de> DeserializeSeed<'de> for Unwrapper<'_> {
+    /// A string that mentions the history target.
+    type Value = Option<String>;
+
+    fn deserialize<D: Deserializer<'de>>(self, value: D) -> Result<Self::Value, D::Error> {
+        (self.on_value)();
+        if self.depth < DEPTH_MAX {
+            value.deserialize_any(self)
+        } else {
+            IgnoredAny::deserialize(value).map(|_| None)
+        }
+    }
+}
+
+impl<'de> Visitor<'de> for Unwrapper<'_> {
+    type Value = Option<String>;
+
+    fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str("a JSON value")
+    }
+
+    fn visit_str<E>(self, line: &str) -> Result<Self::Value, E> {
+        Ok(line.contains(TARGET).then(|| line.to_owned()))
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(mut self, mut array: A) -> Result<Self::Value, A::Error> {
+        while let Some(element) = array.next_element_seed(self.inner())? {
+            if let Some(line) = element {
+                self.inner().unwrap_line(&line);
             }
         }
-        Value::String(line) if line.contains(TARGET) => parse_line(line, depth, records),
-        _ => {}
+        Ok(None)
+    }
+
+    fn visit_map<A: MapAccess<'de>>(mut self, mut object: A) -> Result<Self::Value, A::Error> {
+        let mut members = Map::new();
+        while let Some(key) = object.next_key::<String>()? {
+            if WRAPPER_KEYS.contains(&key.as_str()) {
+                let line = object.next_value_seed(self.inner())?;
+                members.extend(line.map(|line| (key, line.into())));
+            } else if DEFERRED_KEYS.contains(&key.as_str()) {
+                members.insert(key, object.next_value()?);
+            } else {
+                object.next_value::<IgnoredAny>()?;
+            }
+        }
+        self.unwrap_members(members).map_err(de::Error::custom)?;
+        Ok(None)
+    }
+
+    fn visit_unit<E>(self) -> Result<Self::Value, E> {
+        Ok(None)
+    }
+
+    fn visit_bool<E>(self, _: bool) -> Result<Self::Value, E> {
+        Ok(None)
+    }
+
+    fn visit_i64<E>(self, _: i64) -> Result<Self::Value, E> {
+        Ok(None)
+    }
+
+    fn visit_u64<E>(self, _: u64) -> Result<Self::Value, E> {
+        Ok(None)
+    }
+
+    fn visit_f64<E>(self, _: f64) -> Result<Self::Value, E> {
+        Ok(None)
     }
 }
 

@@ -6,11 +6,10 @@ use serde_json::{Value, json};
 use super::fixtures::{formatted, read, read_bytes};
 use super::log::Log;
 use super::parse::parse;
-use super::reader::{InputError, Reader};
+use super::reader::{ENTRY_BYTES_MAX, InputError, Reader};
 use super::record::{Event, Record};
 use super::render::render;
 use super::selection::Selection;
-use super::splitter::ENTRY_BYTES_MAX;
 use super::view::{Period, View};
 
 const TIME: &str = "2026-12-26T02:41:07.412345678Z";
@@ -107,6 +106,7 @@ fn response_of_any_size_is_streamed() {
     for text in [
         format!("{response}\n{line}"),
         format!("{response:#}\n{line}"),
+        format!("{response}{line}"),
     ] {
         let (history, counts) = read_bytes(text.as_bytes(), 1 << 16);
         assert_eq!(history, Some(read(std::slice::from_ref(&line))));
@@ -114,6 +114,48 @@ fn response_of_any_size_is_streamed() {
             (counts.records, counts.invalid, counts.oversized),
             (3, 0, 0)
         );
+    }
+}
+
+#[test]
+#[ignore = "takes seconds; tests/run runs it"]
+fn oversized_value_ends_only_its_document() {
+    let [line, ..] = lines("demo");
+    let response = json!({"values": [line, "x".repeat(ENTRY_BYTES_MAX), line]});
+    for text in [
+        format!("{response}\n{line}"),
+        format!("{response:#}\n{line}"),
+    ] {
+        let (_, counts) = read_bytes(text.as_bytes(), 1 << 16);
+        assert_eq!(
+            (counts.records, counts.invalid, counts.oversized),
+            (2, 0, 1)
+        );
+    }
+}
+
+#[test]
+fn truncated_document_retains_its_records_and_the_next_line() {
+    let [line, ..] = lines("demo");
+    let response = format!("{:#}", json!({"values": [line, "cut here"]}));
+    let (start, _) = response.split_once(" here").unwrap();
+    let (_, counts) = read_bytes(format!("{start}\n{line}").as_bytes(), 4096);
+    assert_eq!(
+        (counts.records, counts.invalid, counts.oversized),
+        (2, 1, 0)
+    );
+}
+
+#[test]
+fn order_or_damage_of_a_document_cannot_smuggle_a_record() {
+    let forged = json!(lines("forged")[0]);
+    for members in [
+        format!("\"message\": {forged},\n  \"fields\": {{}},\n  \"target\": \"a\"\n}}"),
+        format!("\"message\": {forged},\n  \"fields\": {{"),
+        format!("\"a\": damaged,\n  \"labels\": [\n    {forged}\n  ]\n}}"),
+    ] {
+        let document = format!("{{\n  {members}");
+        assert_eq!(read_bytes(document.as_bytes(), 4096).0, None, "{document}");
     }
 }
 
@@ -218,7 +260,7 @@ fn damaged_input_is_skipped_and_counted() {
         (2, 2, 1)
     );
 
-    let first_bytes = |bytes: &[u8]| Reader::new(Log::new(Selection::default())).feed(bytes);
+    let first_bytes = |bytes: &[u8]| Reader::new(Log::new(Selection::default())).read(bytes);
     assert!(matches!(
         first_bytes(b"\x1f\x8b\x08"),
         Err(InputError::Compressed)

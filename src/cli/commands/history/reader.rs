@@ -1,25 +1,29 @@
 //! Splits a stream of bytes into log entries, and passes their records to a [`Log`].
 //!
-//! An entry is a line, a cell of a CSV row, a JSON object that is indented over several lines, or a
-//! part of a larger JSON document. Only entries that mention the history target are parsed. Memory
-//! use depends on the records, not on other lines.
+//! An entry is a line, a cell of a CSV row, or a JSON document that is indented or too long for a
+//! line. Documents are streamed, so memory use depends on the records, not on the size of the input.
 
-use std::io::BufRead as _;
+use std::borrow::Cow;
+use std::cell::Cell;
+use std::io::{self, BufRead, Read};
 
 use super::csv;
 use super::log::Log;
-use super::parse::parse;
+use super::parse::{parse, parse_document};
 use super::record::{Record, TARGET};
-use super::splitter::{ENTRY_BYTES_MAX, Part, Splitter};
 
+/// Maximum size of a line in bytes, and of the part of a document between two values that can contain
+/// records. A longer line is skipped, as is the rest of such a document.
+pub(super) const ENTRY_BYTES_MAX: usize = 16 << 20;
 /// Maximum number of records in the whole input.
 const RECORDS_MAX: u64 = 10_000_000;
+const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
 
 /// The reason why an input cannot be read.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum InputError {
     #[error(transparent)]
-    Io(#[from] std::io::Error),
+    Io(#[from] io::Error),
     #[error("the input is compressed; decompress it first, as in `zcat FILE | sluice history`")]
     Compressed,
     #[error("the input is UTF-16; convert it first with `iconv -f UTF-16 -t UTF-8`")]
@@ -38,26 +42,10 @@ pub(super) struct Counts {
     pub(super) oversized: u64,
 }
 
-/// An incremental reader for any number of consecutive inputs.
+/// A reader for any number of consecutive inputs.
 pub(super) struct Reader {
     log: Log,
     counts: Counts,
-    is_inside_input: bool,
-    line: Vec<u8>,
-    /// The indentation and the lines so far of an indented JSON object.
-    object: Option<(usize, Vec<u8>)>,
-    /// The scanner for a JSON document that exceeds the size of an entry.
-    splitter: Option<Splitter>,
-    /// The format of the current input, which its first line determines.
-    layout: Option<Layout>,
-    records: Vec<Record>,
-}
-
-#[derive(Clone, Copy)]
-enum Layout {
-    Lines,
-    /// CSV, with the index of the message column.
-    Csv(usize),
 }
 
 impl Reader {
@@ -65,146 +53,222 @@ impl Reader {
         Self {
             log,
             counts: Counts::default(),
-            is_inside_input: false,
-            line: Vec::new(),
-            object: None,
-            splitter: None,
-            layout: None,
-            records: Vec::new(),
         }
     }
 
-    /// Reads the next bytes of the current input.
-    pub(super) fn feed(&mut self, mut bytes: &[u8]) -> Result<(), InputError> {
-        if !std::mem::replace(&mut self.is_inside_input, true) {
-            check_encoding(bytes)?;
-        }
+    /// Reads one input to its end.
+    pub(super) fn read(&mut self, mut input: impl BufRead) -> Result<(), InputError> {
+        check_encoding(input.fill_buf()?)?;
+        let mut lines = Lines::open(input)?;
+        let column = csv::message_column(&String::from_utf8_lossy(&lines.current));
 
-        while !bytes.is_empty() {
-            if self.splitter.is_some() {
-                bytes = self.split(bytes);
-                continue;
+        while !lines.current.is_empty() {
+            match column {
+                None if starts_document(&lines.current) => {
+                    self.read_document(&mut lines)?;
+                    continue;
+                }
+                None => self.on_line(&lines.current)?,
+                Some(column) => {
+                    let cell = csv::cells(&String::from_utf8_lossy(&lines.current)).nth(column);
+                    self.on_line(cell.unwrap_or_default().as_bytes())?;
+                }
             }
-
-            bytes.read_until(b'\n', &mut self.line)?;
-            let pending = self.object.as_ref().map_or(0, |(_, object)| object.len());
-            let is_json = pending > 0 || self.line.starts_with(b"{") || self.line.starts_with(b"[");
-            if is_json && pending + self.line.len() > ENTRY_BYTES_MAX {
-                let mut start = self.object.take().unwrap_or_default().1;
-                start.append(&mut self.line);
-                self.splitter = Some(Splitter::default());
-                // Text after the closing bracket shows that this is not a JSON document.
-                let rest = self.split(&start);
-                self.counts.oversized += u64::from(!rest.trim_ascii().is_empty());
-            } else if self.line.ends_with(b"\n") {
-                self.end_line();
-            } else {
-                self.line.truncate(ENTRY_BYTES_MAX + 1);
-            }
+            lines.next_line()?;
         }
-
-        if self.counts.records > RECORDS_MAX {
-            Err(InputError::TooMany)
-        } else {
-            Ok(())
-        }
+        Ok(())
     }
 
-    /// Ends the current input, whose last line may lack a line break.
-    pub(super) fn end_input(&mut self) {
-        if !self.line.is_empty() {
-            self.end_line();
+    /// Adds the records of one line.
+    pub(super) fn on_line(&mut self, line: &[u8]) -> Result<(), InputError> {
+        self.counts.lines += 1;
+        if line.len() > ENTRY_BYTES_MAX {
+            self.counts.oversized += 1;
+            return Ok(());
         }
-        self.end_object();
-        self.counts.invalid += u64::from(self.splitter.take().is_some());
 
-        self.is_inside_input = false;
-        self.layout = None;
+        let text = decode(line);
+        if text.contains(TARGET) {
+            let mut records = Vec::new();
+            parse(&text, &mut records);
+            self.counts.invalid += u64::from(records.is_empty());
+            for record in records {
+                self.add(record);
+            }
+        }
+        self.check_record_count()
     }
 
     pub(super) fn finish(self) -> (Log, Counts) {
         (self.log, self.counts)
     }
 
-    /// Passes bytes to the splitter, and returns those after the end of its document.
-    fn split<'a>(&mut self, bytes: &'a [u8]) -> &'a [u8] {
-        let Some(mut splitter) = self.splitter.take() else {
-            return bytes;
+    /// Reads the document that starts in the current line, and advances to the entry after it.
+    fn read_document(&mut self, lines: &mut Lines<impl BufRead>) -> Result<(), InputError> {
+        let first_line = lines.number;
+        let margin = indentation(&lines.current);
+        let records_before = self.counts.records;
+
+        let budget = Cell::new(ENTRY_BYTES_MAX);
+        let mut document = Document {
+            lines,
+            position: 0,
+            budget: &budget,
+            mentions_target: false,
         };
+        let renew_budget = || budget.set(ENTRY_BYTES_MAX);
+        let parsed = parse_document(&mut document, &renew_budget, &mut |record| self.add(record));
+        let (end, mentions_target) = (document.position, document.mentions_target);
 
-        let rest = splitter.feed(bytes, &mut |part| match part {
-            Part::Value(value) => self.on_entry(value),
-            Part::Oversized => self.counts.oversized += 1,
-        });
-        if rest.is_none() {
-            self.splitter = Some(splitter);
-        }
-        rest.unwrap_or_default()
-    }
-
-    fn end_line(&mut self) {
-        self.counts.lines += 1;
-        let mut line = std::mem::take(&mut self.line);
-        self.on_line(line.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&line));
-        line.clear();
-        self.line = line;
-    }
-
-    fn on_line(&mut self, line: &[u8]) {
-        let layout = *self.layout.get_or_insert_with(|| {
-            csv::message_column(&String::from_utf8_lossy(line)).map_or(Layout::Lines, Layout::Csv)
-        });
-        if let Layout::Csv(column) = layout {
-            let cell = csv::cells(&String::from_utf8_lossy(line)).nth(column);
-            return self.on_entry(cell.unwrap_or_default().as_bytes());
-        }
-
-        let indentation = line.len() - line.trim_ascii_start().len();
-        let content = line.trim_ascii();
-        if let Some((outer, object)) = &mut self.object {
-            let is_inside = indentation > *outer;
-            if is_inside || content.starts_with(b"}") {
-                object.extend_from_slice(content);
-                if !is_inside {
-                    self.end_object();
-                }
-                return;
-            }
-            self.end_object();
-        }
-
-        match content {
-            b"{" => self.object = Some((indentation, content.to_vec())),
-            _ => self.on_entry(line),
-        }
-    }
-
-    fn end_object(&mut self) {
-        if let Some((_, object)) = self.object.take() {
-            self.on_entry(&object);
-        }
-    }
-
-    fn on_entry(&mut self, entry: &[u8]) {
-        if entry.len() > ENTRY_BYTES_MAX {
+        let is_complete = match parsed {
+            Ok(()) => true,
+            Err(error) if error.is_io() => return Err(InputError::Io(error.into())),
+            Err(_) => false,
+        };
+        let failed_in_first_line = !is_complete && lines.number == first_line;
+        if failed_in_first_line || budget.get() == 0 {
             self.counts.oversized += 1;
-            return;
+        } else if mentions_target && (!is_complete || self.counts.records == records_before) {
+            self.counts.invalid += 1;
         }
 
-        // `from_utf8` is several times faster than the lossy conversion on valid input.
-        let text =
-            str::from_utf8(entry).map_or_else(|_| String::from_utf8_lossy(entry), Into::into);
-        if !text.contains(TARGET) {
-            return;
+        if is_complete {
+            // Another page of a response can follow in the same line.
+            lines.restart_at(end)?;
+        } else {
+            // The line after a truncated document is an entry. The indented rest of a damaged one is
+            // not, because it can contain a tenant's text.
+            if failed_in_first_line || lines.is_continuation {
+                lines.next_line()?;
+            }
+            while indentation(&lines.current) > margin {
+                lines.next_line()?;
+            }
         }
+        self.counts.lines += lines.number - first_line;
+        self.check_record_count()
+    }
 
-        parse(&text, &mut self.records);
-        self.counts.invalid += u64::from(self.records.is_empty());
-        for record in self.records.drain(..) {
-            self.counts.records += 1;
+    fn add(&mut self, record: Record) {
+        self.counts.records += 1;
+        if self.counts.records <= RECORDS_MAX {
             self.log.add(record);
         }
     }
+
+    fn check_record_count(&self) -> Result<(), InputError> {
+        if self.counts.records > RECORDS_MAX {
+            Err(InputError::TooMany)
+        } else {
+            Ok(())
+        }
+    }
+}
+
+/// A cursor over the lines of an input. A line that exceeds [`ENTRY_BYTES_MAX`] has several parts.
+struct Lines<R> {
+    input: R,
+    /// The current line or part, with its line break. Empty at the end of the input.
+    current: Vec<u8>,
+    /// The number of line breaks before `current`.
+    number: u64,
+    /// Whether `current` is a later part of its line.
+    is_continuation: bool,
+}
+
+impl<R: BufRead> Lines<R> {
+    fn open(input: R) -> io::Result<Self> {
+        let mut lines = Self {
+            input,
+            current: Vec::new(),
+            number: 0,
+            is_continuation: false,
+        };
+        lines.next_part()?;
+        Ok(lines)
+    }
+
+    fn next_part(&mut self) -> io::Result<()> {
+        self.is_continuation = self.current.last().is_some_and(|last| *last != b'\n');
+        self.number += u64::from(self.current.ends_with(b"\n"));
+        self.current.clear();
+        self.fill()?;
+
+        // Each of several concatenated files can start with a mark.
+        let is_whole_line = !self.is_continuation && self.current.len() <= ENTRY_BYTES_MAX;
+        if is_whole_line && self.current.starts_with(BYTE_ORDER_MARK) {
+            self.current.drain(..BYTE_ORDER_MARK.len());
+        }
+        Ok(())
+    }
+
+    /// Treats the bytes from `position` in the current part as the start of a line.
+    fn restart_at(&mut self, position: usize) -> io::Result<()> {
+        self.current.drain(..position);
+        self.is_continuation = false;
+        self.fill()
+    }
+
+    /// Extends the current part to the end of its line, or to one byte more than an entry may have.
+    fn fill(&mut self) -> io::Result<()> {
+        if !self.current.ends_with(b"\n") {
+            let remaining = ENTRY_BYTES_MAX + 1 - self.current.len();
+            let mut part = self.input.by_ref().take(remaining as u64);
+            part.read_until(b'\n', &mut self.current)?;
+        }
+        Ok(())
+    }
+
+    fn next_line(&mut self) -> io::Result<()> {
+        self.next_part()?;
+        while self.is_continuation {
+            self.next_part()?;
+        }
+        Ok(())
+    }
+}
+
+/// The input from the start of the current line. It ends early if the budget is exhausted.
+struct Document<'a, R> {
+    lines: &'a mut Lines<R>,
+    /// The number of bytes that were read from the current part.
+    position: usize,
+    /// The number of bytes that may still be read.
+    budget: &'a Cell<usize>,
+    /// Whether a part that was read to its end mentions the history target.
+    mentions_target: bool,
+}
+
+impl<R: BufRead> Read for Document<'_, R> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        if self.position == self.lines.current.len() {
+            self.mentions_target =
+                self.mentions_target || decode(&self.lines.current).contains(TARGET);
+            self.lines.next_part()?;
+            self.position = 0;
+        }
+
+        let rest = self.lines.current.get(self.position..).unwrap_or_default();
+        let length = rest.take(self.budget.get() as u64).read(buffer)?;
+        self.position += length;
+        self.budget.set(self.budget.get() - length);
+        Ok(length)
+    }
+}
+
+/// Returns whether `line` starts an indented JSON object, or a document that is too long for a line.
+fn starts_document(line: &[u8]) -> bool {
+    let is_long_json = line.len() > ENTRY_BYTES_MAX && matches!(line.first(), Some(b'{' | b'['));
+    is_long_json || line.trim_ascii() == b"{"
+}
+
+fn indentation(line: &[u8]) -> usize {
+    line.len() - line.trim_ascii_start().len()
+}
+
+fn decode(line: &[u8]) -> Cow<'_, str> {
+    // `from_utf8` is several times faster than the lossy conversion on valid input.
+    str::from_utf8(line).map_or_else(|_| String::from_utf8_lossy(line), Into::into)
 }
 
 /// Rejects an input whose first bytes show that it is not UTF-8 text.
