@@ -7,14 +7,14 @@
 
 use std::sync::mpsc::{SyncSender, sync_channel};
 
-use k8s_openapi::jiff::Timestamp;
 use tokio::sync::oneshot;
 use tracing::{Level, dispatcher, info, warn};
 
 use super::config::{HISTORY_ALIVE_AFTER, HISTORY_FLUSH_TIMEOUT, HISTORY_LINES_MAX};
 use super::metrics::Metrics;
+use crate::client::convert::timestamp;
 use crate::ledger::{
-    Amount, HistoryEntry, Ledger, LimitKey, Micros, Name, Now, ReleaseCause, Tick, Transition,
+    Amount, HistoryEntry, Ledger, LimitKey, Name, Now, ReleaseCause, Tick, Transition,
     TransitionKind,
 };
 
@@ -193,14 +193,10 @@ fn qualified(limit: &LimitKey) -> String {
     format!("{}/{}", limit.namespace, limit.text())
 }
 
-fn timestamp(at: Micros) -> Timestamp {
-    let micros = i64::try_from(at.0).unwrap_or(i64::MAX);
-    Timestamp::from_microsecond(micros).unwrap_or(Timestamp::MAX)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::ledger::Micros;
     use crate::ledger::{ClaimOptions, Command, Epoch, MemoryBounds, Options};
 
     fn at(seconds: u64) -> Now {

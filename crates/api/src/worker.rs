@@ -166,7 +166,9 @@ pub fn unmatched_setting<'a>(
     ))
 }
 
-fn is_label_value(text: &str) -> bool {
+/// Returns whether `text` is a label value other than the empty one, or a label key without a prefix.
+#[doc(hidden)]
+pub fn is_label_value(text: &str) -> bool {
     let is_alphanumeric = |character: char| character.is_ascii_alphanumeric();
     text.len() <= MAX_LABEL_LENGTH
         && text.starts_with(is_alphanumeric)

@@ -10,6 +10,7 @@ use k8s_openapi::api::core::v1::Namespace as NamespaceObject;
 use kube::{Api, Client};
 
 use crate::api::key::is_subdomain;
+use crate::api::worker::is_label_value;
 use crate::apiserver;
 use crate::cli::api_error::is_forbidden;
 use crate::cli::command_line::CommandLine;
@@ -85,7 +86,7 @@ pub(in crate::cli) fn check_label(text: &str) -> Result<(), InvalidName> {
         Some((prefix, name)) => (Some(prefix), name),
         None => (None, text),
     };
-    check(name, LABEL_MAX, is_label_word, hint)?;
+    check(name, LABEL_MAX, is_label_value, hint)?;
     prefix.map_or(Ok(()), |prefix| {
         check(prefix, SUBDOMAIN_MAX, is_subdomain, hint)
     })
@@ -96,7 +97,7 @@ pub(in crate::cli) fn check_label_value(text: &str) -> Result<(), InvalidName> {
     let hint = "letters, digits, '-', '_' and '.', starting and ending with a letter or digit";
     match text {
         "" => Ok(()),
-        text => check(text, LABEL_MAX, is_label_word, hint),
+        text => check(text, LABEL_MAX, is_label_value, hint),
     }
 }
 
@@ -148,22 +149,7 @@ fn check(
 }
 
 fn is_subdomain_part(text: &str) -> bool {
-    is_word(text, |character| character.is_ascii_lowercase(), "-")
-}
-
-fn is_label_word(text: &str) -> bool {
-    is_word(text, |character| character.is_ascii_alphabetic(), "-_.")
-}
-
-/// Returns whether `text` consists of letters, digits and `others`, and starts and ends with a
-/// letter or digit.
-fn is_word(text: &str, is_letter: impl Fn(char) -> bool, others: &str) -> bool {
-    let is_plain = |character: char| character.is_ascii_digit() || is_letter(character);
-    text.starts_with(is_plain)
-        && text.ends_with(&is_plain)
-        && text
-            .chars()
-            .all(|character| is_plain(character) || others.contains(character))
+    is_subdomain(text) && !text.contains('.')
 }
 
 #[cfg(test)]

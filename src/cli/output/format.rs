@@ -1,7 +1,6 @@
 //! Human-readable formatting of ages, times, amounts and modes.
 
-use jiff::Timestamp;
-
+pub(in crate::cli) use crate::client::convert::timestamp;
 use crate::ledger::{Amount, Micros};
 
 /// Formats an age as kubectl does: at most two units, omitting a second unit of zero.
@@ -25,12 +24,6 @@ pub(in crate::cli) fn age(now: Micros, then: Micros) -> String {
 /// Formats a time as RFC 3339 with one-second precision, as the API does.
 pub(in crate::cli) fn time(at: Micros) -> String {
     format!("{:.0}", timestamp(at))
-}
-
-/// Converts a time of the ledger.
-pub(in crate::cli) fn timestamp(time: Micros) -> Timestamp {
-    let micros = i64::try_from(time.0).unwrap_or(i64::MAX);
-    Timestamp::from_microsecond(micros).unwrap_or(Timestamp::MAX)
 }
 
 /// Formats a time for use in a message.

@@ -16,7 +16,7 @@ use serde::Serialize;
 
 use crate::cli::command_line::with_cluster_flags;
 use crate::cli::error::{CliError, render_error};
-use table::{printable, printable_json, truncate};
+use table::{escape_controls, printable, truncate};
 
 /// An output format.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
@@ -75,7 +75,7 @@ impl Output {
             Format::Table => text(),
             Format::Json => {
                 let json = serde_json::to_string_pretty(item).map_err(render_error)?;
-                printable_json(&json) + "\n"
+                escape_controls(&json, Some('\n')) + "\n"
             }
             Format::Yaml => to_yaml(item)?,
         };

@@ -5,7 +5,8 @@
 use std::fmt::Write as _;
 
 use anstyle::{AnsiColor, Style};
-use unicode_width::{UnicodeWidthChar as _, UnicodeWidthStr as _};
+use unicode_truncate::UnicodeTruncateStr as _;
+use unicode_width::UnicodeWidthStr as _;
 
 /// Number of spaces between columns.
 const GAP: usize = 3;
@@ -63,20 +64,10 @@ pub(in crate::cli) fn truncate(text: &str, columns: usize) -> String {
         return text;
     }
 
-    let mut line = String::new();
-    let mut remaining = columns.saturating_sub(1);
-    for character in text.chars() {
-        let Some(left) = remaining.checked_sub(character.width().unwrap_or(0)) else {
-            break;
-        };
-        remaining = left;
-        line.push(character);
+    match columns.checked_sub(1) {
+        Some(remaining) => format!("{}…", text.unicode_truncate(remaining).0),
+        None => String::new(),
     }
-
-    if columns > 0 {
-        line.push('…');
-    }
-    line
 }
 
 /// Makes untrusted text safe for a terminal by escaping control sequences, line breaks, invisible
@@ -93,12 +84,12 @@ pub(in crate::cli) fn printable(text: &str) -> String {
     output
 }
 
-/// Escapes the characters that JSON allows in a string but a terminal interprets. The result parses
-/// to the same value.
-pub(super) fn printable_json(json: &str) -> String {
-    let mut output = String::with_capacity(json.len());
-    for character in json.chars() {
-        if character != '\n' && is_control(character) {
+/// Escapes the characters that a terminal interprets, other than `except`. JSON parses to the same
+/// value afterwards.
+pub(in crate::cli) fn escape_controls(text: &str, except: Option<char>) -> String {
+    let mut output = String::with_capacity(text.len());
+    for character in text.chars() {
+        if is_control(character) && Some(character) != except {
             // Writing to a String cannot fail.
             _ = write!(output, "\\u{:04x}", u32::from(character));
         } else {
@@ -287,7 +278,7 @@ mod tests {
     #[test]
     fn json_control_characters_are_escaped_losslessly() {
         let value = serde_json::json!(["a\u{9b}2J\u{7f}\u{202e}\nü"]);
-        let json = printable_json(&format!("{value:#}"));
+        let json = escape_controls(&format!("{value:#}"), Some('\n'));
         assert_eq!(json, "[\n  \"a\\u009b2J\\u007f\\u202e\\nü\"\n]");
         assert_eq!(json.parse::<serde_json::Value>().unwrap(), value);
     }

@@ -6,6 +6,9 @@
 mod claim;
 mod limit;
 
+use jiff::Timestamp;
+use sluice_core::Micros;
+
 pub use claim::{
     claim_grant, claim_mentions, claim_view, claim_wants, extend_view, limit_reference, seconds,
     wants_of,
@@ -14,3 +17,9 @@ pub use limit::{
     api_decay, api_slot_names, decay, limit_spec, lock_spec, slot_names, with_startup,
     with_terminating_timeout,
 };
+
+/// Converts a time of the ledger. One after the year 9999 becomes the last valid time.
+pub fn timestamp(time: Micros) -> Timestamp {
+    let micros = i64::try_from(time.0).unwrap_or(i64::MAX);
+    Timestamp::from_microsecond(micros).unwrap_or(Timestamp::MAX)
+}

@@ -3,9 +3,8 @@
 use std::sync::Arc;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
-use k8s_openapi::jiff::Timestamp;
 
-use crate::convert::{claim_grant, claim_view};
+use crate::convert::{claim_grant, claim_view, timestamp};
 use crate::store::{ClaimVersion, Holder};
 use sluice_api::claim::{ClaimPhase as ApiPhase, LAST_ATTEMPT, SlotClaimSpec, SlotClaimStatus};
 use sluice_core::{
@@ -173,6 +172,5 @@ fn whole_seconds(span: Span) -> i32 {
 }
 
 fn time(micros: Micros) -> Time {
-    let micros = i64::try_from(micros.0).unwrap_or(i64::MAX);
-    Time(Timestamp::from_microsecond(micros).unwrap_or(Timestamp::UNIX_EPOCH))
+    Time(timestamp(micros))
 }

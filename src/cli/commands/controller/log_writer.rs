@@ -6,10 +6,11 @@
 //! If nothing reads the log, the history thread soon fills the pipe and blocks. Other records are
 //! then dropped, because each would block a worker thread of the controller.
 
-use std::fmt::Write as _;
 use std::io::{self, Write};
 use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::time::{Duration, Instant};
+
+use crate::cli::output::table::escape_controls;
 
 /// How long one write may block before the stream counts as stalled. Well below the deadline for
 /// renewing the leader's Lease.
@@ -61,30 +62,13 @@ impl<W> OneLine<W> {
             coloured,
         }
     }
-
-    fn needs_escape(&self, character: char) -> bool {
-        match character {
-            '\u{1b}' => !self.coloured,
-            // Line separators, and the characters that change the direction of text.
-            '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}' => true,
-            _ => character.is_control(),
-        }
-    }
 }
 
 impl<W: Write> Write for OneLine<W> {
     fn write(&mut self, record: &[u8]) -> io::Result<usize> {
         let text = String::from_utf8_lossy(record);
-        let mut line = String::with_capacity(text.len());
-        for character in text.strip_suffix('\n').unwrap_or(&text).chars() {
-            if self.needs_escape(character) {
-                // Writing to a string cannot fail.
-                let _ = write!(line, "\\u{:04x}", u32::from(character));
-            } else {
-                line.push(character);
-            }
-        }
-        line.push('\n');
+        let text = text.strip_suffix('\n').unwrap_or(&text);
+        let line = escape_controls(text, self.coloured.then_some('\u{1b}')) + "\n";
 
         self.guard.run(|| self.inner.write_all(line.as_bytes()))?;
         Ok(record.len())
@@ -124,7 +108,8 @@ mod tests {
 
     #[test]
     fn escaping_preserves_json_value() {
-        let value = serde_json::json!({"description": "a\n\u{7f}\u{85}\u{202e}b"});
+        let value =
+            serde_json::json!({"description": "a\n\u{7f}\u{85}\u{61c}\u{200e}\u{200f}\u{202e}b"});
         let line = written(&format!("{value}\n"), false);
         assert!(line.is_ascii());
         assert_eq!(line.parse::<serde_json::Value>().unwrap(), value);

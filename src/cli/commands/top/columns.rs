@@ -1,6 +1,7 @@
 //! Column layout for `sluice top`. Columns fit their content. In a narrow terminal, the usage bar
 //! shrinks first, then the message in the last column, and only then the names.
 
+use unicode_truncate::UnicodeTruncateStr as _;
 use unicode_width::UnicodeWidthStr as _;
 
 use crate::cli::output::table;
@@ -93,11 +94,8 @@ fn truncate_middle(text: &str, width: usize) -> String {
         return text.to_owned();
     }
 
-    let mut suffixes = text.char_indices().filter_map(|(at, _)| text.get(at..));
-    let tail = suffixes
-        .find(|suffix| suffix.width() <= width.saturating_sub(1) / 2)
-        .unwrap_or_default();
-    table::truncate(text, width.saturating_sub(tail.width())) + tail
+    let (tail, tail_width) = text.unicode_truncate_start(width.saturating_sub(1) / 2);
+    table::truncate(text, width.saturating_sub(tail_width)) + tail
 }
 
 #[cfg(test)]

@@ -8,10 +8,11 @@
 use std::net::IpAddr;
 use std::path::PathBuf;
 
+use base64::Engine as _;
+use base64::prelude::BASE64_STANDARD;
 use http::Uri;
 use http::uri::Scheme;
 use hyper_util::client::proxy::matcher::Matcher;
-use k8s_openapi::ByteString;
 use kube::Config;
 use kube::config::{AuthInfo, Cluster, ExecAuthCluster};
 use rustls_pki_types::CertificateDer;
@@ -83,12 +84,9 @@ fn authority(cluster: &Cluster) -> Result<Option<Vec<Vec<u8>>>, String> {
                     .to_owned(),
             );
         }
-        (Some(data), None) => {
-            let decoded = serde_json::from_value(data.as_str().into());
-            let decoded: ByteString =
-                decoded.map_err(|why| format!("certificate-authority-data: {why}"))?;
-            decoded.0
-        }
+        (Some(data), None) => BASE64_STANDARD
+            .decode(data)
+            .map_err(|why| format!("certificate-authority-data: {why}"))?,
         (None, Some(file)) => {
             std::fs::read(file).map_err(|why| format!("certificate-authority {file}: {why}"))?
         }

@@ -3,8 +3,9 @@
 
 use std::io;
 
+use base64::Engine as _;
+use base64::prelude::BASE64_STANDARD;
 use http::HeaderValue;
-use k8s_openapi::ByteString;
 use kube::config::{AuthInfo, ExecConfig};
 use serde::Deserialize;
 
@@ -15,11 +16,11 @@ pub(super) struct AuthMaterial {
     pub(super) certificate: Option<Certificate>,
 }
 
-/// A client certificate and its key, as base64-encoded PEM like in a kubeconfig.
+/// A client certificate and its key, as PEM.
 #[derive(Clone, PartialEq, Eq)]
 pub(super) struct Certificate {
-    pub(super) certificate: String,
-    pub(super) key: String,
+    pub(super) certificate: Vec<u8>,
+    pub(super) key: Vec<u8>,
 }
 
 impl std::fmt::Debug for Certificate {
@@ -37,6 +38,8 @@ pub(super) enum StaticCredentialsError {
     Empty(String),
     #[error("the {0} contains characters that cannot be sent in an HTTP header")]
     InvalidHeader(&'static str),
+    #[error("the client-certificate-data or client-key-data in the kubeconfig is not valid base64")]
+    InvalidBase64,
     #[error("invalid user in kubeconfig: {0}")]
     Invalid(#[from] serde_json::Error),
 }
@@ -94,8 +97,11 @@ pub(super) fn read(user: &AuthInfo) -> Result<AuthMaterial, StaticCredentialsErr
     };
 
     let pem = |data: Option<String>, file: Option<String>| match (data, file) {
-        (Some(data), _) => Ok(Some(data)),
-        (None, Some(path)) => read_file(&path).and_then(|text| encoded(text).map(Some)),
+        (Some(data), _) => BASE64_STANDARD
+            .decode(data)
+            .map(Some)
+            .map_err(|_| StaticCredentialsError::InvalidBase64),
+        (None, Some(path)) => read_file(&path).map(Some),
         (None, None) => Ok(None),
     };
     let certificate = pem(user.client_certificate_data, user.client_certificate)?;
@@ -108,27 +114,25 @@ pub(super) fn read(user: &AuthInfo) -> Result<AuthMaterial, StaticCredentialsErr
     if material.authorization.is_none() && (user.username.is_some() || user.password.is_some()) {
         let name = user.username.as_deref().unwrap_or_default();
         let password = user.password.as_deref().unwrap_or_default();
-        let text = format!("{name}:{password}");
-        let text = format!("Basic {}", encoded(text.into_bytes())?);
-        material.authorization = Some(secret(&text, "password")?);
+        let encoded = BASE64_STANDARD.encode(format!("{name}:{password}"));
+        material.authorization = Some(secret(&format!("Basic {encoded}"), "password")?);
     }
     Ok(material)
 }
 
-/// Converts the output of a plugin, whose certificates are plain PEM.
+/// Converts the output of a plugin.
 pub(super) fn from_plugin(
     token: Option<&str>,
     certificate: Option<String>,
     key: Option<String>,
 ) -> Result<AuthMaterial, StaticCredentialsError> {
-    let in_base64 = |pem: Option<String>| pem.map(|pem| encoded(pem.into_bytes())).transpose();
     Ok(AuthMaterial {
         authorization: token.map(bearer).transpose()?,
-        certificate: certificate_pair(in_base64(certificate)?, in_base64(key)?),
+        certificate: certificate_pair(certificate.map(Vec::from), key.map(Vec::from)),
     })
 }
 
-fn certificate_pair(certificate: Option<String>, key: Option<String>) -> Option<Certificate> {
+fn certificate_pair(certificate: Option<Vec<u8>>, key: Option<Vec<u8>>) -> Option<Certificate> {
     Some(Certificate {
         certificate: certificate?,
         key: key?,
@@ -148,11 +152,6 @@ fn read_file(path: &str) -> Result<Vec<u8>, StaticCredentialsError> {
         path: path.to_owned(),
         source,
     })
-}
-
-fn encoded(bytes: Vec<u8>) -> Result<String, StaticCredentialsError> {
-    let text = serde_json::to_value(ByteString(bytes))?;
-    Ok(text.as_str().unwrap_or_default().to_owned())
 }
 
 fn bearer(token: &str) -> Result<HeaderValue, StaticCredentialsError> {
@@ -199,6 +198,7 @@ mod tests {
         for (user, why) in [
             (json!({"tokenFile": path}), "is empty"),
             (json!({"tokenFile": "/none"}), "/none"),
+            (json!({"client-key-data": "%"}), "not valid base64"),
             (json!({"token": "a\nb"}), "cannot be sent"),
         ] {
             assert!(sent(user.clone()).unwrap_err().contains(why), "{user}");

@@ -6,7 +6,6 @@ use std::sync::Arc;
 
 use http::Uri;
 use hyper_rustls::{FixedServerNameResolver, HttpsConnector, HttpsConnectorBuilder};
-use k8s_openapi::ByteString;
 use kube::Config;
 use kube::client::{ClientBuilder, ConfigExt as _, RustlsTlsError};
 use rustls::client::Resumption;
@@ -85,12 +84,8 @@ impl Tls {
     pub(super) fn with_certificate(&self, certificate: Option<&Certificate>) -> kube::Result<Self> {
         let mut tls = self.clone();
         if let Some(Certificate { certificate, key }) = certificate {
-            let key = certified_key(
-                &decode(certificate)?,
-                &decode(key)?,
-                tls.config.crypto_provider(),
-            )
-            .map_err(kube::Error::RustlsTls)?;
+            let key = certified_key(certificate, key, tls.config.crypto_provider())
+                .map_err(kube::Error::RustlsTls)?;
             tls.config.client_auth_cert_resolver = Arc::new(SingleCertAndKey::from(key));
             // Some servers forget the certificate in a resumed session. A token is sent with every request.
             tls.config.resumption = Resumption::disabled();
@@ -116,12 +111,6 @@ fn bundled_roots(server: &Config, provider: &CryptoProvider) -> kube::Result<Cli
     // kube uses the default provider, and may panic without one. An installed provider is retained.
     provider.clone().install_default().ok();
     Config::new(server.cluster_url.clone()).rustls_client_config()
-}
-
-fn decode(base64: &str) -> kube::Result<Vec<u8>> {
-    let ByteString(bytes) =
-        serde_json::from_value(base64.into()).map_err(kube::Error::SerdeError)?;
-    Ok(bytes)
 }
 
 /// Loads a certificate chain and its key from PEM.
