@@ -47,7 +47,10 @@ impl Machine {
         Self {
             home,
             server: server.unwrap(),
-            sha512: format!("{:x}", Sha512::digest(archive)),
+            sha512: Sha512::digest(archive)
+                .iter()
+                .map(|byte| format!("{byte:02x}"))
+                .collect(),
         }
     }
 

@@ -517,7 +517,10 @@ fn unpacked(archive: &Path) -> TempDir {
 }
 
 fn sha256(content: &[u8]) -> String {
-    format!("{:x}", Sha256::digest(content))
+    Sha256::digest(content)
+        .iter()
+        .map(|byte| format!("{byte:02x}"))
+        .collect()
 }
 
 /// Runs a command, asserts that it succeeds, and returns its stdout.

@@ -140,5 +140,9 @@ fn hashed(text: &str) -> String {
 
 /// Returns the SHA-256 digest in hexadecimal.
 pub(crate) fn hash(text: &str) -> String {
-    format!("{:x}", Sha256::digest(text.as_bytes()))
+    hexadecimal(&Sha256::digest(text.as_bytes()))
+}
+
+pub(super) fn hexadecimal(bytes: &[u8]) -> String {
+    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }

@@ -134,7 +134,7 @@ impl Pod {
             add(&lock.lock);
         }
 
-        let digits = format!("{:x}", hash.finalize());
+        let digits = super::on_demand::hexadecimal(&hash.finalize());
         format!("pod-{}", digits.get(..HASH_DIGITS).unwrap_or_default())
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! `tests/acceptance/demo.rs` tests this module against a loopback server.
 
-use std::fs::{self, File};
+use std::fs;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -121,9 +121,8 @@ impl Archive {
             .args(["--url", &self.url, "--output"])
             .arg(&file))?;
 
-        let mut hasher = Sha512::new();
-        std::io::copy(&mut File::open(&file)?, &mut hasher)?;
-        let found = format!("{:x}", hasher.finalize());
+        let digest = Sha512::digest(fs::read(&file)?);
+        let found: String = digest.iter().map(|byte| format!("{byte:02x}")).collect();
         if found != self.sha512 {
             let cause = format!("its SHA-512 is {found}, expected {}", self.sha512);
             return Err(std::io::Error::other(cause));
