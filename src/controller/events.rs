@@ -3,6 +3,9 @@
 //! Events use a dedicated queue so that they never delay a grant. When the queue is full, new
 //! events are dropped and counted. An event that gets no response is retried a few times,
 //! with the same name and time.
+//!
+//! kube's `Recorder` is not used, because it counts an event with a new message as a repetition, so users
+//! would read an old cause.
 
 use std::sync::{Arc, Mutex, PoisonError};
 

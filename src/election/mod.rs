@@ -16,6 +16,8 @@
 //! on the same object would respect it. Tested by a case table (`decide_tests`), random
 //! two-candidate histories (`history_tests`), an in-memory store (`task_tests`), and on a real control
 //! plane (`tests/it/election.rs`).
+//!
+//! kube has no election. This one also assigns the epoch, and runs in the simulation.
 
 mod decide;
 mod grace;

@@ -3,6 +3,8 @@
 //! A duration is up to four pairs of a number and a unit (`h`, `m`, `s`, `ms`). It must be longer
 //! than 0s and at most [`MAX_DURATION`]. The parser never panics and reads a bounded number of
 //! characters. `tests/data/cases/annotations.yaml` has more test cases.
+//!
+//! kube's `Duration` accepts signs and fractions, which the admission policies deny.
 
 use std::time::Duration;
 

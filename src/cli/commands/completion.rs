@@ -2,6 +2,8 @@
 //!
 //! The bash, zsh and fish scripts also complete limit, lock, namespace and context names by calling
 //! into [`candidates`], as kubectl does.
+//!
+//! clap_complete's engine for such names is not used, because its API is unstable.
 
 pub(in crate::cli) mod candidates;
 

@@ -5,6 +5,9 @@
 //! without stopping the watch.
 //!
 //! Periodic lists run beside the watch, which is restarted only if it differs from such a list.
+//!
+//! kube's `watcher` is not used, because it buffers each page of a list, whose size tenants control, and
+//! its lists have no timeout.
 
 mod audit;
 pub(super) mod context;

@@ -5,6 +5,8 @@
 //!
 //! If nothing reads the log, the history thread soon fills the pipe and blocks. Other records are
 //! then dropped, because each would block a worker thread of the controller.
+//!
+//! tracing-appender is not used, because a crash would lose the lines in its queue.
 
 use std::io::{self, Write};
 use std::sync::{Arc, Condvar, Mutex, PoisonError};

@@ -6,6 +6,9 @@
 //!   its client closes, or after [`PLUGIN_TIMEOUT`] once the callers that were waiting then have left.
 //! - Credential files are reread every minute, and when the server rejects their contents.
 //! - Credentials stay in use until they expire, even during a refresh or after it has failed.
+//!
+//! kube's own login is not used: it cannot kill a plugin, refreshes neither a certificate nor a rejected
+//! token, and blocks every request during a refresh, so leases would expire.
 
 use std::convert::Infallible;
 use std::sync::atomic::AtomicBool;
