@@ -6,7 +6,6 @@
 //! - `webhook`: the admission webhook, which gates and labels pods on clusters without mutating
 //!   admission policies.
 //! - `cli`: the `sluice` command.
-//! - `blocking`: the deprecated blocking API of the SDK.
 //!
 //! # Internals
 //!
@@ -27,15 +26,6 @@
 //!
 //! See `ARCHITECTURE.md` for the code layout and `docs/internals/design.md` for the protocol.
 
-#[cfg(feature = "blocking")]
-#[deprecated(note = "use `sluice::client` with `use sluice::client::Wait as _`, and `.wait()`")]
-pub mod blocking;
-/// Deprecated re-export of the sluice-bridge crate.
-#[cfg(feature = "blocking")]
-#[deprecated(note = "use the crate sluice-bridge")]
-pub mod bridge {
-    pub use sluice_bridge::*;
-}
 #[cfg(test)]
 #[path = "../build.rs"]
 #[expect(dead_code, reason = "only Cargo calls its `main`")]
@@ -44,8 +34,6 @@ mod build;
 mod certificate;
 #[cfg(feature = "cli")]
 pub mod cli;
-#[cfg(all(doctest, feature = "client", feature = "blocking"))]
-mod compatibility_doctests;
 #[cfg(feature = "controller")]
 pub mod controller;
 #[cfg(feature = "controller")]

@@ -319,32 +319,6 @@ async fn hold_time_may_be_less_than_a_second() {
     assert!(held.as_millis() >= 200 && held.as_secs() < 1, "{held:?}");
 }
 
-#[test]
-#[cfg(feature = "blocking")]
-#[allow(
-    deprecated,
-    reason = "existing applications must keep working with the old names"
-)]
-fn deprecated_names_still_work() {
-    use sluice_bridge::{Job, Portal as _, Waiter};
-
-    let client = sluice::blocking::Client::from(Client::embedded([("gpu", 1)]).unwrap());
-    let slots = client.request().slots("gpu", 1).acquire().unwrap();
-    assert!(slots.token("gpu").is_some() && slots.check().is_ok());
-    assert!(client.concurrency("gpu").try_acquire().is_err());
-    slots.release().unwrap();
-    let checked = client.concurrency("gpu").run(|slots| slots.check());
-    checked.unwrap();
-
-    let waiter = Waiter::new();
-    let (sender, receiver) = std::sync::mpsc::channel();
-    let job = Job::new(move || sender.send(std::thread::current().id()).unwrap());
-    waiter.portal().submit(job).unwrap();
-    let slots = client.concurrency("gpu").acquire_with(waiter).unwrap();
-    assert_eq!(receiver.try_recv(), Ok(std::thread::current().id()));
-    drop(slots);
-}
-
 /// Polls each future once, then stalls for `blocked` like a blocked event loop. Returns the completion times.
 async fn after_a_blocked_loop<F: Future>(acquisitions: Vec<F>, blocked: Duration) -> Vec<Instant> {
     let finish = |acquire: F| async {

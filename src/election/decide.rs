@@ -336,37 +336,6 @@ impl State {
     }
 }
 
-/// Deprecated names.
-impl State {
-    /// See [`State::on_caches_synced`].
-    #[deprecated(note = "use `on_caches_synced`")]
-    pub fn warmed(&mut self) {
-        self.on_caches_synced();
-    }
-
-    /// See [`State::set_reconciler`].
-    #[deprecated(note = "use `set_reconciler`")]
-    pub fn works(&mut self, works: bool) {
-        self.set_reconciler(if works {
-            Reconciler::Responsive
-        } else {
-            Reconciler::Hung
-        });
-    }
-
-    /// See [`State::on_watch_gap`].
-    #[deprecated(note = "use `on_watch_gap`")]
-    pub fn lost_sight(&mut self) {
-        self.on_watch_gap();
-    }
-
-    /// See [`State::on_response`].
-    #[deprecated(note = "use `on_response`")]
-    pub fn answered(&mut self, started: Mono, now: Mono, response: Answer) {
-        self.on_response(started, now, response);
-    }
-}
-
 /// Returns the candidate's next action.
 pub fn decide(now: Instants, state: &State) -> Step {
     // Renewing would prevent a failover, but releasing the Lease speeds one up.

@@ -234,10 +234,6 @@ fn packages_contain_all_included_files() {
         let folder = repository().join(folder).canonicalize().unwrap();
         for (source, path) in included(&folder) {
             let path = path.strip_prefix(&folder).unwrap_or(&path);
-            // Only doctests compile the programs from earlier versions.
-            if path.starts_with("tests") {
-                continue;
-            }
             let is_there = packaged.contains(&path.to_str().unwrap());
             assert!(is_there, "{} lacks {path:?}", source.display());
             found += 1;
