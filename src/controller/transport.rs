@@ -412,23 +412,6 @@ pub trait Transport: Send + Sync + 'static {
     /// Returns the server's time in microseconds since the Unix epoch, as estimated from its
     /// responses.
     fn server_micros(&self) -> u64;
-
-    /// Never called.
-    #[deprecated(note = "the controller searches for unlabelled pods at every start")]
-    #[expect(deprecated)]
-    async fn webhook_installation(&self) -> Result<Option<Installation>, Failure> {
-        Ok(None)
-    }
-}
-
-/// The state of a policy or webhook configuration.
-#[deprecated(note = "the controller searches for unlabelled pods at every start")]
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Installation {
-    /// The object does not exist, or is not enforced.
-    Missing,
-    /// The object was created at this time.
-    Since(Micros),
 }
 
 /// The metadata that the sweep for unlabelled pods and Jobs needs.
