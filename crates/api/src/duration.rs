@@ -10,8 +10,6 @@ use std::time::Duration;
 
 /// The maximum duration: 365 days.
 pub const MAX_DURATION: Duration = Duration::from_secs(365 * 24 * 3600);
-/// The syntax as an RE2 regular expression. It does not enforce the bounds.
-pub const DURATION_PATTERN: &str = "([0-9]{1,5}(h|m|s|ms)){1,4}";
 
 const MAX_PAIRS: usize = 4;
 const MAX_DIGITS: usize = 5;

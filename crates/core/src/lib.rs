@@ -83,7 +83,6 @@
 )]
 
 mod data;
-mod deprecated;
 mod ledger;
 mod limit;
 mod messages;
@@ -124,7 +123,6 @@ pub use data::{
 };
 pub use data::{HistoryEntry, ReleaseCause, Stall, Transition, TransitionKind, Via};
 pub use data::{LimitGroup, Timing, TimingKind};
-pub use deprecated::*;
 pub use ledger::{
     BlockedRequests, Ledger, LimitSummary, ModeSummary, RequestState, StatusReader, StuckHolders,
     Wait, Waiter, WorkloadCapacity, audit,
@@ -132,7 +130,7 @@ pub use ledger::{
 pub use messages::StallLocation;
 pub use messages::{
     BlockingServices, Cause, NO_PODS, OldPods, Overtakers, Overtaking, Reason, RequestPhase,
-    RequestStatus, ahead_in, is_met_by_controllers, is_missing, lacks_room, unread,
+    RequestStatus, ahead_in, is_missing, unread,
 };
 #[doc(hidden)]
 pub use messages::{CONDITION_REASONS, CONDITION_TYPES, fragments, manual};
@@ -141,5 +139,4 @@ pub use request::Uncounted;
 /// The ledger's size limits, timeouts and intervals.
 pub mod bounds {
     pub use crate::data::bounds::*;
-    pub use crate::deprecated::bound_aliases::*;
 }

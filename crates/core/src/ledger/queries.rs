@@ -453,12 +453,6 @@ impl Ledger {
         self.context.serves(limit, namespace)
     }
 
-    /// Returns `true` if a missing limit or lock is probably a reference to an existing one with
-    /// the wrong name, kind or namespace.
-    pub fn is_mistaken(&self, missing: &LimitKey, namespace: &Name) -> bool {
-        self.context.suggestion(missing, namespace).is_some()
-    }
-
     /// Returns where a running holder that no limit lists will be counted. Such a holder bypassed
     /// admission or had its gate removed manually.
     pub fn uncounted(&self, uid: &Uid) -> Option<Uncounted> {

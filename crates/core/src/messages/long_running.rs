@@ -58,18 +58,6 @@ impl BlockingServices {
         )
     }
 
-    /// Returns what the requester can do without stopping another workload.
-    #[deprecated(note = "raising a limit can defeat its purpose; link to the manual instead")]
-    pub fn remedy(&self) -> &'static str {
-        match self.limit.kind {
-            LimitKind::Limit => {
-                "if the wait is not intended, raise the limit or its maximum per namespace, for all \
-                 its users"
-            }
-            LimitKind::Lock => "check that the wait is intended, because it blocks later requests",
-        }
-    }
-
     fn held(&self) -> String {
         match self.limit.kind {
             LimitKind::Limit => format!("slots of {}", self.limit),

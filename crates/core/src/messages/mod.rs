@@ -35,9 +35,7 @@ pub(crate) use named_slots::{NameConflict, names_suffix};
 pub(crate) use overtaking::Protection;
 pub use overtaking::{Overtakers, Overtaking};
 pub use reason::{Reason, RequestPhase};
-pub use request_status::{
-    NO_PODS, RequestStatus, is_met_by_controllers, is_missing, lacks_room, unread,
-};
+pub use request_status::{NO_PODS, RequestStatus, is_missing, unread};
 pub(crate) use retained_workers::{RetainedState, retained_workers};
 pub use stall::StallLocation;
 pub use waiting::ahead_in;

@@ -84,13 +84,3 @@ pub const NO_PODS: &str = "Kubernetes has created none of its pods. Run `kubectl
 pub fn is_missing(reason: &str) -> bool {
     Reason::parse(reason) == Reason::LimitNotFound
 }
-
-/// Like [`Reason::is_capacity`], for the name of a reason.
-pub fn lacks_room(reason: &str) -> bool {
-    Reason::parse(reason).is_capacity()
-}
-
-/// Like [`Reason::is_controller_only`], for the name of a reason.
-pub fn is_met_by_controllers(reason: &str) -> bool {
-    Reason::parse(reason).is_controller_only()
-}

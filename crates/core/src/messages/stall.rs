@@ -51,38 +51,9 @@ impl Stall {
     pub fn remedy(self, limit: &LimitKey, lease: &Lease) -> String {
         format!("for the fix, run `{}`", self.command(limit, lease))
     }
-
-    /// Returns the two parts of [`Self::remedy`].
-    #[deprecated(note = "use `command` or `remedy`")]
-    pub fn steps(
-        self,
-        limit: &LimitKey,
-        lease: &Lease,
-        _at: &StallLocation,
-    ) -> (&'static str, String) {
-        ("for the fix,", self.command(limit, lease))
-    }
-
-    /// Returns [`Self::remedy`].
-    #[deprecated(note = "use `remedy`")]
-    pub fn remedy_at(self, limit: &LimitKey, lease: &Lease, _at: &StallLocation) -> String {
-        self.remedy(limit, lease)
-    }
 }
 
 impl Lease {
-    /// Returns the precondition of a forced release, and its command.
-    #[deprecated(note = "use `Stall::remedy`")]
-    pub fn release_steps(&self, limit: &LimitKey, reason: &str) -> (&'static str, String) {
-        let command = format!(
-            "sluice release {} -n {} --holder {} --force --reason '{reason}'",
-            limit.short(),
-            limit.namespace,
-            self.uid
-        );
-        ("make sure that its work has stopped, then", command)
-    }
-
     /// Returns the longest time for which a pod or Job that is gone retains this lease, such as
     /// `released within 45s`.
     pub fn describe_release(&self) -> Option<String> {

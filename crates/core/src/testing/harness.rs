@@ -259,12 +259,6 @@ impl Harness {
         self.controllers[index].late.extend(writes);
     }
 
-    /// The previous name of [`Harness::advance_ms`].
-    #[deprecated(note = "renamed to `advance_ms`")]
-    pub fn advance(&mut self, milliseconds: u64) {
-        self.advance_ms(milliseconds);
-    }
-
     /// Advances all clocks.
     pub fn advance_ms(&mut self, milliseconds: u64) {
         self.tick += milliseconds;

@@ -196,16 +196,6 @@ impl Ledger {
         Some(capacity)
     }
 
-    /// Returns the units of a limit that a waiting pod's workload cannot use, if the pod fits beside
-    /// those, but only after a pod of its own workload has terminated.
-    #[deprecated(note = "use `workload_capacity`")]
-    pub fn held_beside_own_workload(&self, uid: &Uid, key: &LimitKey) -> Option<Units> {
-        let own = self.workload_capacity(uid, key)?;
-        let total = self.context.limits.get(key)?.capacity();
-        (own.is_exhausted() && own.requested <= own.in_limit)
-            .then(|| total.saturating_sub(own.in_limit))
-    }
-
     /// Returns the long-running workloads that hold a limit.
     fn long_running_in(&self, limit: &Limit) -> BTreeSet<LongRunningWorkload> {
         limit
