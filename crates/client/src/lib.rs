@@ -69,7 +69,6 @@ mod cluster;
 #[doc(hidden)]
 pub mod convert;
 mod data;
-mod deprecated;
 mod drain;
 mod embedded;
 mod engine;
@@ -123,7 +122,6 @@ pub use data::{
 #[cfg(feature = "cluster")]
 pub use data::{CredentialsError, KubeconfigError};
 pub use data::{Found, HeldBy, LimitStatus, Wanted};
-pub use deprecated::*;
 pub use drain::DrainGuard;
 #[doc(hidden)]
 pub use embedded::by_minute;

@@ -60,12 +60,6 @@ impl Client {
         with_warnings(self.look_up(LookupKind::Lock, keys.keys()).await)
     }
 
-    /// Like [`Client::look_locks`], but never treats a key as a name.
-    #[doc(hidden)]
-    pub async fn look_lock_keys(&self, keys: impl Keys) -> Vec<LimitStatus> {
-        with_warnings(self.look_up(LookupKind::LockKey, keys.keys()).await)
-    }
-
     /// Waits on the client's clock, so that a caller without a runtime can bound a read.
     #[doc(hidden)]
     pub async fn sleep(&self, duration: Duration) {

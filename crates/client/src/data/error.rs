@@ -6,7 +6,6 @@
 use std::io;
 use std::time::Duration;
 
-use super::login::LOGIN_FAILED;
 use super::{Denial, Loss};
 
 /// The error returned by a blocking wait on a client's I/O thread, which would deadlock.
@@ -123,20 +122,6 @@ impl AcquireError {
             *waited = waited.saturating_add(spent);
         }
         self
-    }
-
-    /// Returns whether the request was not sent because its credentials could not be obtained.
-    #[doc(hidden)]
-    #[deprecated(note = "use `Client::has_login_failed`")]
-    pub fn is_login_failure(&self) -> bool {
-        matches!(self, Self::Unavailable(cause) if cause.contains(LOGIN_FAILED))
-    }
-
-    /// Returns whether the API server rejected the credentials (401) rather than the operation
-    /// (403).
-    #[doc(hidden)]
-    pub fn is_unauthenticated(&self) -> bool {
-        self.denial() == Some(Denial::Unauthenticated)
     }
 }
 

@@ -7,7 +7,7 @@ use std::fmt;
 /// ```
 /// # use sluice::client::{Client, Wait as _};
 /// # let slots = Client::embedded([("matlab", 2)])?.concurrency("matlab").acquire().wait()?;
-/// if slots.state() == sluice::client::Belief::Suspect {
+/// if slots.state() == sluice::client::LeaseState::Suspect {
 ///     println!("not starting new work");
 /// }
 /// # Ok::<(), Box<dyn std::error::Error>>(())

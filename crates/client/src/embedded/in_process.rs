@@ -66,14 +66,14 @@ impl InProcessStore for Embedded {
         })
     }
 
-    fn give_back(&self, id: &InProcessId) {
+    fn release_claim(&self, id: &InProcessId) {
         let mut inner = self.shared.enter();
         inner.server.release(&id.0);
         inner.server.flush_soon();
         notify_losses(self.shared.leave(inner));
     }
 
-    fn let_go(&self, id: &InProcessId) -> Option<ClaimVersion> {
+    fn detach_claim(&self, id: &InProcessId) -> Option<ClaimVersion> {
         self.shared.with(|server| {
             server.detach(&id.0);
             server.stored(&id.0).map(StoredClaim::read)

@@ -118,25 +118,11 @@ pub trait InProcessStore: Debug + Send + Sync {
     }
 
     /// Releases the claim.
-    fn release_claim(&self, id: &InProcessId) {
-        #[expect(deprecated)]
-        self.give_back(id);
-    }
-
-    /// The implementation of [`InProcessStore::release_claim`].
-    #[deprecated(note = "call `release_claim`")]
-    fn give_back(&self, id: &InProcessId);
+    fn release_claim(&self, id: &InProcessId);
 
     /// Converts the claim to an ordinary one that depends on its lease. A rejected claim is deleted
     /// by this call.
-    fn detach_claim(&self, id: &InProcessId) -> Option<ClaimVersion> {
-        #[expect(deprecated)]
-        self.let_go(id)
-    }
-
-    /// The implementation of [`InProcessStore::detach_claim`].
-    #[deprecated(note = "call `detach_claim`")]
-    fn let_go(&self, id: &InProcessId) -> Option<ClaimVersion>;
+    fn detach_claim(&self, id: &InProcessId) -> Option<ClaimVersion>;
 
     /// Returns the bounds of a limit that accepts requests larger than its burst, or `None` if it
     /// denies them.
@@ -158,15 +144,3 @@ pub trait InProcessStore: Debug + Send + Sync {
         Duration::ZERO
     }
 }
-
-// The previous name. A deprecated type alias would break `use AtOnce::*`.
-#[doc(hidden)]
-pub use ClaimOutcome as AtOnce;
-
-/// The previous name of [`InProcessId`].
-#[deprecated(note = "renamed to `InProcessId`")]
-pub type DirectId = InProcessId;
-
-// Rust cannot deprecate the alias of a trait.
-#[doc(hidden)]
-pub use InProcessStore as Direct;

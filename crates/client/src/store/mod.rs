@@ -40,12 +40,9 @@ use sluice_api::lock::LockSpec;
 
 use crate::data::{AcquireError, advice};
 pub use crate::data::{Found, HeldBy, LimitStatus, LoginFailure, Lookup, Wanted};
-// The previous path of the module.
 pub use claim::{ClaimAt, ClaimVersion, NewClaim, Swap, Watched};
 pub(crate) use create_lock::{create_lock, create_on_demand};
 pub(crate) use find_lock::find_lock;
-#[doc(hidden)]
-pub use in_process as at_once;
 pub(crate) use in_process::{ClaimOutcome, Holder, InProcessId, InProcessStore, Pace, Take};
 pub use limiter::RequestLimiter;
 pub(crate) use limiter::{Priority, RequestPermit};
