@@ -25,8 +25,7 @@ global:
 image:
   # -- Image registry with an optional path, such as `registry.example.com/team`. Required.
   registry: ""
-  # -- Image name within the registry. A full name such as `registry.example.com/team/sluice` also works, but is
-  # deprecated.
+  # -- Image name within the registry. A full name such as `registry.example.com/team/sluice` also works.
   repository: sluice
   # -- Image tag with an optional digest, such as `0.1.0@sha256:...`. Defaults to the chart's `appVersion`.
   tag: ""

@@ -110,7 +110,7 @@ object's lifecycle. Without --use-service-account-credentials they share one use
 {{- end -}}
 {{- end -}}
 
-{{/* Detects the deprecated form in which image.repository includes the registry, and image.registry is empty or the
+{{/* Detects the form in which image.repository includes the registry, and image.registry is empty or the
 same. (A different image.registry is a mirror that stores images under their full names.) */}}
 {{- define "sluice.namesRegistry" -}}
 {{- $host := .Values.image.repository | splitList "/" | first -}}

@@ -12,7 +12,7 @@ use std::time::Duration;
 use http::{HeaderValue, header};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
-use tracing::{info, warn};
+use tracing::info;
 
 use crate::cli::args::seconds;
 use crate::cli::args::{Namespace, ObjectName};
@@ -94,14 +94,6 @@ pub(in crate::cli) struct Arguments {
     /// the log and on every limit (condition Unguarded). An empty value disables the check.
     #[arg(long, env = "SLUICE_ADMISSION_POLICIES", value_delimiter = ',', default_value = POLICIES)]
     admission_policies: Vec<String>,
-    /// Deprecated alias of --admission-policies.
-    #[arg(
-        long,
-        env = "SLUICE_GUARD_BINDINGS",
-        value_delimiter = ',',
-        hide = true
-    )]
-    guard_bindings: Vec<String>,
     /// Whether to elect a leader using a Lease. If false, this controller acts as the leader
     /// immediately, even if there already is one. Two such controllers can undo each other's grants.
     #[arg(long, default_value_t = true, action = clap::ArgAction::Set)]
@@ -135,18 +127,6 @@ enum LogFormat {
 }
 
 impl Arguments {
-    /// Returns the admission policies that must be enforced, honouring the deprecated flag.
-    fn required_policies(&self) -> Vec<String> {
-        let deprecated: Vec<String> = non_empty(&self.guard_bindings);
-        if deprecated.is_empty() {
-            return non_empty(&self.admission_policies);
-        }
-        warn!(
-            "--guard-bindings and SLUICE_GUARD_BINDINGS are deprecated: use --admission-policies"
-        );
-        deprecated
-    }
-
     fn has_secure_metrics(&self) -> bool {
         self.metrics_addr.is_some_and(|address| {
             let is_loopback = address.ip().to_canonical().is_loopback();
@@ -175,7 +155,7 @@ pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
     memory_limit::disable_huge_pages();
 
     let timing = arguments.timing()?;
-    let required_policies = arguments.required_policies();
+    let required_policies = non_empty(&arguments.admission_policies);
 
     let mut server = client::configuration().await?;
     server.connect_timeout = Some(CONNECT_TIMEOUT);

@@ -361,10 +361,6 @@ impl MetricsState {
         registry.register_collector(Box::new(self.timings.clone()));
         for (counter, stat) in self.stat_counters.iter().zip(&STAT_COUNTERS) {
             registry.register(stat.name, stat.help, counter.clone());
-            if stat.name == "recounts" {
-                let help = "Deprecated name of sluice_recounts_total";
-                registry.register("fences", help, counter.clone());
-            }
         }
 
         registry.register(

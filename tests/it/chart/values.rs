@@ -1,4 +1,4 @@
-//! Tests the chart's values: schema validation, and deprecated names that must keep working.
+//! Tests the chart's values: schema validation, and the forms of the image's name.
 
 use serde_json::{Value, json};
 
@@ -65,7 +65,7 @@ async fn invalid_log_level_is_rejected() {
     }
 }
 
-/// A registry in `image.repository` is deprecated, but still produces the same image reference.
+/// A registry in `image.repository` produces the same image reference.
 #[tokio::test]
 async fn repository_can_include_the_registry() {
     let helm = Helm::offline().await;
