@@ -14,7 +14,6 @@ from ._limits import Limit, Spec, spec
 from ._lock import Lock
 from ._lock_manager import Locks, forget_locks
 from ._options import Holding, Names, Options, Taking, Time, for_rate, whole
-from ._pools import EmbeddedState
 from ._sluice import Request, Slots, _warn
 from ._taken import TAKEN
 
@@ -42,11 +41,6 @@ class Client(_sluice.Client):
         self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None
     ) -> None:
         _set_default(self._previous.pop())
-
-    @property
-    def _world(self) -> EmbeddedState:
-        """The limits of an embedded client, for test suites that copy them between clients."""
-        return EmbeddedState(self)
 
     @cached_property
     def locks(self) -> Locks:

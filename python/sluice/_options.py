@@ -33,8 +33,6 @@ class Taking(Common, total=False):
     """Options of a rate limit request, which holds nothing."""
 
     create: Spec | None
-    n: int
-    """An alias for `occupy`."""
 
 
 class Holding(Common, total=False):
@@ -57,7 +55,7 @@ class Options(Holding, total=False):
     create_lock: bool
 
 
-_SYNONYMS = {"slots": "occupy", "weight": "occupy", "blocking": "wait", "lease_duration": "lease"}
+_SYNONYMS = {"n": "occupy", "slots": "occupy", "weight": "occupy", "blocking": "wait", "lease_duration": "lease"}
 """Options that other interfaces name differently."""
 
 
@@ -112,9 +110,6 @@ def for_rate(occupy: int, options: Taking) -> tuple[int, Common]:
         elif name in Options.__annotations__:
             if value:
                 _warn(f"{name} is ignored because rate_limit() does not support it; remove it, or use concurrency()")
-        elif name != "n":
+        else:
             _reject(unknown(name, "rate_limit", [*Taking.__annotations__, "occupy"]), value)
-    slots = options.get("n", occupy)
-    if occupy not in (1, slots):
-        _warn("occupy is ignored because n also sets the number of slots; remove one of them")
-    return whole(slots), cast(Common, common)
+    return whole(occupy), cast(Common, common)

@@ -93,7 +93,6 @@ def test_valid_limit_is_exact(local: sluice.Client, spec: Any, slots: int, decay
         (lambda: api.concurrency("gpu", wait=False, max_retries=2), "max_retries is ignored"),
         (lambda: api.concurrency("gpu", timeot=None), "Did you mean 'timeout'"),
         (lambda: api.rate_limit("api", timeot=None), "Did you mean 'timeout'"),
-        (lambda: api.rate_limit("api", 2, n=3), "occupy is ignored"),
         (lambda: api.rate_limit("api", create_lock=True), "create_lock is ignored"),
         (lambda: api.rate_limit("api", lease=30), "lease is ignored"),
         (lambda: api.rate_limit("api", max_hold=30), "max_hold is ignored"),

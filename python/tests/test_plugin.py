@@ -72,12 +72,3 @@ def test_suite_can_require_the_fixture(tmp_path: Path, allowed: bool) -> None:
     assert "PASSED test_suite.py::test_with" in outcomes
     assert ("PASSED test_suite.py::test_with_a_child" in outcomes) != allowed
     assert ("PASSED test_suite.py::test_with_a_client_of_its_own" in outcomes) == allowed
-
-
-def test_limit_can_be_copied_to_another_client() -> None:
-    source, target = sluice.embedded({"api": sluice.Rate(1, per=10.0), "gpu": 2}), sluice.embedded({})
-    for key in ("api", "gpu"):
-        target._world.pools[key] = source._world.pools[key]
-        assert target.look(key) == source.look(key)
-    with pytest.raises(KeyError):
-        source._world.pools["none"]
