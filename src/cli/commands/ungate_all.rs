@@ -112,7 +112,7 @@ pub(super) async fn start_all(
             let object = format!("job {}/{}", job.namespace, job.name);
             (object, jobs::resume(client, job).await)
         };
-        resumed += patch_all(waiting.iter().map(&resume), &mut failed).await;
+        resumed += patch_all(waiting.jobs.iter().map(&resume), &mut failed).await;
 
         let gated = pods::gated(&pods, finalizers).await?;
         let ungate = async |pod: &pods::GatedPod| {
@@ -125,8 +125,14 @@ pub(super) async fn start_all(
         let is_done = failed.is_empty() && !policies_may_act;
         if is_done
             && pods::gated(&pods, finalizers).await?.is_empty()
-            && jobs::waiting(&jobs).await?.is_empty()
+            && jobs::waiting(&jobs).await?.jobs.is_empty()
         {
+            for denial in &waiting.denials {
+                output::print_stderr(format_args!(
+                    "waiting Jobs stay suspended until a user who can list and patch them runs \
+                     the command: {denial}"
+                ));
+            }
             return print_totals(ungated, resumed, finalizers);
         }
 
@@ -210,7 +216,7 @@ async fn ensure_at_most(
     pods: &[Api<Pod>],
     jobs: &[Api<Job>],
 ) -> Result<(), CliError> {
-    let jobs = jobs::waiting(jobs).await?;
+    let jobs = jobs::waiting(jobs).await?.jobs;
     let of_jobs: usize = jobs.iter().map(|job| job.parallelism).sum();
     let gated = pods::gated(pods, Finalizers::Retain).await?;
     let waiting = of_jobs + gated.iter().filter(|pod| pod.would_start).count();

@@ -70,7 +70,11 @@ impl RunningRelease {
 
     /// The controller is still running: it counts the ungated pods as holders, and grants nothing else.
     async fn operator_ungates_one_namespace(&self) {
-        let printed = self.ungate_first_namespace("operator").succeed().await;
+        let output = self.ungate_first_namespace("operator").run().await;
+        // The operator does not have permission to list Jobs.
+        let notices = output.stderr.matches("waiting Jobs stay suspended");
+        assert_eq!(notices.count(), 1, "{output}");
+        let printed = output.expect_success("ungate-all");
         assert_eq!(printed, "removed Sluice's gate and finalizer from 3 pods\n");
         let (first, second) = (self.fixture.nth_namespace(0), self.fixture.nth_namespace(1));
         first

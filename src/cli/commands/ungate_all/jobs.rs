@@ -19,15 +19,21 @@ pub(super) struct WaitingJob {
     pub(super) parallelism: usize,
 }
 
-/// Lists the Jobs that are suspended while waiting for slots. A role without permission to list
-/// Jobs belongs to an earlier release, which never suspended any.
-pub(super) async fn waiting(apis: &[Api<Job>]) -> Result<Vec<WaitingJob>, CliError> {
-    let mut found = Vec::new();
+/// The result of a search for waiting Jobs.
+pub(super) struct Listing {
+    pub(super) jobs: Vec<WaitingJob>,
+    /// The errors of lists that were denied, which must not prevent pods from starting.
+    pub(super) denials: Vec<CliError>,
+}
+
+/// Lists the Jobs that are suspended while waiting for slots.
+pub(super) async fn waiting(apis: &[Api<Job>]) -> Result<Listing, CliError> {
+    let mut jobs = Vec::new();
     let mut visit = |wire: JobWire| {
         let parallelism = wire.parallelism();
         let view = translate::job(wire, 0, None);
         if view.managed && !view.is_gate_open() && view.job.is_some_and(|job| job.suspended) {
-            found.push(WaitingJob {
+            jobs.push(WaitingJob {
                 namespace: view.namespace,
                 name: view.name,
                 uid: view.uid,
@@ -36,14 +42,15 @@ pub(super) async fn waiting(apis: &[Api<Job>]) -> Result<Vec<WaitingJob>, CliErr
         }
     };
 
+    let mut denials = Vec::new();
     for api in apis {
         let managed = ListParams::default().labels(names::MANAGED);
         match list_as(api, "jobs", managed, &mut visit).await {
-            Err(error) if error.is_forbidden() => {}
+            Err(error) if error.is_forbidden() => denials.push(error),
             listed => listed?,
         }
     }
-    Ok(found)
+    Ok(Listing { jobs, denials })
 }
 
 /// Resumes a Job and removes Sluice's label in the same write. With the label in place, admission
