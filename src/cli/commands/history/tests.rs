@@ -7,7 +7,7 @@ use jiff::tz::TimeZone;
 use serde_json::{Value, json};
 
 use super::fixtures::{Term, read, read_bytes, rfc3339, time};
-use super::log::History;
+use super::log::{End, History};
 use super::render::{render, rotations};
 use super::selection::Selection;
 use super::view::{Period, View};
@@ -346,5 +346,31 @@ mod long {
         );
         crate::cli::output::print_line(&result).unwrap();
         assert!(ratio < 5.0, "{result}");
+    }
+}
+
+/// In the JSON log, `export` holds two slots of `db`. In the text log, the next leader grants one to `load`.
+#[test]
+fn logs_of_earlier_versions_are_read_whole() {
+    let root = env!("CARGO_MANIFEST_DIR");
+    for commit in ["45e3d8f9", "06be7f7e", "0c84debd"] {
+        for (format, holder, slots) in
+            [("json", "pod team/export", 2), ("text", "pod team/load", 1)]
+        {
+            let path = format!("{root}/tests/data/compatibility/{commit}/{format}.log");
+            let log = std::fs::read_to_string(&path).unwrap();
+            let (history, counts) = read_bytes(log.as_bytes(), 4096);
+            let records = log.matches("sluice::history").count() as u64;
+            assert_eq!((counts.records, counts.invalid), (records, 0), "{path}");
+
+            let limits = history.unwrap().limits;
+            let db = limits.iter().find(|limit| limit.key.name.as_str() == "db");
+            let [interval] = &db.unwrap().intervals[..] else {
+                panic!("{path}: {db:?}")
+            };
+            let lease = &interval.lease;
+            assert_eq!((lease.holder.as_str(), lease.slots), (holder, slots));
+            assert!(matches!(interval.end, End::Released { .. }), "{path}");
+        }
     }
 }
