@@ -133,8 +133,6 @@ fn summarize(missing: &[String]) -> String {
 
 #[cfg(test)]
 mod tests {
-    use std::path::Path;
-
     use serde_json::json;
 
     use super::*;
@@ -194,29 +192,5 @@ mod tests {
             "ConcurrencyLimit.spec.order: Backfill, the maximum of ConcurrencyLimit.spec.slots, \
              ConcurrencyLimit.status.leases[] without kind"
         );
-    }
-
-    /// The first release ignores unknown settings, and its CRDs drop them.
-    #[test]
-    fn settings_that_a_rollback_drops_are_documented() {
-        let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
-        let read = |path: &str| std::fs::read_to_string(root.join(path)).unwrap();
-        let document = read("docs/compatibility.md");
-        for crd in all_crds() {
-            let first = format!(
-                "tests/data/compatibility/4aa6088/crds/{}.yaml",
-                crd.spec.names.plural
-            );
-            let first: Value = serde_yaml::from_str(&read(&first)).unwrap();
-            let ours = serde_json::to_value(&crd).unwrap();
-            let missing = missing_features(&ours, schema(&first)).into_iter();
-            for setting in missing.filter(|it| it.contains(".spec")) {
-                let is_documented = document.contains(&format!("`{setting}`"));
-                assert!(
-                    is_documented,
-                    "docs/compatibility.md, \"Steps for earlier builds\", lacks `{setting}`"
-                );
-            }
-        }
     }
 }

@@ -1,7 +1,6 @@
-//! Rollback compatibility: the first format 1 version must be able to read what this version writes
-//! in that format.
+//! Rollback compatibility: the previous version must be able to read what this version writes.
 //!
-//! Each value is validated against the first version's CRDs (`tests/data/compatibility`), which describe
+//! Each value is validated against that version's CRDs (`tests/data/compatibility`), which describe
 //! exactly what its types can parse. This also shows that a server with those CRDs accepts the
 //! value.
 //!
@@ -24,26 +23,14 @@ use crate::ledger::{
     Lease, LeaseTerms, Level, LimitKey, LimitKind, LimitState, Micros, RevokeReason, Span, Token,
 };
 
-/// Fields that the first version drops as unknown, each with the reason why that is harmless.
-const DROPPED: [(&str, &str); 2] = [
-    (
-        "concurrencylimits.slots",
-        "only autoscalers read it, and that version's CRDs do not support them",
-    ),
-    (
-        "concurrencylimits.taken",
-        "informational, and not used by that version's printer columns",
-    ),
-];
-
-/// Returns the first version's schema for a kind.
-fn first_version_schema(plural: &str) -> Value {
+/// Returns the previous version's schema for a kind.
+fn previous_version_schema(plural: &str) -> Value {
     let text = match plural {
         "concurrencylimits" => {
-            include_str!("../../../tests/data/compatibility/4aa6088/crds/concurrencylimits.yaml")
+            include_str!("../../../tests/data/compatibility/0c84debd/crds/concurrencylimits.yaml")
         }
-        "locks" => include_str!("../../../tests/data/compatibility/4aa6088/crds/locks.yaml"),
-        _ => include_str!("../../../tests/data/compatibility/4aa6088/crds/slotclaims.yaml"),
+        "locks" => include_str!("../../../tests/data/compatibility/0c84debd/crds/locks.yaml"),
+        _ => include_str!("../../../tests/data/compatibility/0c84debd/crds/slotclaims.yaml"),
     };
     let crd: Value = serde_yaml::from_str(text).unwrap();
     crd["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"].clone()
@@ -87,7 +74,6 @@ fn incompatibilities(path: &str, schema: &Value, value: &Value) -> Vec<String> {
         match schema["properties"].get(name) {
             Some(schema) => found.extend(incompatibilities(&path, schema, inner)),
             None if others.is_object() => found.extend(incompatibilities(&path, others, inner)),
-            None if DROPPED.iter().any(|(known, _)| *known == path) => {}
             None => found.push(format!("{path} is dropped")),
         }
     }
@@ -174,14 +160,14 @@ fn state(kind: LimitKind, leases: Vec<Lease>) -> LimitState {
 }
 
 #[test]
-fn first_version_reads_format_1_status() {
+fn previous_version_reads_format_1_status() {
     let slots = [Amount::Slots(2), Amount::Rate(2)];
     let locks = [Amount::Shared, Amount::Exclusive];
     for (kind, plural, amounts) in [
         (LimitKind::Limit, "concurrencylimits", slots),
         (LimitKind::Lock, "locks", locks),
     ] {
-        let schema = &first_version_schema(plural)["status"];
+        let schema = &previous_version_schema(plural)["status"];
         let leases = amounts.iter().flat_map(|it| [lease(*it), full(*it)]);
         for state in [state(kind, leases.collect()), LimitState::default()] {
             assert!(
@@ -196,57 +182,32 @@ fn first_version_reads_format_1_status() {
 }
 
 #[test]
-fn first_version_reads_all_leases_except_job_leases() {
+fn status_has_the_lowest_format_and_previous_version_reads_it() {
+    let plain = lease(Amount::Slots(1));
     let job = Lease {
         kind: HolderKind::Job,
-        ..lease(Amount::Slots(2))
+        ..plain.clone()
     };
-    let path = "concurrencylimits";
-    let schema = &first_version_schema(path)["status"];
-    let incompatibilities = |leases| {
-        let state = state(LimitKind::Limit, leases);
-        let status = status_json(LimitKind::Limit, &state, &"ns".into());
-        (state.schema, incompatibilities(path, schema, &status))
-    };
-    let (format, mut found) = incompatibilities(vec![lease(Amount::Slots(1)), job]);
-    found.sort();
-    // The first version quarantines the limit, whether it checks the format number or the leases.
-    let expected =
-        ["adopted", "leases"].map(|list| format!("{path}.{list}[].kind cannot be read: \"Job\""));
-    assert_eq!((format, found), (2, expected.to_vec()));
-    // Once the Job has finished, the first version can read the limit again.
-    assert_eq!(
-        incompatibilities(vec![lease(Amount::Slots(1))]),
-        (1, Vec::new())
-    );
-}
-
-/// Versions without slot names support formats up to 2, and quarantine a limit with a later one.
-/// They must be able to parse the status for that, and their CRDs must not prune the format.
-#[test]
-fn named_status_differs_only_by_format_and_pruned_fields() {
     let named = Lease {
         slot_names: Some(["amber".into()].into()),
-        ..lease(Amount::Slots(1))
-    };
-    let state = LimitState {
-        next_name: Some(1),
-        ..state(LimitKind::Limit, vec![named])
+        ..plain.clone()
     };
     let path = "concurrencylimits";
-    let status = status_json(LimitKind::Limit, &state, &"ns".into());
-    assert_eq!(status["schema"], 3);
-    let mut found = incompatibilities(path, &first_version_schema(path)["status"], &status);
-    found.sort();
-    let pruned = ["adopted[].slotNames", "leases[].slotNames", "nextName"];
-    assert_eq!(
-        found,
-        pruned.map(|field| format!("{path}.{field} is dropped"))
-    );
+    let schema = &previous_version_schema(path)["status"];
+    for (lease, next_name, format) in [(plain, None, 1), (job, None, 2), (named, Some(1), 3)] {
+        let state = LimitState {
+            next_name,
+            ..state(LimitKind::Limit, vec![lease])
+        };
+        let status = status_json(LimitKind::Limit, &state, &"ns".into());
+        assert_eq!(status["schema"], format);
+        let incompatibilities = incompatibilities(path, schema, &status);
+        assert!(incompatibilities.is_empty(), "{incompatibilities:#?}");
+    }
 }
 
 #[test]
-fn first_version_reads_claims() {
+fn previous_version_reads_claims() {
     let spec = SlotClaimSpec {
         holder: "h".to_owned(),
         slots: vec![ClaimSlots {
@@ -281,7 +242,7 @@ fn first_version_reads_claims() {
         },
         release: false,
     };
-    let schema = first_version_schema("slotclaims");
+    let schema = previous_version_schema("slotclaims");
     for spec in [spec, SlotClaimSpec::default()] {
         let incompatibilities = incompatibilities("spec", &schema["spec"], &json!(spec));
         assert!(incompatibilities.is_empty(), "{incompatibilities:#?}");
@@ -363,8 +324,8 @@ fn actions() -> Vec<ClaimAction> {
 
 #[test]
 fn schema_check_detects_incompatibilities() {
-    let schema = &first_version_schema("concurrencylimits")["status"];
-    let bad = json!({"schema": 1, "colour": "red", "leases": [{"uid": "u", "kind": "Job", "slots": 1, "token": "x",
+    let schema = &previous_version_schema("concurrencylimits")["status"];
+    let bad = json!({"schema": 1, "colour": "red", "leases": [{"uid": "u", "kind": "Node", "slots": 1, "token": "x",
         "grantedAt": "2026-11-21T10:00:00Z"}]});
     let found = incompatibilities("status", schema, &bad);
     let starts = [

@@ -213,22 +213,6 @@ async fn controller_monitors_every_required_policy() {
     }
 }
 
-/// In earlier versions, *cage* restricts the controller's pod writes and *request* validates edits. *guard* now does both, so an
-/// upgrade must write it first, or neither check would apply for a moment.
-#[tokio::test]
-async fn upgrade_applies_guard_before_narrowed_policies() {
-    let objects = rendered(NEWEST, &[]).await;
-    let position = |name: &str| {
-        let is_match = |it: &Value| {
-            it["kind"] == "ValidatingAdmissionPolicy" && it["metadata"]["name"] == name
-        };
-        objects.iter().position(is_match).unwrap()
-    };
-    for narrowed in ["sluice-cage", "sluice-request"] {
-        assert!(position("sluice-guard") < position(narrowed), "{narrowed}");
-    }
-}
-
 /// Policies use a match condition, because the API server parses a selector again for every write in the cluster. The webhook
 /// uses both.
 #[tokio::test]

@@ -9,11 +9,7 @@
 
 mod clients;
 mod earlier_client;
-mod holds;
 mod mistakes;
-mod named_slots;
-mod startup;
-mod workers;
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -67,8 +63,7 @@ struct Fleet {
 #[tokio::test]
 #[ignore = "needs an earlier version; tests/testenv/rollback runs it"]
 async fn from_an_earlier_version_and_back() {
-    let folder = earlier_folder();
-    let mut fleet = Fleet::install(&folder).await;
+    let mut fleet = Fleet::install(&earlier_folder()).await;
     let earlier = fleet.release.program().await.0.by(&fleet.earlier);
     fleet.start(&earlier).await;
     fleet.start(&earlier).await;
@@ -90,15 +85,6 @@ async fn from_an_earlier_version_and_back() {
     fleet.check_healthy("after the upgrade").await;
     create_whole_jobs(&fleet.release.fixture).await;
     fleet.replace(&earlier).await;
-    if !supports_whole_jobs(&folder) {
-        // That version quarantines only the limit that a Job holds. The event uses that version's wording.
-        let message = fleet
-            .release
-            .fixture
-            .wait_for_event("whole", "Quarantined")
-            .await;
-        assert!(message.contains("its status cannot be read"), "{message}");
-    }
     fleet
         .check_healthy("with an old controller in the new release")
         .await;
@@ -134,13 +120,6 @@ fn earlier_folder() -> PathBuf {
     PathBuf::from(std::env::var_os(EARLIER).expect("tests/testenv/rollback sets it"))
 }
 
-/// Returns whether the CRDs of the version in this folder accept a Job as a holder (format 2).
-fn supports_whole_jobs(folder: &Path) -> bool {
-    let crd = folder.join("chart/files/crds/concurrencylimits.yaml");
-    let crd = std::fs::read_to_string(crd).unwrap();
-    crd.lines().any(|line| line.trim() == "- Job")
-}
-
 impl Fleet {
     /// Installs a release of the version in this folder, without starting a controller.
     async fn install(folder: &Path) -> Self {
@@ -149,12 +128,7 @@ impl Fleet {
         let fixture = fixture(1, plane, nodes).await;
         fixture.run_kubectl(&format!("delete crd {}", CRDS.join(" ")));
         let chart = folder.join("chart").display().to_string();
-        let values = std::fs::read_to_string(folder.join("chart/values.yaml")).unwrap();
-        let image = if values.contains("\n  registry:") {
-            "image.registry=registry.invalid"
-        } else {
-            "image.repository=registry.invalid/sluice"
-        };
+        let image = "image.registry=registry.invalid";
         let install = ["install", RELEASE, &chart, "--create-namespace"];
         let flags = ["--namespace", NAMESPACE, "--set", image];
         helm.run(&[&install[..], &flags].concat()).await.unwrap();

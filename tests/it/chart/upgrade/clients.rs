@@ -1,7 +1,4 @@
-//! Tests the SDK against a version that predates `minSlots` and back-off claims, and that version's
-//! SDK against this controller.
-//!
-//! `tests/testenv/rollback 45e3d8f9` builds that version and runs this test.
+//! Tests the SDK of each version against the controller of the other.
 
 use std::cell::RefCell;
 use std::io::{BufRead as _, BufReader, Write as _};
@@ -13,9 +10,8 @@ use sluice::api::ClaimPhase;
 use sluice::client::Client;
 
 use super::{Fleet, earlier_folder};
-use crate::chart::claims::claim;
 use crate::chart::helm::{RELEASE, chart};
-use crate::support::{Fixture, dry_run, phase_of};
+use crate::support::{Fixture, phase_of};
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -26,12 +22,11 @@ async fn clients_from_an_earlier_version_and_back() {
     let new = fleet.release.program().await.0;
     let old = new.clone().by(&fleet.earlier);
     fleet.start(&old).await;
-    new_client_degrades(&fleet.release.fixture, "old-crds").await;
+    new_client_pays_and_backs_off(&fleet.release.fixture, "old-crds").await;
 
     let reuse = "--reset-then-reuse-values";
     fleet.helm(&["upgrade", RELEASE, &chart(), reuse]).await;
-    crds_accept_back_offs(&fleet.release.fixture).await;
-    new_client_degrades(&fleet.release.fixture, "old-controller").await;
+    new_client_pays_and_backs_off(&fleet.release.fixture, "old-controller").await;
 
     let fixture = &fleet.release.fixture;
     fixture.create_ready_limit("pool", 1).await;
@@ -51,25 +46,29 @@ async fn clients_from_an_earlier_version_and_back() {
     fleet.release.fixture.finish().await;
 }
 
-/// A debt above the limit's size is paid in parts, and a back-off suspends only its own client.
-async fn new_client_degrades(fixture: &Fixture, limit: &str) {
+/// A debt above the limit's size is paid in parts, and a back-off suspends every client.
+async fn new_client_pays_and_backs_off(fixture: &Fixture, limit: &str) {
     let rate = json!({"slots": 10, "decay": {"slots": 10}});
     fixture.create_ready_limit_with(limit, rate).await;
     let (client, other) = (connect(fixture).await, connect(fixture).await);
-    let take = |client: &Client| client.rate_limit(limit).timeout(TIMEOUT).acquire();
     let started = Instant::now();
     client.spent(limit, 40);
     for _ in 0..10 {
-        take(&client).await.unwrap();
+        client
+            .rate_limit(limit)
+            .timeout(TIMEOUT)
+            .acquire()
+            .await
+            .unwrap();
     }
     // Of the 50 slots, the burst covers ten.
     assert!(started.elapsed() >= Duration::from_millis(3_800), "{limit}");
     client.back_off(limit, Duration::from_secs(3_600));
-    for _ in 0..20 {
-        take(&other).await.unwrap();
-    }
-    let own = client.rate_limit(limit).try_acquire().await.unwrap_err();
-    assert!(own.to_string().contains("back-off"), "{limit}: {own}");
+    let is_suspended = async || {
+        let taken = other.rate_limit(limit).try_acquire().await;
+        taken.is_err_and(|error| error.to_string().contains("back-off"))
+    };
+    fixture.wait_for("a suspension", is_suspended).await;
     client.close(TIMEOUT).await;
     other.close(TIMEOUT).await;
 }
@@ -107,10 +106,16 @@ async fn back_offs_cross_versions(fixture: &Fixture, earlier: &EarlierClient) {
     client.close(TIMEOUT).await;
     earlier.makes_progress(fixture).await;
 
-    // The earlier SDK backs off by holding every slot.
     earlier.send("back-off");
-    let is_held = async || fixture.get_limit("api").await.number("inUse") == 1_000;
-    fixture.wait_for("all slots to be held", is_held).await;
+    let is_backing_off = async || {
+        let claims = fixture.list_claims().await;
+        claims.iter().any(|claim| {
+            let is_granted = phase_of(claim) == ClaimPhase::Granted && !claim.spec.release;
+            // Only a back-off is granted without leases.
+            is_granted && claim.status.as_ref().unwrap().grants.is_empty()
+        })
+    };
+    fixture.wait_for("a granted back-off", is_backing_off).await;
     earlier.makes_progress(fixture).await;
 }
 
@@ -118,21 +123,6 @@ async fn connect(fixture: &Fixture) -> Client {
     let builder = Client::builder().config(fixture.plane().config());
     let builder = builder.namespace(fixture.namespace());
     builder.connect().await.unwrap()
-}
-
-async fn crds_accept_back_offs(fixture: &Fixture) {
-    let mut probe = json!(claim("probe", json!({"slots": [{"limit": "probe"}]})));
-    probe["spec"]["kind"] = json!("BackOff");
-    let path = fixture.claims().resource_url().to_owned();
-    let is_accepted = async || {
-        let request = kube::core::Request::new(&path).create(&dry_run(), probe.to_string().into());
-        fixture
-            .client()
-            .request_text(request.unwrap())
-            .await
-            .is_ok()
-    };
-    fixture.wait_for("the new CRDs", is_accepted).await;
 }
 
 /// The process of `earlier_client.rs`.
