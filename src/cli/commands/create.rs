@@ -2,11 +2,11 @@
 
 mod disabled;
 mod names;
-mod pruning;
 
 use std::collections::BTreeMap;
 
-use kube::api::{Api, DynamicObject, PostParams};
+use kube::Client;
+use kube::api::{Api, DynamicObject};
 use serde_json::{Map, Value, json};
 
 use crate::api::key::{Key, quoted};
@@ -160,7 +160,7 @@ pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
 
     let object: DynamicObject = serde_json::from_value(manifest).map_err(render_error)?;
     let api = limits::api(&server.client, &target);
-    let created = pruning::create(&api, &target, &object).await?;
+    let created = post(&server.client, &api, &target, &object).await?;
     for warning in disabled::warnings(&server, &target, &created).await {
         warnings::print(&warning);
     }
@@ -194,13 +194,23 @@ pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
     arguments.output.one(&created, text)
 }
 
+/// Creates a limit or lock. Outdated CRDs reject a field that they lack, instead of pruning it.
 async fn post(
+    client: &Client,
     api: &Api<DynamicObject>,
     target: &LimitKey,
-    params: &PostParams,
     object: &DynamicObject,
 ) -> Result<DynamicObject, CliError> {
-    match api.create(params, object).await {
+    // kube's `PostParams` has no field validation.
+    let request = http::Request::post(format!("{}?fieldValidation=Strict", api.resource_url()))
+        .header(http::header::CONTENT_TYPE, "application/json")
+        .body(serde_json::to_vec(object).map_err(render_error)?);
+    let created = async {
+        client
+            .request(request.map_err(kube::Error::HttpError)?)
+            .await
+    };
+    match created.await {
         Ok(created) => Ok(created),
         Err(kube::Error::Api(status)) if status.is_already_exists() => {
             let mut message = already_exists_message(target);

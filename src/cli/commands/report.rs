@@ -142,7 +142,7 @@ fn print_count(target: &LimitKey, count: Count) -> Result<(), CliError> {
     if count.unidentified > 0 {
         output::print_notes(&[format!(
             "{} of {target} recorded no host name or address to compare, so the same use may \
-             count as both held and outside; upgrade the client",
+             count as both held and outside",
             output::format::counted(count.unidentified, "holder")
         )]);
     }

@@ -69,14 +69,14 @@ fn samples(limits: &[LimitObject], now: Micros) -> BTreeMap<LimitKey, Sample> {
         .map(|limit| &limit.key)
         .collect();
 
-    let mut waiting: BTreeMap<LimitKey, u64> = BTreeMap::new();
+    // A family's count of waiting requests already includes its workers.
     for worker in limits {
-        let Some((sum, family)) = worker
+        let Some(sum) = worker
             .key
             .parent()
             .map(|(family, _)| family)
             .filter(|family| families.contains(family))
-            .and_then(|family| Some((samples.get_mut(&family)?, family)))
+            .and_then(|family| samples.get_mut(&family))
         else {
             continue;
         };
@@ -84,10 +84,6 @@ fn samples(limits: &[LimitObject], now: Micros) -> BTreeMap<LimitKey, Sample> {
         let one = sample(worker, now);
         sum.in_use = sum.in_use.saturating_add(one.in_use);
         sum.slots = sum.slots.saturating_add(one.slots);
-        // The family's own count includes its workers, unless an older controller wrote it.
-        let waiting = waiting.entry(family).or_default();
-        *waiting = waiting.saturating_add(one.waiting);
-        sum.waiting = sum.waiting.max(*waiting);
     }
     samples
 }
@@ -158,6 +154,6 @@ mod tests {
             let one = history.get(&limits[at].key)[0];
             (one.in_use, one.slots, one.waiting)
         };
-        assert_eq!([numbers(0), numbers(1)], [(3, 5, 2), (2, 2, 1)]);
+        assert_eq!([numbers(0), numbers(1)], [(3, 5, 1), (2, 2, 1)]);
     }
 }

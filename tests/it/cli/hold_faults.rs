@@ -99,8 +99,8 @@ async fn outdated_crds_fail_hold_without_leaking_slots() {
         .await;
     fixture.create_ready_limit("staging", 1).await;
     for line in ["staging --for 4h", "staging --for 5m --id ci-7"] {
-        expect(&fixture, line, 125, "CRDs do not support holds").await;
-        assert!(fixture.list_claims().await.iter().all(|it| it.spec.release));
+        expect(&fixture, line, 2, r#"unknown field "spec.renew.until""#).await;
+        assert!(fixture.list_claims().await.is_empty());
         fixture.wait_for_holders("staging", []).await;
     }
     fixture.finish().await;

@@ -28,6 +28,7 @@ mod no_overlap;
 mod options;
 mod other_user;
 mod outage;
+mod outdated_crds;
 mod outlive;
 mod overviews;
 mod pod;

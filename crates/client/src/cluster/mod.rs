@@ -189,7 +189,7 @@ impl Cluster {
 
     /// Creates a claim. `priority` is used only to log the server's warnings.
     async fn post(&self, claim: &Value, priority: Option<i32>) -> Result<SlotClaim, StoreError> {
-        let path = format!("{}?fieldManager={}", self.claims, names::FIELD_MANAGER);
+        let path = create_path(&self.claims);
         let created = async {
             let response =
                 apiserver::send(&self.client, Method::POST, &path, JSON, Some(claim)).await?;
@@ -210,7 +210,6 @@ impl Cluster {
     async fn create_for<K>(
         &self,
         key: &str,
-        options: &str,
         build: impl FnOnce(&str) -> K,
     ) -> Result<Value, StoreError>
     where
@@ -221,7 +220,7 @@ impl Cluster {
 
         let namespace = parsed.namespace.as_ref().unwrap_or(&self.namespace);
         let path = K::url_path(&(), Some(namespace));
-        let path = format!("{path}?fieldManager={}{options}", names::FIELD_MANAGER);
+        let path = create_path(&path);
         let object = build(&parsed.key.object_name());
         call(&self.client, Method::POST, &path, JSON, Some(&object)).await
     }
@@ -458,28 +457,16 @@ impl Store for Cluster {
 
     async fn create_limit(&self, key: &str, spec: &ConcurrencyLimitSpec) -> Result<(), StoreError> {
         let limit = |name: &str| ConcurrencyLimit::new(name, spec.clone());
-        let is_named = spec.checked_names().and_then(|names| match names {
-            Some(_) => slot_names::check_key(key).map(|()| true),
-            None => Ok(false),
-        });
-        if is_named.map_err(|why| StoreError::Invalid(format!("limit {key}: {why}")))? {
-            // An outdated CRD prunes the names. Detect that in a dry run, so that no unnamed limit
-            // is left behind for the next attempt to use.
-            let accepted = self.create_for(key, "&dryRun=All", limit).await?;
-            if accepted.pointer("/spec/slotNames").is_none() {
-                return Err(StoreError::Invalid(format!(
-                    "cannot create limit {key}: the cluster's CRDs do not support slot names; \
-                     upgrade Sluice and its CRDs"
-                )));
-            }
-        }
+        spec.checked_names()
+            .and_then(|names| names.map_or(Ok(()), |_| slot_names::check_key(key)))
+            .map_err(|why| StoreError::Invalid(format!("limit {key}: {why}")))?;
 
-        self.create_for(key, "", limit).await.map(drop)
+        self.create_for(key, limit).await.map(drop)
     }
 
     async fn create_lock(&self, key: &str, spec: &LockSpec) -> Result<(), StoreError> {
         let lock = |name: &str| Lock::new(name, spec.clone());
-        self.create_for(key, "", lock).await.map(drop)
+        self.create_for(key, lock).await.map(drop)
     }
 
     async fn create_hashed_lock(
@@ -494,7 +481,7 @@ impl Store for Cluster {
             lock.metadata.annotations = Some([annotation].into());
             lock
         };
-        self.create_for(key, "", lock).await.map(drop)
+        self.create_for(key, lock).await.map(drop)
     }
 
     async fn limit_statuses(&self, wanted: &[Wanted]) -> Vec<LimitStatus> {
@@ -564,6 +551,13 @@ fn renewal(seq: i64) -> Value {
     serde_json::to_value(renewal).unwrap_or_default()
 }
 
+/// Returns the path that creates an object in a collection. Outdated CRDs then reject a field that
+/// they lack, instead of pruning it.
+fn create_path(collection: &str) -> String {
+    let manager = names::FIELD_MANAGER;
+    format!("{collection}?fieldManager={manager}&fieldValidation=Strict")
+}
+
 #[cfg(test)]
 mod tests {
 
@@ -580,40 +574,6 @@ mod tests {
         let store = Cluster::of(mock_client(move |_| (200, claim.clone())), None);
         let (_, obstacles) = explain::explain(&store, &[], Default::default(), Some("c")).await;
         obstacles.ahead
-    }
-
-    /// Creates a limit on a mock server that responds with `stored` as its spec. Also returns
-    /// whether each request was a dry run.
-    async fn create(
-        spec: &ConcurrencyLimitSpec,
-        stored: Value,
-    ) -> (Result<(), StoreError>, Vec<bool>) {
-        let (sender, dry_runs) = std::sync::mpsc::channel();
-        let client = mock_client(move |request| {
-            let query = request.uri().query().unwrap();
-            sender.send(query.ends_with("&dryRun=All")).unwrap();
-            (200, json!({"spec": stored}))
-        });
-        let store = Cluster::of(client, None);
-        let created = store.create_limit("env", spec).await;
-        (created, dry_runs.try_iter().collect())
-    }
-
-    #[tokio::test]
-    async fn named_limit_is_not_created_if_the_crd_prunes_its_names() {
-        let named = ConcurrencyLimitSpec::with_names(["amber"]);
-        assert_eq!(
-            create(&named, json!(named)).await,
-            (Ok(()), vec![true, false])
-        );
-        let plain = ConcurrencyLimitSpec::with_slots(1);
-        assert_eq!(create(&plain, json!(plain)).await, (Ok(()), vec![false]));
-        let (pruned, dry_runs) = create(&named, json!(plain)).await;
-        assert!(
-            matches!(&pruned, Err(StoreError::Invalid(why)) if why.contains("upgrade Sluice")),
-            "{pruned:?}"
-        );
-        assert_eq!(dry_runs, [true]);
     }
 
     #[tokio::test]

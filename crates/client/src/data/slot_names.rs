@@ -41,8 +41,7 @@ pub enum NameError {
     },
     /// The slots were granted without names.
     #[error(
-        "no slot name for {}: its slots were granted without names; set spec.slotNames on the limit and acquire again, \
-         or upgrade the controller and its CRDs if it is already set",
+        "no slot name for {}: its slots were granted without names; set spec.slotNames on the limit and acquire again",
         quoted(.key)
     )]
     Unnamed {

@@ -9,7 +9,6 @@
 
 use sluice_api::claim::ClaimIfMissing;
 use sluice_api::request::MAX_WEIGHT;
-use sluice_core::Reason;
 
 use super::{FRESH_FOR, RateCharge};
 use crate::claim::REPORT_TIMEOUT;
@@ -137,7 +136,7 @@ impl RateCharge {
         let client = self.client();
         let limit = &self.takes[index].limit;
         let proceeds = self.request.draft.if_unavailable == IfUnavailable::Proceed;
-        let mut most = client.pace(limit).map_or(MAX_WEIGHT, |pace| pace.at_once);
+        let most = client.pace(limit).map_or(MAX_WEIGHT, |pace| pace.at_once);
         let mut needs_decision = false;
         loop {
             // Subscribe before the check, so that no payment between the two is missed.
@@ -175,12 +174,6 @@ impl RateCharge {
                 () = wait_until_paid(client, limit, target) => return Ok(Payment::Paid),
             };
             match paid {
-                // A controller that ignores `minSlots` considers the total.
-                Err(AcquireError::Denied { reason, .. })
-                    if slots > 1 && Reason::parse(&reason) == Reason::ExceedsLimit =>
-                {
-                    most = slots / 2
-                }
                 // The call's own take applies the caller's policy.
                 Err(AcquireError::Missing { .. } | AcquireError::Denied { .. }) => {
                     return Ok(Payment::Unpayable);

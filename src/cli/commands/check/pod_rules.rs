@@ -140,7 +140,6 @@ async fn list_pods(
     release: &Release,
     labels: &objects::Labels,
 ) -> Result<BTreeMap<String, RulePods>, CliError> {
-    // An earlier chart does not record the selectors.
     let selectors: BTreeMap<String, Selectors> = variable(release, SELECTORS)
         .and_then(|json| serde_json::from_str(json).ok())
         .unwrap_or_default();

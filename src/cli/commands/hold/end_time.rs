@@ -86,7 +86,6 @@ pub(super) async fn extend(
             .await
         {
             Ok(claim) => {
-                ensure_stored(&claim)?;
                 let until = Micros(until.as_microsecond().unsigned_abs());
                 return Ok(Hold { claim, until, now });
             }
@@ -113,17 +112,6 @@ pub(super) fn after(now: Micros, duration: Duration) -> Timestamp {
     Timestamp::from_second(seconds).unwrap_or(Timestamp::MAX)
 }
 
-/// Fails if the API server pruned the end time from a hold.
-pub(super) fn ensure_stored(claim: &ClaimVersion) -> Result<(), CliError> {
-    if claim.spec.is_hold() {
-        return Ok(());
-    }
-    Err(with_exit_code(
-        exit::FAILED,
-        "cannot hold: the cluster's CRDs do not support holds (spec.renew.until); upgrade Sluice and its CRDs",
-    ))
-}
-
 /// Fails unless `claim` is a granted hold that can last for `duration`.
 fn check(claim: &ClaimVersion, duration: Duration) -> Result<(), CliError> {
     let name = &claim.name;
@@ -139,20 +127,14 @@ fn check(claim: &ClaimVersion, duration: Duration) -> Result<(), CliError> {
             "has ended ({cause}), and others may have used its slots since; start a new hold"
         );
         (exit::LOST, problem)
-    } else if !claim.spec.is_hold() && status.is_hold() {
-        return ensure_stored(claim);
-    } else if !claim.spec.is_hold() {
-        let problem = "is not a hold, so only its own process can renew it";
-        (exit::REFUSED, problem.to_owned())
-    } else if status.phase == ClaimPhase::Pending {
+    } else if claim.spec.is_hold() && status.phase == ClaimPhase::Pending {
         let problem = format!(
             "is still waiting; to wait for it, repeat the original command with --id {name}"
         );
         (exit::REFUSED, problem)
-    } else if !status.is_hold() {
-        let problem = "would not end on time, because the controller does not support holds; \
-             upgrade Sluice and its CRDs";
-        (exit::FAILED, problem.to_owned())
+    } else if !claim.spec.is_hold() || !status.is_hold() {
+        let problem = "is not a hold, so only its own process can renew it";
+        (exit::REFUSED, problem.to_owned())
     } else if duration.is_zero() {
         let problem = "was not granted before the time of --until";
         (exit::TIMEOUT, problem.to_owned())

@@ -255,7 +255,7 @@ impl<'a> Waiter<'a> {
             match claims.get(&self.name).await? {
                 // The response to an earlier create was lost.
                 Some(claim) if claim.spec.session == new.spec.session => {
-                    return end_time::ensure_stored(&claim).map(|()| claim);
+                    return Ok(claim);
                 }
                 Some(claim) if claim.is_ending() => remove_ended(claims, &claim).await?,
                 Some(_) if !self.has_id => {
@@ -277,7 +277,7 @@ impl<'a> Waiter<'a> {
                     self.session.replace(Some(new.spec.session.clone()));
                     timer.on_response(Response::Other);
                     match claims.retry(|| claims.store.create(&new)).await {
-                        Ok(claim) => return end_time::ensure_stored(&claim).map(|()| claim),
+                        Ok(claim) => return Ok(claim),
                         Err(StoreError::Exists(_)) => {}
                         Err(error) => return Err(not_created(claims, error).await),
                     }

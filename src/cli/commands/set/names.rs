@@ -72,11 +72,7 @@ pub(super) async fn run(arguments: Arguments) -> Result<(), CliError> {
         .map_err(|cause| CliError::Usage(format!("cannot set the names of {target}: {cause}")))?;
 
     let patch = json!({"spec": {"slots": spec.slots, "slotNames": spec.slot_names}});
-    // Older CRDs would prune the names but apply the slots.
-    let preview = limits::preview_merge(&server, &target, &object, patch.clone()).await?;
-    limits::ensure_names_stored(&target, &preview)?;
     let changed = limits::merge(&server, &target, &object, patch).await?;
-    limits::ensure_names_stored(&target, &changed)?;
 
     output::print_line(&format!(
         "{target} now has {}{} (names: {})",

@@ -416,35 +416,14 @@ pub(in crate::cli) async fn merge_in(
     client: &Client,
     target: &LimitKey,
     object: &DynamicObject,
-    patch: Value,
-) -> kube::Result<DynamicObject> {
-    merge_with(client, target, object, patch, &PatchParams::default()).await
-}
-
-/// Returns the object that [`merge`] would store, using a server-side dry run.
-pub(in crate::cli) async fn preview_merge(
-    server: &Server,
-    target: &LimitKey,
-    object: &DynamicObject,
-    patch: Value,
-) -> Result<DynamicObject, CliError> {
-    let params = PatchParams::default().dry_run();
-    merge_with(&server.client, target, object, patch, &params)
-        .await
-        .map_err(|source| failed(format!("failed to update {target}"), source))
-}
-
-async fn merge_with(
-    client: &Client,
-    target: &LimitKey,
-    object: &DynamicObject,
     mut patch: Value,
-    params: &PatchParams,
 ) -> kube::Result<DynamicObject> {
+    // Outdated CRDs would otherwise prune a field that they lack, and apply the rest.
+    let params = PatchParams::default().validation_strict();
     patch["metadata"]["uid"] = object.metadata.uid.as_deref().into();
     let patch = Patch::Merge(patch);
     let api = api(client, target);
-    match api.patch(target.name.as_str(), params, &patch).await {
+    match api.patch(target.name.as_str(), &params, &patch).await {
         Ok(patched) => Ok(patched),
         Err(error) => {
             let path = format!("{}/{}", api.resource_url(), target.name);
@@ -463,20 +442,6 @@ pub(in crate::cli) fn typed_spec(
             "cannot parse the spec of {target}: {cause}; correct it, or upgrade `sluice`"
         ))
     })
-}
-
-/// Fails if the response to a write of `spec.slotNames` lacks that field, which older CRDs prune.
-pub(in crate::cli) fn ensure_names_stored(
-    target: &LimitKey,
-    response: &DynamicObject,
-) -> Result<(), CliError> {
-    if response.data["spec"]["slotNames"].is_array() {
-        return Ok(());
-    }
-    Err(CliError::Conflict(format!(
-        "failed to store the names of {target}: the installed CRDs do not support slot names; \
-         upgrade Sluice and its CRDs, then run the command again"
-    )))
 }
 
 /// Returns whether a limit selects the namespaces that it serves by label.
