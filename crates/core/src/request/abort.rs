@@ -123,12 +123,14 @@ impl Request {
             String::new().into()
         };
         self.claim.ahead = message.ahead;
-        self.claim.limit = match &reason {
-            AbortReason::Denied(cause) => cause.limit().cloned(),
-            _ if self.is_claim() => context
+        self.claim.limit = if let AbortReason::Denied(cause) = &reason {
+            cause.limit().cloned()
+        } else if self.is_claim() {
+            context
                 .wait_cause(&self.queue_state)
-                .and_then(|cause| cause.limit().cloned()),
-            _ => None,
+                .and_then(|cause| cause.limit().cloned())
+        } else {
+            None
         };
         let rejection = self.retry_mut().and_then(|retry| retry.message.take());
 

@@ -50,12 +50,12 @@ fn lease_removal_during_the_first_grace_period_is_reported() {
     };
     let early = force_deleted("delete a; at 15; write gpu -a");
     assert_violation(&early, Release, "during its grace period");
-    assert_valid(&force_deleted("delete a; at 41; write gpu -a"));
-    assert_valid(&force_deleted("finish a; delete a; write gpu -a"));
+    assert_valid(force_deleted("delete a; at 41; write gpu -a"));
+    assert_valid(force_deleted("finish a; delete a; write gpu -a"));
 
     // The next leader knows the grace period only if the lease records it.
     let failover = "delete a; at 15; write gpu -a epoch=2 leader=q";
-    assert_valid(&force_deleted(failover));
+    assert_valid(force_deleted(failover));
     let recorded = force_deleted(&format!("linger gpu 50; {failover}"));
     assert_violation(&recorded, Release, "during its grace period");
 }
