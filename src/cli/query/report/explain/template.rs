@@ -9,6 +9,7 @@ use kube::core::GroupVersionKind;
 use kube::{Client, ResourceExt as _};
 use serde_json::Value;
 
+use crate::api::request::MentionKind;
 use crate::api::{self, names};
 use crate::cli::args::Server;
 use crate::cli::command_line::{CommandLine, changes};
@@ -18,7 +19,7 @@ use crate::cli::query::model::workload::{CRON_JOB, Workload};
 use crate::cli::query::read::snapshot::Snapshot;
 use crate::cli::query::read::{jobs, requests};
 use crate::cli::query::report::holds::quoted;
-use crate::ledger::{Cause, HolderKind, Name, Reason};
+use crate::ledger::{Cause, HolderKind, LimitKey, LimitKind, Name, Reason};
 use crate::webhook::pod_rules::recorded;
 
 /// A waiting request that its workload will not replace.
@@ -39,28 +40,55 @@ struct Wait<'a> {
 
 impl Wait<'_> {
     /// Returns whether the request is at fault for its wait, and changing the annotation or label
-    /// `key` from the entries `own` to `current` removes that fault.
-    fn is_ended_by(&self, key: &str, own: &[&str], current: &[&str]) -> bool {
+    /// `key` from the entries `own` to `current` removes that fault. The request is in `namespace`.
+    fn is_ended_by(&self, namespace: &str, key: &str, own: &[&str], current: &[&str]) -> bool {
         let Some(cause) = &self.cause else {
             return false;
         };
-        let limit = cause.limit().map(|limit| limit.text()).unwrap_or_default();
-        let (family, worker) = limit.split_once(':').unwrap_or((&limit, ""));
+        let is_worker = cause.limit().is_some_and(|limit| limit.parent().is_some());
         let is_label = !names::REQUEST_ANNOTATIONS.contains(&key);
-        let is_entry_changed = names::ASKING_ANNOTATIONS.contains(&key)
-            && own
-                .iter()
-                .any(|entry| entry.contains(family) && !current.contains(entry));
+        let is_entry_changed = own
+            .iter()
+            .filter(|entry| !current.contains(entry))
+            .filter_map(|entry| limit_of_entry(namespace, key, entry))
+            .any(|requested| concerns(cause, &requested));
 
         match cause.code() {
             Reason::BadAnnotation => !is_label,
             Reason::WorkerUnknown => is_entry_changed || is_label,
-            Reason::ExceedsLimit => is_entry_changed || (is_label && !worker.is_empty()),
+            Reason::ExceedsLimit => is_entry_changed || (is_label && is_worker),
             Reason::LimitNotFound => is_entry_changed || key == names::IF_MISSING,
             Reason::NoDecay | Reason::NamespaceNotAllowed | Reason::PodsOnly => is_entry_changed,
             _ => false,
         }
     }
+}
+
+/// Returns the limit or lock that one entry of the annotation `key` requests.
+fn limit_of_entry(namespace: &str, key: &str, entry: &str) -> Option<LimitKey> {
+    let annotations = [(key.to_owned(), entry.to_owned())].into();
+    let mention = api::request::parse(&annotations).ok()??.mentions.pop()?;
+    let kind = match mention.kind() {
+        MentionKind::Limit => LimitKind::Limit,
+        MentionKind::Lock => LimitKind::Lock,
+    };
+    let namespace = mention.namespace.as_deref().unwrap_or(namespace);
+    let name = mention.key.object_name();
+    Some(LimitKey::new(kind, namespace.into(), name.into()))
+}
+
+/// Returns whether `cause` names the requested limit, its family, or one of its workers.
+fn concerns(cause: &Cause, requested: &LimitKey) -> bool {
+    let Some(named) = cause.limit() else {
+        return false;
+    };
+    let is_worker_of = |worker: &LimitKey, family: &LimitKey| {
+        worker.parent().is_some_and(|(parent, _)| parent == *family)
+    };
+    // A missing limit is named as it was requested.
+    let can_be_resolved = cause.code() != Reason::LimitNotFound;
+    named == requested
+        || (can_be_resolved && (is_worker_of(named, requested) || is_worker_of(requested, named)))
 }
 
 /// A part of a request that differs from its template.
@@ -229,6 +257,7 @@ fn difference(
         return None;
     }
     let metadata: &Value = &owner.object.data.pointer(template)?["metadata"];
+    let namespace = waiting.namespace()?;
 
     let annotations = names::REQUEST_ANNOTATIONS
         .into_iter()
@@ -252,7 +281,7 @@ fn difference(
         let [before, after] = [own, current].map(|value| without_rules(waiting, key, value));
         (before != after).then(|| Difference {
             description: format!("{}, but there is {}", describe(own), describe(current)),
-            is_cause: wait.is_ended_by(key, &before, &after),
+            is_cause: wait.is_ended_by(&namespace, key, &before, &after),
         })
     });
     differences.min_by_key(|difference| !difference.is_cause)
@@ -354,7 +383,6 @@ mod tests {
 
     use super::*;
     use crate::cli::fixtures;
-    use crate::ledger::{LimitKey, LimitKind};
 
     fn pod(slots: &str) -> DynamicObject {
         let mut pod = fixtures::waiting("db-0", 1, json!({"sluice.dev/slots": slots}));
@@ -438,6 +466,34 @@ mod tests {
                 outdated.diagnosis.to_string().contains("delete"),
                 is_advised,
                 "{outdated:?}"
+            );
+        }
+    }
+
+    #[test]
+    fn only_an_edit_of_the_blocking_entry_ends_a_wait() {
+        let exceeds = |name| Cause::ExceedsLimit(key(name));
+        let missing = |name| Cause::NotFound(key(name));
+        for (cause, annotation, edited, is_ended) in [
+            (missing("db"), names::SLOTS, "db=2", true),
+            (missing("db"), names::SLOTS, "team/db", true),
+            (missing("db"), names::SLOTS, "db-replica", false),
+            (missing("db"), names::SLOTS, "db:replica", false),
+            (missing("db"), names::SLOTS, "other/db", false),
+            (missing("db"), names::SLOTS, "db/cache", false),
+            (missing("db"), names::LOCKS, "db", false),
+            (exceeds("gpu--a"), names::SLOTS, "gpu=9", true),
+            (exceeds("gpu--a"), names::SLOTS, "gpu:a=9", true),
+            (exceeds("gpu--a"), names::SLOTS, "gpu:b=9", false),
+        ] {
+            let wait = Wait {
+                cause: Some(cause),
+                ..Wait::default()
+            };
+            assert_eq!(
+                wait.is_ended_by("team", annotation, &[edited], &[]),
+                is_ended,
+                "{annotation}: {edited}"
             );
         }
     }
