@@ -58,13 +58,16 @@ impl Denial {
             };
         }
 
+        // The second name is that of Rancher's proxy.
+        let is_anonymous =
+            has(r#"User "system:anonymous" cannot"#) || has("system:unauthenticated");
         if has("exceeded quota: ") {
             Self::Quota
         } else if has("status unknown for quota: ") {
             Self::QuotaPending
         } else if has("because it is being terminated") {
             Self::NamespaceTerminating
-        } else if message.ends_with(UNAUTHORIZED) || has(r#"User "system:anonymous" cannot"#) {
+        } else if message.ends_with(UNAUTHORIZED) || is_anonymous {
             Self::Unauthenticated
         } else {
             Self::permission(message).unwrap_or(Self::Other)
@@ -146,6 +149,7 @@ mod tests {
             (ours("update", "locks/status"), Some("this permission")),
             (rbac("get", "pods", ""), Some("this permission")),
             ("Unauthorized".to_owned(), Some("log in again")),
+            ("user system:unauthenticated".to_owned(), Some("log in")),
             ("exceeded quota: q".to_owned(), Some("ResourceQuota")),
             ("status unknown for quota: q".to_owned(), Some("retry")),
             (

@@ -1,8 +1,10 @@
-//! Rejects a successful JSON response that is not a Kubernetes object, such as a proxy's login prompt.
+//! Keeps kube from mistaking a proxy's JSON response for that of an API server.
 //!
-//! Any JSON object parses as kube's `DynamicObject`, so a command would report a write that never
-//! reached the API server. Only small responses of a known length are checked, which leaves watches,
-//! logs and large lists unbuffered.
+//! Any JSON object parses as kube's `DynamicObject`, so after a login prompt, a command would report a
+//! write that never reached the API server. Only small responses of a known length are checked, which
+//! leaves watches, logs and large lists unbuffered.
+//!
+//! Any JSON object also parses as a `Status`, with code 0 and no message, so errors are rewritten.
 
 use http::header::{CONTENT_LENGTH, CONTENT_TYPE};
 use http::{Request, Response};
@@ -11,12 +13,13 @@ use kube::client::Body;
 use kube::core::Status;
 use serde_json::Value;
 
-use crate::cluster::apiserver::JSON;
+use crate::cluster::apiserver::{JSON, status_of};
 
 /// The size of the largest response that is checked.
 const CHECKED_BYTES_MAX: usize = 64 * 1024;
 
-/// Returns a client that reports such a response as a 502, which callers retry.
+/// Returns a client whose errors all have a code and a message. It reports a success that is not a
+/// Kubernetes object as a 502, which callers retry.
 pub(super) fn wrap(client: Client) -> Client {
     let namespace = client.default_namespace().to_owned();
     let service = tower::service_fn(move |request| send(client.clone(), request));
@@ -31,6 +34,9 @@ async fn send(client: Client, request: Request<Body>) -> kube::Result<Response<B
     let expects_object = uri.path().starts_with("/api") && !is_watch;
 
     let response = client.send(request).await?;
+    if response.status().is_client_error() || response.status().is_server_error() {
+        return with_status_body(response).await;
+    }
     if !expects_object || !response.status().is_success() || !is_small_json(&response) {
         return Ok(response);
     }
@@ -47,6 +53,14 @@ async fn send(client: Client, request: Request<Body>) -> kube::Result<Response<B
     Err(kube::Error::Api(
         Status::failure(message, "").with_code(502).boxed(),
     ))
+}
+
+async fn with_status_body(response: Response<Body>) -> kube::Result<Response<Body>> {
+    let (mut parts, body) = response.into_parts();
+    let status = status_of(&parts, &body.collect_bytes().await?);
+    let body = serde_json::to_vec(&status).map_err(kube::Error::SerdeError)?;
+    parts.headers.remove(CONTENT_LENGTH);
+    Ok(Response::from_parts(parts, body.into()))
 }
 
 fn is_small_json(response: &Response<Body>) -> bool {
@@ -72,6 +86,27 @@ mod tests {
     async fn login_prompt_is_a_transient_error() {
         let result = get("/api/v1/nodes/a", r#"{"login":"/sso"}"#).await;
         assert!(result.unwrap_err().is_transient());
+    }
+
+    #[tokio::test]
+    async fn every_denial_has_its_code_and_its_cause() {
+        for body in [
+            r#"{"kind":"Status","code":403,"message":"no access"}"#,
+            r#"{"Code":{"Status":403},"Message":"no access"}"#,
+            r#"{"error":{"message":"no access"}}"#,
+            r#"{"code":7,"message":"no access"}"#,
+            "no access",
+        ] {
+            let client = wrap(mock_client(move |_| (403, body)));
+            let request = Request::get("/api/v1/nodes").body(Vec::new()).unwrap();
+            let error = client.request_text(request).await.unwrap_err();
+            assert!(
+                matches!(&error, kube::Error::Api(status)
+                    if status.code == 403 && status.message.contains("no access")),
+                "{body}: {error:?}"
+            );
+            assert!(!error.is_outage(), "{body}");
+        }
     }
 
     #[tokio::test]
