@@ -258,6 +258,8 @@ impl Claiming {
             (_, Err(error)) if error.is_outage() => {
                 self.in_doubt |= matches!(request, StoreCall::Create(_));
                 self.follows_outage = true;
+                // The server may have restarted again.
+                self.denied_since = None;
                 self.retry(&error, cx)
             }
             (_, Err(error @ StoreError::Busy { .. })) => {

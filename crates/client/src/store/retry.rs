@@ -186,7 +186,11 @@ impl Retry {
                 Ok(response) => return Ok(response),
                 Err(error) => error,
             };
-            follows_outage |= error.is_outage();
+            if error.is_outage() {
+                follows_outage = true;
+                // The server may have restarted again.
+                denied_since = None;
+            }
 
             let delay = if let Some(retry_after) = error.retry_after() {
                 backoff.pause(fastrand::f64()).max(retry_after)

@@ -68,6 +68,16 @@ impl Operation {
 /// Returns the result and the duration of a call. The server refuses connections for `down`, and
 /// then denies requests for `resources` for `denied`.
 fn during_restart<T>(
+    times: (Duration, Duration),
+    resources: &'static [&'static str],
+    call: impl AsyncFnOnce(&Client) -> T,
+) -> (T, Duration) {
+    during_restarts(1, times, resources, call)
+}
+
+/// Like [`during_restart`], for several restarts in succession.
+fn during_restarts<T>(
+    restarts: usize,
     (down, denied): (Duration, Duration),
     resources: &'static [&'static str],
     call: impl AsyncFnOnce(&Client) -> T,
@@ -78,9 +88,12 @@ fn during_restart<T>(
         connection.set_refused(!down.is_zero());
         connection.degradation().denied = resources;
         tokio::spawn(async move {
-            sleep(down).await;
-            connection.set_refused(false);
-            sleep(denied).await;
+            for _ in 0..restarts {
+                connection.set_refused(!down.is_zero());
+                sleep(down).await;
+                connection.set_refused(false);
+                sleep(denied).await;
+            }
             connection.degradation().denied = &[];
         });
 
@@ -115,6 +128,17 @@ fn acquisition_outlasts_the_denials_of_a_starting_server() {
             let call = async |client: &Client| operation.run(client, HOUR).await;
             let (result, _) = during_restart((down, 4 * SECOND), resources, call);
             assert_eq!(result, Ok(()), "{operation:?}, {resources:?}, {down:?}");
+        }
+    }
+}
+
+#[test]
+fn acquisition_outlasts_a_second_restart() {
+    for operation in OPERATIONS {
+        for resources in DENIED {
+            let call = async |client: &Client| operation.run(client, HOUR).await;
+            let (result, _) = during_restarts(2, (3 * SECOND, 4 * SECOND), resources, call);
+            assert_eq!(result, Ok(()), "{operation:?}, {resources:?}");
         }
     }
 }
