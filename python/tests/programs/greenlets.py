@@ -196,15 +196,22 @@ def losses() -> None:
 
     def lose(name: str, work: Callable[[], object]) -> None:
         request = sluice.concurrency("gpu", id=name)
-        second = None
+        is_entered = False
+
+        def take_over() -> sluice.Slots:
+            while not is_entered:
+                time.sleep(0.001)
+            return request.acquire()
+
+        # Started outside the block, because the loss can interrupt any statement inside it.
+        second = gevent.get_hub().threadpool.spawn(take_over)
         try:
             with request:
-                second = gevent.get_hub().threadpool.spawn(request.acquire)
+                is_entered = True
                 while True:
                     with suppress(Exception):
                         work()
         except sluice.SlotsLost:
-            assert second is not None
             second.get().release()
 
     def bystander() -> None:
