@@ -21,15 +21,15 @@ def open_files() -> None:
             files.enter_context(open(os.devnull))
 
 
-async def work(request: sluice.Request) -> None:
+async def work(request: sluice.Request | sluice.Lock) -> None:
     async with request:
         pass
 
 
 async def main(client: sluice.Client) -> None:
     requests = [client.concurrency("etl", id=f"run-{number}") for number in range(TASKS)]
-    requests += [client.lock(f"day-{number}", create=True) for number in range(TASKS // 3)]
-    tasks = asyncio.gather(*map(work, requests))
+    locks = [client.lock(f"day-{number}", create=True) for number in range(TASKS // 3)]
+    tasks = asyncio.gather(*map(work, requests), *map(work, locks))
     while not tasks.done():
         open_files()
         await asyncio.sleep(0.05)
