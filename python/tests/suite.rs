@@ -30,10 +30,11 @@ const WITHOUT_PREFECT: [&str; 3] = [
     "--ignore=tests/test_causes.py",
 ];
 
-/// These tests need a back-off to reach the controller within 1.5 s, or a renewal within 4.5 s, which a saturated
-/// machine can miss.
-const TIMED: &str =
-    "(test_back_offs_stop_queued_calls_and_overlap or test_open_block_retains_its_expired_claim)";
+/// These tests need a back-off to reach the controller within 1.5 s and another client within 3 s, or a renewal
+/// within 4.5 s, which a saturated machine can miss.
+const TIMED: &str = "(test_back_offs_stop_queued_calls_and_overlap \
+                     or test_all_workers_wait_for_retry_after \
+                     or test_open_block_retains_its_expired_claim)";
 
 /// The supported versions of CPython, oldest first.
 const VERSIONS: [&str; 5] = ["3.11", "3.12", "3.13", "3.14", "3.15"];
