@@ -119,7 +119,7 @@ jobs:
     - run: cargo clippy --locked --package kube-sluice --bin sluice -- -D warnings
     - run: cargo run --example demo
     - run: cargo test
-    - run: "cargo test --lib -- --ignored cli::process::"
+    - run: "cargo test --lib -- --ignored cli::acquire::process::"
     - run: release/binary aarch64-apple-darwin
     - run: release/wheel aarch64-apple-darwin
   # The image and the chart on real nodes. The runner has Docker, kind, kubectl and Helm.

@@ -17,17 +17,17 @@ use crate::controller::translate;
 use crate::ledger::{LimitObject, Micros};
 
 /// The current time in tests: 2026-11-21T10:10:00Z.
-pub(in crate::cli) const NOW: Micros = Micros(1_795_255_800_000_000);
+pub(crate) const NOW: Micros = Micros(1_795_255_800_000_000);
 
 /// Returns a fenced limit in namespace `team`. `holders` are (name, slots) pairs.
-pub(in crate::cli) fn limit(name: &str, spec: Value, holders: &[(&str, u32)]) -> DynamicObject {
+pub(crate) fn limit(name: &str, spec: Value, holders: &[(&str, u32)]) -> DynamicObject {
     let leases = holders.iter().zip(1..);
     let leases = leases.map(|((holder, slots), token)| lease(holder, token, "slots", json!(slots)));
     object("ConcurrencyLimit", name, spec, leases.collect())
 }
 
 /// Like [`limit`], for the limit of a worker.
-pub(in crate::cli) fn worker(name: &str, spec: Value, holders: &[(&str, u32)]) -> DynamicObject {
+pub(crate) fn worker(name: &str, spec: Value, holders: &[(&str, u32)]) -> DynamicObject {
     let mut worker = limit(name, spec, holders);
     let generation = (names::PARENT_GENERATION.to_owned(), "1".to_owned());
     worker.metadata.annotations = Some([generation].into());
@@ -35,7 +35,7 @@ pub(in crate::cli) fn worker(name: &str, spec: Value, holders: &[(&str, u32)]) -
 }
 
 /// Pauses a limit or lock, as a controller recorded it at 09:00.
-pub(in crate::cli) fn paused_at_nine(mut limit: DynamicObject) -> DynamicObject {
+pub(crate) fn paused_at_nine(mut limit: DynamicObject) -> DynamicObject {
     limit.data["spec"]["mode"] = "Paused".into();
     let conditions = limit.data["status"]["conditions"].as_array_mut().unwrap();
     conditions.push(json!({
@@ -47,11 +47,7 @@ pub(in crate::cli) fn paused_at_nine(mut limit: DynamicObject) -> DynamicObject 
 
 /// Returns a fenced limit with slot names in namespace `team`. `holders` are (name, slot names)
 /// pairs.
-pub(in crate::cli) fn named_limit(
-    name: &str,
-    spec: Value,
-    holders: &[(&str, &[&str])],
-) -> DynamicObject {
+pub(crate) fn named_limit(name: &str, spec: Value, holders: &[(&str, &[&str])]) -> DynamicObject {
     let leases = holders.iter().zip(1..).map(|((holder, names), token)| {
         let mut lease = lease(holder, token, "slots", json!(names.len()));
         lease["slotNames"] = json!(names);
@@ -63,7 +59,7 @@ pub(in crate::cli) fn named_limit(
 }
 
 /// Returns a fenced lock in namespace `team`. `holders` are (name, mode) pairs.
-pub(in crate::cli) fn lock(name: &str, spec: Value, holders: &[(&str, &str)]) -> DynamicObject {
+pub(crate) fn lock(name: &str, spec: Value, holders: &[(&str, &str)]) -> DynamicObject {
     let leases = holders.iter();
     let leases = leases.map(|(holder, mode)| lease(holder, 1, "mode", json!(mode)));
     object("Lock", name, spec, leases.collect())
@@ -94,7 +90,7 @@ fn object(kind: &str, name: &str, spec: Value, leases: Vec<Value>) -> DynamicObj
 }
 
 /// Returns a gated pod in namespace `team`, created at `minute` past ten.
-pub(in crate::cli) fn waiting(name: &str, minute: u32, annotations: Value) -> DynamicObject {
+pub(crate) fn waiting(name: &str, minute: u32, annotations: Value) -> DynamicObject {
     serde_json::from_value(json!({
         "apiVersion": "v1", "kind": "Pod",
         "metadata": {
@@ -109,7 +105,7 @@ pub(in crate::cli) fn waiting(name: &str, minute: u32, annotations: Value) -> Dy
 }
 
 /// Makes a pod belong to a workload. `template` identifies the template of a Deployment's pod.
-pub(in crate::cli) fn set_owner(pod: &mut DynamicObject, kind: &str, name: &str, template: &str) {
+pub(crate) fn set_owner(pod: &mut DynamicObject, kind: &str, name: &str, template: &str) {
     let mut owner = json!({"apiVersion": "apps/v1", "kind": kind, "name": name, "uid": "u", "controller": true});
     if kind == "Deployment" {
         owner["kind"] = "ReplicaSet".into();
@@ -121,13 +117,13 @@ pub(in crate::cli) fn set_owner(pod: &mut DynamicObject, kind: &str, name: &str,
 }
 
 /// Opens the gate of a waiting pod, and makes it run.
-pub(in crate::cli) fn start(pod: &mut DynamicObject) {
+pub(crate) fn start(pod: &mut DynamicObject) {
     pod.data["spec"]["schedulingGates"] = json!([]);
     pod.data["status"]["phase"] = "Running".into();
 }
 
 /// Like [`waiting`], for a whole Job.
-pub(in crate::cli) fn job(name: &str, minute: u32, annotations: Value) -> DynamicObject {
+pub(crate) fn job(name: &str, minute: u32, annotations: Value) -> DynamicObject {
     let metadata = waiting(name, minute, annotations).metadata;
     let spec = json!({"suspend": true, "template": {"spec": {"containers": [{"name": "c"}]}}});
     let job = json!({"apiVersion": "batch/v1", "kind": "Job", "metadata": metadata, "spec": spec});
@@ -135,7 +131,7 @@ pub(in crate::cli) fn job(name: &str, minute: u32, annotations: Value) -> Dynami
 }
 
 /// Returns a claim in namespace `team`, created at `minute` past ten.
-pub(in crate::cli) fn claim(name: &str, minute: u32, spec: Value, status: Value) -> DynamicObject {
+pub(crate) fn claim(name: &str, minute: u32, spec: Value, status: Value) -> DynamicObject {
     serde_json::from_value(json!({
         "apiVersion": "sluice.dev/v1alpha1", "kind": "SlotClaim",
         "metadata": {
@@ -148,7 +144,7 @@ pub(in crate::cli) fn claim(name: &str, minute: u32, spec: Value, status: Value)
 }
 
 /// Returns a granted hold of one slot of `gpu`, by user `ana` for `demo`, that ends at `time` today.
-pub(in crate::cli) fn hold(name: &str, time: &str) -> DynamicObject {
+pub(crate) fn hold(name: &str, time: &str) -> DynamicObject {
     let spec = json!({
         "slots": [{"limit": "gpu"}], "user": "ana", "holder": "demo", "leaseDurationSeconds": 86_400,
         "renew": {"seq": 1, "until": format!("2026-11-21T{time}Z")},
@@ -161,24 +157,24 @@ pub(in crate::cli) fn hold(name: &str, time: &str) -> DynamicObject {
 }
 
 /// Returns the limit `gpu`, whose only slot is held by `claim`.
-pub(in crate::cli) fn held_limit(claim: &str) -> DynamicObject {
+pub(crate) fn held_limit(claim: &str) -> DynamicObject {
     let mut gpu = limit("gpu", json!({"slots": 1}), &[(claim, 1)]);
     gpu.data["status"]["leases"][0]["kind"] = "Claim".into();
     gpu
 }
 
 /// Parses a limit or lock as the controller does.
-pub(in crate::cli) fn read(object: &DynamicObject) -> LimitObject {
+pub(crate) fn read(object: &DynamicObject) -> LimitObject {
     let kind = kind::parse(&object.types.as_ref().unwrap().kind).unwrap();
     translate::limit(kind, object.clone())
 }
 
-pub(in crate::cli) fn pod(object: &DynamicObject) -> RequestInfo {
+pub(crate) fn pod(object: &DynamicObject) -> RequestInfo {
     pods::read(object, None).unwrap()
 }
 
 /// Parses a pod, claim or Job.
-pub(in crate::cli) fn request(object: &DynamicObject) -> RequestInfo {
+pub(crate) fn request(object: &DynamicObject) -> RequestInfo {
     match object.types.as_ref().unwrap().kind.as_str() {
         "SlotClaim" => claims::read(object.clone(), None),
         "Job" => jobs::read(object, &jobs::PriorityValues::new(), None).unwrap(),
@@ -187,7 +183,7 @@ pub(in crate::cli) fn request(object: &DynamicObject) -> RequestInfo {
 }
 
 /// Builds the snapshot that a command would read for these limits, locks, pods and claims.
-pub(in crate::cli) fn snapshot(objects: &[DynamicObject], waiting: &[DynamicObject]) -> Snapshot {
+pub(crate) fn snapshot(objects: &[DynamicObject], waiting: &[DynamicObject]) -> Snapshot {
     let found = objects.iter().map(read);
     let reads: Vec<Arc<RequestInfo>> = waiting.iter().map(request).map(Arc::new).collect();
     let views = reads.iter().map(|it| it.view.clone());
@@ -198,7 +194,7 @@ pub(in crate::cli) fn snapshot(objects: &[DynamicObject], waiting: &[DynamicObje
 }
 
 /// Restricts a snapshot to what a member of `team` has listed.
-pub(in crate::cli) fn restrict(snapshot: &mut Snapshot, listings: &[(&str, Listing)]) {
+pub(crate) fn restrict(snapshot: &mut Snapshot, listings: &[(&str, Listing)]) {
     let listings = listings
         .iter()
         .map(|(namespace, listing)| ((*namespace).into(), *listing));
@@ -210,9 +206,6 @@ pub(in crate::cli) fn restrict(snapshot: &mut Snapshot, listings: &[(&str, Listi
 }
 
 /// Builds the live snapshot for these limits, locks and pods.
-pub(in crate::cli) fn live_snapshot(
-    objects: &[DynamicObject],
-    waiting: &[DynamicObject],
-) -> LiveSnapshot {
+pub(crate) fn live_snapshot(objects: &[DynamicObject], waiting: &[DynamicObject]) -> LiveSnapshot {
     LiveSnapshot::new(snapshot(objects, waiting), History::default())
 }

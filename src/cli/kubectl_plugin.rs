@@ -10,9 +10,9 @@ use clap::builder::StyledStr;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{ArgMatches, Command, Error};
 
-use crate::cli::acquisition::export;
+use crate::cli::acquire::acquisition::export;
 use crate::cli::args::{argv, kind};
-use crate::cli::commands::completion::candidates;
+use crate::cli::completion::candidates;
 use crate::cli::help::{self, suggestions};
 use crate::cli::query::model::request;
 

@@ -7,10 +7,13 @@
 //! |---|---|
 //! | `kubectl_plugin` | Running as `kubectl sluice` |
 //! | `help` | Command groups, line wrapping and suggestions |
-//! | `commands` | One module per subcommand |
-//! | `acquisition` | Request arguments, the SDK adapter and progress output for commands that acquire slots |
-//! | `process` | Helper processes, signals and IPC |
-//! | `live` | Watch cache and views for `top` and `ui` |
+//! | `completion` | Shell completion |
+//! | `admin` | `check`, `controller`, `switch-off`, `ungate-all`, `version` and the generators |
+//! | `change` | `create`, `set`, `pause`, `resume`, `release`, `report` and `quarantine` |
+//! | `inspect` | `limits`, `get`, `holders`, `queue` and `why` |
+//! | `history` | `history`, and its parser of logs |
+//! | `acquire` | `run`, `lock`, `acquire`, `hold` and `rate-limit`, with their helper processes |
+//! | `live` | `top` and `ui`, with their watch cache and views |
 //! | `query` | Reads cluster state and explains it |
 //! | `args` | Shared flags and the API server connection |
 //! | `poll` | Polling, and periodic output while waiting |
@@ -24,34 +27,37 @@
 // `eprintln!` panics if stderr cannot be written. Use `output::print_stderr` instead.
 #![deny(clippy::disallowed_macros)]
 
-mod acquisition;
+mod acquire;
+mod admin;
 mod api_error;
 mod args;
+mod change;
 mod command_line;
-mod commands;
+mod completion;
 mod error;
 mod exit;
 #[cfg(test)]
 mod fixtures;
 mod help;
+mod history;
+mod inspect;
 mod kubectl_plugin;
 mod live;
 mod objects;
 mod output;
 mod poll;
-mod process;
 mod query;
 #[cfg(test)]
 mod suggestion_tests;
 
 use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 
-use commands::{
-    acquire, check, completion, controller, create, generate, get, history, hold, holders, limits,
-    pause, quarantine, queue, rate_limit, release, report, run, set, switch_off, top, ui,
-    ungate_all, unsupported, version, why,
-};
+use acquire::{hold, process, rate_limit, run, script};
+use admin::{check, controller, generate, switch_off, ungate_all, version};
+use change::{create, pause, quarantine, release, report, set, unsupported};
 pub use error::CliError;
+use inspect::{get, holders, limits, queue, why};
+use live::{top, ui};
 
 /// Concurrency limits and locks for Kubernetes.
 #[derive(Debug, Parser)]
@@ -85,7 +91,7 @@ enum Subcommands {
     /// Run a command while holding a lock.
     Lock(run::LockArguments),
     /// Acquire slots and locks for a script and hold them until released.
-    Acquire(acquire::Arguments),
+    Acquire(script::Arguments),
     /// Hold slots and locks for a fixed time without a running process, or extend a hold.
     Hold(hold::Arguments),
     /// Wait until a rate limit allows another call.
@@ -149,13 +155,13 @@ enum Subcommands {
     #[command(hide = true, name = process::witness::NAME)]
     Witness,
     /// Hold the slots acquired by `sluice acquire`.
-    #[command(hide = true, name = acquire::NAME)]
-    Keeper(acquire::Arguments),
+    #[command(hide = true, name = script::NAME)]
+    Keeper(script::Arguments),
     /// Terminate a script that has lost its slots or its keeper.
-    #[command(hide = true, name = acquire::watcher::NAME)]
-    Watcher(acquire::watcher::WatcherArgs),
+    #[command(hide = true, name = script::watcher::NAME)]
+    Watcher(script::watcher::WatcherArgs),
     /// Discard the output of a credential plugin's background process after `sluice acquire`.
-    #[command(hide = true, name = acquire::stderr_relay::DISCARD)]
+    #[command(hide = true, name = script::stderr_relay::DISCARD)]
     Discard,
     /// Write the API reference to a file.
     #[command(hide = true)]
@@ -224,8 +230,8 @@ fn dispatch(command: Subcommands) -> Result<u8, CliError> {
         // These subcommands must start quickly and need no async runtime.
         Subcommands::Guardian(pipes) => Ok(process::guardian_main::run(&pipes)),
         Subcommands::Witness => Ok(process::witness::run()),
-        Subcommands::Watcher(arguments) => Ok(acquire::watcher::run(&arguments)),
-        Subcommands::Discard => Ok(acquire::stderr_relay::discard()),
+        Subcommands::Watcher(arguments) => Ok(script::watcher::run(&arguments)),
+        Subcommands::Discard => Ok(script::stderr_relay::discard()),
         command => {
             if matches!(command, Subcommands::Run(_) | Subcommands::Lock(_)) {
                 process::signals::block_forwarded();
@@ -256,9 +262,9 @@ async fn dispatch_async(command: Subcommands) -> Result<u8, CliError> {
     let result = match command {
         Subcommands::Run(arguments) => return run::run(arguments).await,
         Subcommands::Lock(arguments) => return run::lock(arguments).await,
-        Subcommands::Acquire(arguments) => return acquire::run(arguments).await,
+        Subcommands::Acquire(arguments) => return script::run(arguments).await,
         Subcommands::Hold(arguments) => return hold::run(arguments).await,
-        Subcommands::Keeper(arguments) => return acquire::keep(arguments).await,
+        Subcommands::Keeper(arguments) => return script::keep(arguments).await,
         Subcommands::RateLimit(arguments) => return rate_limit::run(arguments).await,
         Subcommands::Check(arguments) => return check::run(arguments).await,
         Subcommands::Limits(arguments) => limits::run(arguments).await,

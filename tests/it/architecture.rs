@@ -54,7 +54,7 @@ fn ledger_forbids_clocks_randomness_and_hash_maps() {
 
 /// Source folders, each with its modules from the lowest layer to the highest. A module may use only
 /// earlier ones. Unlisted modules form the top layer.
-const LAYERS: [(&str, &str); 9] = [
+const LAYERS: [(&str, &str); 10] = [
     (
         "crates/api/src",
         "duration key worker names slot_names rules spec request status via granted limit claim_extension claim lock",
@@ -73,10 +73,11 @@ const LAYERS: [(&str, &str); 9] = [
     ),
     (
         "src/cli",
-        "command_line exit api_error error objects output poll args query live process acquisition commands",
+        "command_line exit api_error error objects output poll args query live acquire history inspect change admin completion",
     ),
     ("src/webhook", "patch apply pod_group mutate mutate_job"),
-    ("src/cli/acquisition", "keys"),
+    ("src/cli/acquire", "process acquisition"),
+    ("src/cli/acquire/acquisition", "keys"),
     ("src/cli/query", "model read report"),
     (
         "python/src",

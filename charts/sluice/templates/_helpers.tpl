@@ -271,7 +271,7 @@ readOnlyRootFilesystem: true
 capabilities: {drop: [ALL]}
 {{- end -}}
 
-{{/* Validates logLevel the way src/cli/commands/controller/log.rs parses it: every entry must be valid, and at least one must
+{{/* Validates logLevel the way src/cli/admin/controller/log.rs parses it: every entry must be valid, and at least one must
 apply to the controller. This is not in the values schema, whose error for a typo would print these patterns. */}}
 {{- define "sluice.logLevel" -}}
 {{- $value := include "sluice.string" .Values.logLevel -}}

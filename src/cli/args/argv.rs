@@ -15,7 +15,7 @@ use clap::Command;
 const CONNECTION_FLAGS: [&str; 4] = ["-n", "--namespace", "--context", "--kubeconfig"];
 
 /// Splits `words` into the leading connection flags with their values, and the remainder.
-pub(in crate::cli) fn split_connection_flags(words: &[OsString]) -> (&[OsString], &[OsString]) {
+pub(crate) fn split_connection_flags(words: &[OsString]) -> (&[OsString], &[OsString]) {
     let mut length = 0;
     while let Some(word) = words.get(length).map(|word| word.to_string_lossy()) {
         let name = word.split('=').next().unwrap_or_default();
@@ -31,7 +31,7 @@ pub(in crate::cli) fn split_connection_flags(words: &[OsString]) -> (&[OsString]
 }
 
 /// Moves connection flags that precede a subcommand behind it. `words` excludes the program name.
-pub(in crate::cli) fn flags_after_subcommand(root: &Command, words: &[OsString]) -> Vec<OsString> {
+pub(crate) fn flags_after_subcommand(root: &Command, words: &[OsString]) -> Vec<OsString> {
     let mut command = root;
     let mut rest = words;
     let mut path = Vec::new();
@@ -56,7 +56,7 @@ pub(in crate::cli) fn flags_after_subcommand(root: &Command, words: &[OsString])
 
 /// Joins `KIND NAME` into `KIND/NAME`, where `name` is the word that clap did not expect. Returns
 /// `None` if that word does not follow a kind.
-pub(in crate::cli) fn join_kind(
+pub(crate) fn join_kind(
     words: &[OsString],
     name: &str,
     is_kind: impl Fn(&str) -> bool,

@@ -35,7 +35,7 @@ const AGENT: &str = concat!("sluice/", env!("CARGO_PKG_VERSION"));
 /// Options that select the API server.
 #[derive(Clone, Debug, Default, clap::Args)]
 #[command(next_help_heading = "Server")]
-pub(in crate::cli) struct Connection {
+pub(crate) struct Connection {
     /// Path to the kubeconfig file. Defaults to KUBECONFIG, or else ~/.kube/config.
     #[arg(long, value_name = "FILE")]
     kubeconfig: Option<PathBuf>,
@@ -54,7 +54,7 @@ pub(in crate::cli) struct Connection {
 /// Options that select the API server and the namespace.
 #[derive(Clone, Debug, clap::Args)]
 #[command(next_help_heading = "Server")]
-pub(in crate::cli) struct Scope {
+pub(crate) struct Scope {
     #[command(flatten)]
     connection: Connection,
     /// Namespace. Defaults to the namespace of the context.
@@ -63,14 +63,14 @@ pub(in crate::cli) struct Scope {
 }
 
 /// An open connection and the current namespace.
-pub(in crate::cli) struct Server {
-    pub(in crate::cli) client: Client,
-    pub(in crate::cli) clock: ServerClock,
-    pub(in crate::cli) namespace: String,
+pub(crate) struct Server {
+    pub(crate) client: Client,
+    pub(crate) clock: ServerClock,
+    pub(crate) namespace: String,
 }
 
 /// Returns the API handle for a kind, in a namespace or cluster-wide.
-pub(in crate::cli) fn api<K: Listable>(
+pub(crate) fn api<K: Listable>(
     client: &Client,
     resource: &ApiResource,
     namespace: Option<&str>,
@@ -82,7 +82,7 @@ pub(in crate::cli) fn api<K: Listable>(
 }
 
 /// Records the [`Connection`] flags of the invoked subcommand, if it has any, for suggested commands.
-pub(in crate::cli) fn record_cluster_flags(matches: &clap::ArgMatches) {
+pub(crate) fn record_cluster_flags(matches: &clap::ArgMatches) {
     if let Some((_, subcommand)) = matches.subcommand() {
         return record_cluster_flags(subcommand);
     }
@@ -96,7 +96,7 @@ pub(in crate::cli) fn record_cluster_flags(matches: &clap::ArgMatches) {
 }
 
 impl Connection {
-    pub(in crate::cli) async fn open(&self) -> Result<(Client, ServerClock), CliError> {
+    pub(crate) async fn open(&self) -> Result<(Client, ServerClock), CliError> {
         let config = self.config_with_timeouts().await?;
         Ok(client::connect_within(config, RESPONSE_TIMEOUT).await?)
     }
@@ -135,7 +135,7 @@ impl Connection {
 impl Scope {
     /// Returns the configuration and the current namespace, for callers that open their own
     /// connections.
-    pub(in crate::cli) async fn config(&self) -> Result<(Config, String), CliError> {
+    pub(crate) async fn config(&self) -> Result<(Config, String), CliError> {
         let config = self.connection.config().await?;
         let namespace = self
             .effective_namespace(&config.default_namespace)
@@ -143,13 +143,13 @@ impl Scope {
         Ok((config, namespace))
     }
 
-    pub(in crate::cli) async fn open(&self) -> Result<Server, CliError> {
+    pub(crate) async fn open(&self) -> Result<Server, CliError> {
         let (client, clock) = self.connection.open().await?;
         Ok(self.server(client, clock))
     }
 
     /// Like [`Scope::open`], for a caller that logs in through the SDK.
-    pub(in crate::cli) async fn open_before_login(&self) -> Result<Server, CliError> {
+    pub(crate) async fn open_before_login(&self) -> Result<Server, CliError> {
         let config = self.connection.config_with_timeouts().await?;
         let (client, clock) = client::connect_before_login(config, RESPONSE_TIMEOUT)?;
         Ok(self.server(client, clock))
@@ -167,12 +167,12 @@ impl Scope {
     }
 
     /// Returns the name of the kubeconfig context, once the configuration is loaded.
-    pub(in crate::cli) fn context(&self) -> Option<String> {
+    pub(crate) fn context(&self) -> Option<String> {
         self.connection.loaded_context.get()?.clone()
     }
 
     /// Returns the namespace given on the command line, if any.
-    pub(in crate::cli) fn explicit_namespace(&self) -> Option<&str> {
+    pub(crate) fn explicit_namespace(&self) -> Option<&str> {
         self.namespace.as_deref()
     }
 

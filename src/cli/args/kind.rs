@@ -6,17 +6,17 @@ use crate::api::{ConcurrencyLimit, Lock, names};
 use crate::ledger::LimitKind;
 
 /// Both kinds, in display order.
-pub(in crate::cli) const ALL: [LimitKind; 2] = [LimitKind::Limit, LimitKind::Lock];
+pub(crate) const ALL: [LimitKind; 2] = [LimitKind::Limit, LimitKind::Lock];
 
 /// Returns the short command-line name of a kind.
-pub(in crate::cli) fn short(kind: LimitKind) -> &'static str {
+pub(crate) fn short(kind: LimitKind) -> &'static str {
     match kind {
         LimitKind::Limit => "climit",
         LimitKind::Lock => "lock",
     }
 }
 
-pub(in crate::cli) fn resource(kind: LimitKind) -> ApiResource {
+pub(crate) fn resource(kind: LimitKind) -> ApiResource {
     match kind {
         LimitKind::Limit => ApiResource::erase::<ConcurrencyLimit>(&()),
         LimitKind::Lock => ApiResource::erase::<Lock>(&()),
@@ -24,7 +24,7 @@ pub(in crate::cli) fn resource(kind: LimitKind) -> ApiResource {
 }
 
 /// Parses the name of a kind, in any spelling that kubectl accepts.
-pub(in crate::cli) fn parse(input: &str) -> Option<LimitKind> {
+pub(crate) fn parse(input: &str) -> Option<LimitKind> {
     let kinds = [(LimitKind::Limit, "climit"), (LimitKind::Lock, "slock")];
     let matches =
         |kind, short_name| matches_kind(input, &resource(kind).kind, names::GROUP, short_name);
@@ -35,7 +35,7 @@ pub(in crate::cli) fn parse(input: &str) -> Option<LimitKind> {
 
 /// Returns whether `input` is `limit` or `limits`. Users mean the kind, but these are ordinary names
 /// of limits and namespaces.
-pub(in crate::cli) fn is_informal(input: &str) -> bool {
+pub(crate) fn is_informal(input: &str) -> bool {
     ["limit", "limits"].contains(&input)
 }
 
@@ -43,7 +43,7 @@ pub(in crate::cli) fn is_informal(input: &str) -> bool {
 ///
 /// Like kubectl, ignores case and accepts the plural and a group suffix, as in `deployment.apps`
 /// and `jobs.v1.batch`.
-pub(in crate::cli) fn matches_kind(input: &str, name: &str, group: &str, short: &str) -> bool {
+pub(crate) fn matches_kind(input: &str, name: &str, group: &str, short: &str) -> bool {
     let input = input.to_lowercase();
     let name = name.to_lowercase();
     let (input, rest) = input.split_once('.').unwrap_or((input.as_str(), group));

@@ -15,13 +15,13 @@ use crate::client::OnDemandLock;
 use crate::ledger::{LimitKey, LimitKind};
 
 /// Returns the lock that `--create` uses for `name` in `namespace`, if its key is a hash.
-pub(in crate::cli) fn hashed(name: &str, namespace: &str) -> Option<LimitKey> {
+pub(crate) fn hashed(name: &str, namespace: &str) -> Option<LimitKey> {
     let key = Key::parse(&OnDemandLock::new(name).hashed_key()?).ok()?;
     Some(target::of(LimitKind::Lock, namespace, &key))
 }
 
 /// Returns KEY without its kind prefix, if it identifies a lock.
-pub(in crate::cli) fn of(text: &str, is_lock: bool) -> Option<&str> {
+pub(crate) fn of(text: &str, is_lock: bool) -> Option<&str> {
     let prefixed = text.split_once('/');
     match prefixed.and_then(|(prefix, name)| Some((kind::parse(prefix)?, name))) {
         Some((kind, name)) => (kind == LimitKind::Lock).then_some(name),
@@ -38,7 +38,7 @@ pub(super) fn check(text: &str, is_lock: bool) -> Result<(), CliError> {
 }
 
 /// Like [`target::parse`], but returns the lock that was created with KEY as its name if it exists.
-pub(in crate::cli) async fn resolve(
+pub(crate) async fn resolve(
     client: &Client,
     text: &str,
     is_lock: bool,

@@ -13,7 +13,7 @@ use crate::ledger::Micros;
 
 /// A time as the user wrote it.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(in crate::cli) enum Moment {
+pub(crate) enum Moment {
     Exact(Timestamp),
     /// A local time, with the abbreviation of its zone if one was given.
     Local(DateTime, Option<String>),
@@ -23,14 +23,14 @@ pub(in crate::cli) enum Moment {
 
 /// The day that a time without a date refers to.
 #[derive(Clone, Copy, Debug)]
-pub(in crate::cli) enum Occurrence {
+pub(crate) enum Occurrence {
     LastUntil(Micros),
     Next,
 }
 
 /// The reason why a time is invalid.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-pub(in crate::cli) enum InvalidMoment {
+pub(crate) enum InvalidMoment {
     #[error(
         "expected a local time such as 03:00 or \"2026-12-24 03:00\", an RFC 3339 time such as \
          2026-12-24T03:00:00Z, or an age such as 2h or 1d"
@@ -107,7 +107,7 @@ fn parse_age(text: &str) -> Option<Duration> {
 
 impl Moment {
     /// Returns the instant in the user's time zone.
-    pub(in crate::cli) fn resolve(
+    pub(crate) fn resolve(
         &self,
         zone: &TimeZone,
         now: Timestamp,
@@ -171,7 +171,7 @@ fn in_zone(
 }
 
 /// Returns the user's time zone. An unknown `TZ` is an error, because every time would be wrong.
-pub(in crate::cli) fn local_zone() -> Result<TimeZone, CliError> {
+pub(crate) fn local_zone() -> Result<TimeZone, CliError> {
     match (TimeZone::try_system(), std::env::var_os("TZ")) {
         (Ok(zone), _) => Ok(zone),
         (Err(_), None) => Ok(TimeZone::UTC),

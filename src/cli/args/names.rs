@@ -23,7 +23,7 @@ const SUBDOMAIN_MAX: usize = 253;
 
 /// The reason why a name is invalid.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-pub(in crate::cli) enum InvalidName {
+pub(crate) enum InvalidName {
     /// The name is empty.
     #[error("the value is empty (is a variable unset?); specify a name or omit the option")]
     Empty,
@@ -37,11 +37,11 @@ pub(in crate::cli) enum InvalidName {
 
 /// A validated namespace name.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(in crate::cli) struct Namespace(String);
+pub(crate) struct Namespace(String);
 
 /// A validated object name.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(in crate::cli) struct ObjectName(String);
+pub(crate) struct ObjectName(String);
 
 impl FromStr for Namespace {
     type Err = InvalidName;
@@ -80,7 +80,7 @@ impl Deref for ObjectName {
 }
 
 /// Validates a label name, such as `team` or `example.com/team`.
-pub(in crate::cli) fn check_label(text: &str) -> Result<(), InvalidName> {
+pub(crate) fn check_label(text: &str) -> Result<(), InvalidName> {
     let hint = "a label name, such as team or example.com/team";
     let (prefix, name) = match text.split_once('/') {
         Some((prefix, name)) => (Some(prefix), name),
@@ -93,7 +93,7 @@ pub(in crate::cli) fn check_label(text: &str) -> Result<(), InvalidName> {
 }
 
 /// Validates a label value, which may be empty.
-pub(in crate::cli) fn check_label_value(text: &str) -> Result<(), InvalidName> {
+pub(crate) fn check_label_value(text: &str) -> Result<(), InvalidName> {
     let hint = "letters, digits, '-', '_' and '.', starting and ending with a letter or digit";
     match text {
         "" => Ok(()),
@@ -103,10 +103,7 @@ pub(in crate::cli) fn check_label_value(text: &str) -> Result<(), InvalidName> {
 
 /// Fails if any of the namespaces does not exist. Namespaces that the user cannot read are assumed
 /// to exist.
-pub(in crate::cli) async fn namespaces_exist(
-    client: &Client,
-    names: &[Namespace],
-) -> Result<(), CliError> {
+pub(crate) async fn namespaces_exist(client: &Client, names: &[Namespace]) -> Result<(), CliError> {
     for name in names.iter().map(|name| &**name) {
         if is_namespace_absent(client, name).await? {
             return Err(CliError::Missing(format!(
@@ -120,10 +117,7 @@ pub(in crate::cli) async fn namespaces_exist(
 
 /// Returns `true` if the API server reports that a namespace does not exist, and `false` without
 /// permission to read it.
-pub(in crate::cli) async fn is_namespace_absent(
-    client: &Client,
-    name: &str,
-) -> Result<bool, CliError> {
+pub(crate) async fn is_namespace_absent(client: &Client, name: &str) -> Result<bool, CliError> {
     let api: Api<NamespaceObject> = Api::all(client.clone());
     let found = api.get_metadata(name).await;
     match apiserver::optional(&api, name, found).await {

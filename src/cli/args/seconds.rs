@@ -5,7 +5,7 @@ use std::str::FromStr;
 use crate::api::duration::parse_timeout;
 
 /// Parses `90` or `1m30s` as a number of seconds.
-pub(in crate::cli) fn parse<T: FromStr>(text: &str) -> Result<T, String> {
+pub(crate) fn parse<T: FromStr>(text: &str) -> Result<T, String> {
     if let Ok(seconds) = text.parse() {
         return Ok(seconds);
     }

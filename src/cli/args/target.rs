@@ -21,11 +21,7 @@ use crate::cli::output::table::printable;
 use crate::ledger::{LimitKey, LimitKind};
 
 /// Parses a KEY argument. Does not check that the limit or lock exists.
-pub(in crate::cli) fn parse(
-    text: &str,
-    is_lock: bool,
-    namespace: &str,
-) -> Result<LimitKey, CliError> {
+pub(crate) fn parse(text: &str, is_lock: bool, namespace: &str) -> Result<LimitKey, CliError> {
     let bad = |cause: &dyn std::fmt::Display| {
         let text = printable(text);
         CliError::Usage(format!(
@@ -62,13 +58,13 @@ pub(in crate::cli) fn parse(
 }
 
 /// Returns the limit or lock that serves `key`.
-pub(in crate::cli) fn of(kind: LimitKind, namespace: &str, key: &Key) -> LimitKey {
+pub(crate) fn of(kind: LimitKind, namespace: &str, key: &Key) -> LimitKey {
     LimitKey::new(kind, namespace.into(), key.object_name().into())
 }
 
 /// Formats arguments that identify a limit or lock regardless of the current namespace:
 /// `matlab -n team`.
-pub(in crate::cli) fn qualified_args(target: &LimitKey) -> String {
+pub(crate) fn qualified_args(target: &LimitKey) -> String {
     format!("{} -n {}", target.short(), target.namespace)
 }
 

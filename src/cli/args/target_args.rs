@@ -6,7 +6,7 @@ use crate::ledger::LimitKey;
 
 /// Arguments that identify a limit or lock.
 #[derive(Debug, clap::Args)]
-pub(in crate::cli) struct TargetArgs {
+pub(crate) struct TargetArgs {
     /// Limit or lock, such as matlab, build:worker-1, licences/ansys or lock/production.
     #[arg(value_name = "KEY")]
     key: String,
@@ -18,7 +18,7 @@ pub(in crate::cli) struct TargetArgs {
 impl TargetArgs {
     /// Connects and resolves KEY, which may be the name of an existing lock. An invalid key is
     /// reported before connecting.
-    pub(in crate::cli) async fn open(&self, scope: &Scope) -> Result<(Server, LimitKey), CliError> {
+    pub(crate) async fn open(&self, scope: &Scope) -> Result<(Server, LimitKey), CliError> {
         lock_name::check(&self.key, self.lock)?;
         let server = scope.open().await?;
         let target =
@@ -27,7 +27,7 @@ impl TargetArgs {
     }
 
     /// Parses KEY as a key, using `namespace` if KEY has none.
-    pub(in crate::cli) fn target(&self, namespace: &str) -> Result<LimitKey, CliError> {
+    pub(crate) fn target(&self, namespace: &str) -> Result<LimitKey, CliError> {
         target::parse(&self.key, self.lock, namespace)
     }
 }

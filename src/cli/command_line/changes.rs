@@ -12,7 +12,7 @@ use crate::ledger::{HolderKind, Lease, LimitKey, LimitKind};
 
 /// Creates a missing limit or lock. The limit is a family if the key looks like a worker's, or if
 /// the request `has_worker`.
-pub(in crate::cli) fn create(missing: &LimitKey, has_worker: bool) -> CommandLine {
+pub(crate) fn create(missing: &LimitKey, has_worker: bool) -> CommandLine {
     let mut command = CommandLine::sluice("create");
     if missing.kind == LimitKind::Lock {
         return command.target(missing);
@@ -29,12 +29,12 @@ pub(in crate::cli) fn create(missing: &LimitKey, has_worker: bool) -> CommandLin
 }
 
 /// Creates a first limit.
-pub(in crate::cli) fn create_example(namespace: Option<&str>) -> CommandLine {
+pub(crate) fn create_example(namespace: Option<&str>) -> CommandLine {
     CommandLine::sluice("create matlab --slots 3").namespace(namespace.unwrap_or_default())
 }
 
 /// Sets the slots of a limit.
-pub(in crate::cli) fn set_slots(limit: &LimitKey, slots: impl Display) -> CommandLine {
+pub(crate) fn set_slots(limit: &LimitKey, slots: impl Display) -> CommandLine {
     CommandLine::sluice("set slots")
         .arg(limit.short())
         .arg(slots)
@@ -42,7 +42,7 @@ pub(in crate::cli) fn set_slots(limit: &LimitKey, slots: impl Display) -> Comman
 }
 
 /// Sets the slot names of a limit, which are a placeholder.
-pub(in crate::cli) fn set_names(limit: &LimitKey) -> CommandLine {
+pub(crate) fn set_names(limit: &LimitKey) -> CommandLine {
     CommandLine::sluice("set names")
         .arg(limit.short())
         .arg("NAMES")
@@ -50,7 +50,7 @@ pub(in crate::cli) fn set_names(limit: &LimitKey) -> CommandLine {
 }
 
 /// Lets a worker follow the size of its family again.
-pub(in crate::cli) fn remove_override(family: &LimitKey, worker: &str) -> CommandLine {
+pub(crate) fn remove_override(family: &LimitKey, worker: &str) -> CommandLine {
     let patch = json!({"spec": {"perWorker": {"overrides": {worker: null}}}});
     CommandLine::kubectl("patch")
         .arg(format_args!("climit/{}", family.name))
@@ -60,28 +60,24 @@ pub(in crate::cli) fn remove_override(family: &LimitKey, worker: &str) -> Comman
 }
 
 /// Pauses a limit or lock.
-pub(in crate::cli) fn pause(target: &LimitKey) -> CommandLine {
+pub(crate) fn pause(target: &LimitKey) -> CommandLine {
     CommandLine::sluice("pause").target(target)
 }
 
 /// Pauses a slot name, which is a placeholder.
-pub(in crate::cli) fn pause_name(limit: &LimitKey) -> CommandLine {
+pub(crate) fn pause_name(limit: &LimitKey) -> CommandLine {
     pause(limit)
         .option("--name", "NAME")
         .option("--reason", "WHY")
 }
 
 /// Sets a paused or disabled limit or lock to `Active`.
-pub(in crate::cli) fn resume(target: &LimitKey) -> CommandLine {
+pub(crate) fn resume(target: &LimitKey) -> CommandLine {
     CommandLine::sluice("resume").target(target)
 }
 
 /// Resumes a slot name of a limit, or of one of its workers.
-pub(in crate::cli) fn resume_name(
-    limit: &LimitKey,
-    worker: Option<&str>,
-    name: &str,
-) -> CommandLine {
+pub(crate) fn resume_name(limit: &LimitKey, worker: Option<&str>, name: &str) -> CommandLine {
     let worker = worker.map_or_else(String::new, |worker| format!(":{worker}"));
     CommandLine::sluice("resume")
         .arg(format_args!("{}{worker}", limit.short()))
@@ -90,21 +86,21 @@ pub(in crate::cli) fn resume_name(
 }
 
 /// Ends a quarantine that an administrator imposed.
-pub(in crate::cli) fn end_quarantine(target: &LimitKey) -> CommandLine {
+pub(crate) fn end_quarantine(target: &LimitKey) -> CommandLine {
     CommandLine::sluice("quarantine")
         .target(target)
         .arg("--end")
 }
 
 /// Releases the user's own claim.
-pub(in crate::cli) fn release_claim(name: &str, namespace: &str) -> CommandLine {
+pub(crate) fn release_claim(name: &str, namespace: &str) -> CommandLine {
     CommandLine::sluice("release")
         .arg(format_args!("claim/{name}"))
         .namespace(namespace)
 }
 
 /// Releases a holder that may still be running.
-pub(in crate::cli) fn force_release(limit: &LimitKey, lease: &Lease, reason: &str) -> CommandLine {
+pub(crate) fn force_release(limit: &LimitKey, lease: &Lease, reason: &str) -> CommandLine {
     // A StatefulSet reuses pod names, so a name could select the successor by the time the
     // command runs.
     CommandLine::sluice("release")
@@ -115,18 +111,18 @@ pub(in crate::cli) fn force_release(limit: &LimitKey, lease: &Lease, reason: &st
 }
 
 /// Starts the waiting pods of comma-separated namespaces without slots.
-pub(in crate::cli) fn ungate(namespaces: &str) -> CommandLine {
+pub(crate) fn ungate(namespaces: &str) -> CommandLine {
     CommandLine::sluice("ungate-all").option("--namespaces", namespaces)
 }
 
 /// Deletes the gating admission objects of the release `sluice`, and starts all waiting pods.
-pub(in crate::cli) fn remove_bindings() -> CommandLine {
+pub(crate) fn remove_bindings() -> CommandLine {
     let names = "sluice-gate,sluice-job-gate,sluice-request,sluice-job-request";
     CommandLine::sluice("ungate-all").option("--remove-admission-binding", names)
 }
 
 /// Deletes a pod or Job.
-pub(in crate::cli) fn delete(kind: HolderKind, name: &str, namespace: &str) -> CommandLine {
+pub(crate) fn delete(kind: HolderKind, name: &str, namespace: &str) -> CommandLine {
     CommandLine::kubectl("delete")
         .arg(kind.word())
         .arg(name)
@@ -134,7 +130,7 @@ pub(in crate::cli) fn delete(kind: HolderKind, name: &str, namespace: &str) -> C
 }
 
 /// Deletes a limit or lock, whose resource is `resource`.
-pub(in crate::cli) fn delete_limit(resource: &str, target: &LimitKey) -> CommandLine {
+pub(crate) fn delete_limit(resource: &str, target: &LimitKey) -> CommandLine {
     CommandLine::kubectl("delete")
         .arg(resource)
         .arg(&target.name)
@@ -142,7 +138,7 @@ pub(in crate::cli) fn delete_limit(resource: &str, target: &LimitKey) -> Command
 }
 
 /// Starts a controller that is scaled to zero, with the chart's default number of replicas.
-pub(in crate::cli) fn start_controller(name: &str, namespace: &str) -> CommandLine {
+pub(crate) fn start_controller(name: &str, namespace: &str) -> CommandLine {
     CommandLine::kubectl("scale")
         .arg(format_args!("deployment/{name}"))
         .arg("--replicas=2")
@@ -150,12 +146,12 @@ pub(in crate::cli) fn start_controller(name: &str, namespace: &str) -> CommandLi
 }
 
 /// Deletes a webhook configuration that no controller serves.
-pub(in crate::cli) fn delete_webhook(name: &str) -> CommandLine {
+pub(crate) fn delete_webhook(name: &str) -> CommandLine {
     CommandLine::kubectl("delete mutatingwebhookconfiguration").arg(name)
 }
 
 /// Resumes a suspended Job that Sluice does not start.
-pub(in crate::cli) fn resume_job(name: &str, namespace: &str) -> CommandLine {
+pub(crate) fn resume_job(name: &str, namespace: &str) -> CommandLine {
     CommandLine::kubectl("patch job")
         .arg(name)
         .namespace(namespace)
@@ -163,7 +159,7 @@ pub(in crate::cli) fn resume_job(name: &str, namespace: &str) -> CommandLine {
 }
 
 /// Makes Flux reapply a HelmRelease, even if it is unchanged.
-pub(in crate::cli) fn flux_reconcile(name: &str, namespace: &str) -> CommandLine {
+pub(crate) fn flux_reconcile(name: &str, namespace: &str) -> CommandLine {
     CommandLine::new("flux", "reconcile helmrelease")
         .arg(name)
         .namespace(namespace)
@@ -171,7 +167,7 @@ pub(in crate::cli) fn flux_reconcile(name: &str, namespace: &str) -> CommandLine
 }
 
 /// Reapplies a Helm release with its current values.
-pub(in crate::cli) fn helm_upgrade(release: &str, namespace: &str) -> CommandLine {
+pub(crate) fn helm_upgrade(release: &str, namespace: &str) -> CommandLine {
     CommandLine::new("helm", "upgrade")
         .arg(release)
         .arg("CHART")

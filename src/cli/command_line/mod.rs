@@ -4,7 +4,7 @@
 //! `--context`. Only a correction of the invocation repeats other arguments. The commands that change the
 //! cluster are all in [`changes`], which `suggestion_tests.rs` enforces.
 
-pub(in crate::cli) mod changes;
+pub(crate) mod changes;
 
 use std::borrow::Cow;
 use std::fmt;
@@ -18,13 +18,13 @@ static CLUSTER_FLAGS: OnceLock<ClusterFlags> = OnceLock::new();
 
 /// The flags with which the user selected the cluster.
 #[derive(Debug, Default)]
-pub(in crate::cli) struct ClusterFlags {
+pub(crate) struct ClusterFlags {
     kubeconfig: Option<String>,
     context: Option<String>,
 }
 
 impl ClusterFlags {
-    pub(in crate::cli) fn new(kubeconfig: Option<&Path>, context: Option<&str>) -> Self {
+    pub(crate) fn new(kubeconfig: Option<&Path>, context: Option<&str>) -> Self {
         // A pipe cannot be read again, and a value that is no file may be the credentials.
         let reusable = |path: &Path| match std::path::absolute(path) {
             Ok(path) if path.is_file() && !path.starts_with("/dev") => path.display().to_string(),
@@ -37,7 +37,7 @@ impl ClusterFlags {
     }
 
     /// Adds these flags to all later suggestions. Only the first call has an effect.
-    pub(in crate::cli) fn install(self) {
+    pub(crate) fn install(self) {
         let _ = CLUSTER_FLAGS.set(self);
     }
 
@@ -73,7 +73,7 @@ impl ClusterFlags {
 
 /// Adds the cluster flags to the commands in a message of the ledger or the SDK, which cannot know
 /// them.
-pub(in crate::cli) fn with_cluster_flags(message: &str) -> String {
+pub(crate) fn with_cluster_flags(message: &str) -> String {
     match CLUSTER_FLAGS.get() {
         Some(flags) => flags.add_to(message),
         None => message.to_owned(),
@@ -83,7 +83,7 @@ pub(in crate::cli) fn with_cluster_flags(message: &str) -> String {
 /// A suggested command. Displays as a line for a POSIX shell.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[must_use]
-pub(in crate::cli) struct CommandLine {
+pub(crate) struct CommandLine {
     program: &'static str,
     /// The quoted arguments.
     arguments: String,
@@ -91,18 +91,18 @@ pub(in crate::cli) struct CommandLine {
 
 impl CommandLine {
     /// Starts a `sluice` command with fixed words.
-    pub(in crate::cli) fn sluice(words: &'static str) -> Self {
+    pub(crate) fn sluice(words: &'static str) -> Self {
         Self::new("sluice", words)
     }
 
     /// Starts a `kubectl` command with fixed words.
-    pub(in crate::cli) fn kubectl(words: &'static str) -> Self {
+    pub(crate) fn kubectl(words: &'static str) -> Self {
         Self::new("kubectl", words)
     }
 
     /// Repeats the user's own `sluice` command after a correction. The flags that select the cluster
     /// move to the end, as in every suggestion.
-    pub(in crate::cli) fn corrected(words: &[String]) -> Self {
+    pub(crate) fn corrected(words: &[String]) -> Self {
         let is_cluster_flag = |word: &str| ["--kubeconfig", "--context"].contains(&word);
         let mut arguments = Vec::new();
         let mut words = words.iter();
@@ -130,19 +130,19 @@ impl CommandLine {
     }
 
     /// Appends one argument.
-    pub(in crate::cli) fn arg(mut self, value: impl fmt::Display) -> Self {
+    pub(crate) fn arg(mut self, value: impl fmt::Display) -> Self {
         self.arguments.push(' ');
         self.arguments.push_str(&quote(&value.to_string()));
         self
     }
 
     /// Appends an option and its value.
-    pub(in crate::cli) fn option(self, name: &'static str, value: impl fmt::Display) -> Self {
+    pub(crate) fn option(self, name: &'static str, value: impl fmt::Display) -> Self {
         self.arg(name).arg(value)
     }
 
     /// Appends `-n`. An empty namespace stands for that of the context, and needs no flag.
-    pub(in crate::cli) fn namespace(self, namespace: impl fmt::Display) -> Self {
+    pub(crate) fn namespace(self, namespace: impl fmt::Display) -> Self {
         match namespace.to_string().as_str() {
             "" => self,
             namespace => self.option("-n", namespace),
@@ -150,7 +150,7 @@ impl CommandLine {
     }
 
     /// Appends the key and the namespace of a limit or lock.
-    pub(in crate::cli) fn target(self, key: &LimitKey) -> Self {
+    pub(crate) fn target(self, key: &LimitKey) -> Self {
         self.arg(key.short()).namespace(&key.namespace)
     }
 }

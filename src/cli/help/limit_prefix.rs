@@ -13,7 +13,7 @@ use crate::cli::error::CliError;
 use crate::cli::exit;
 
 /// Returns advice if the process failed because an argument such as `limit/gpu` was not found.
-pub(in crate::cli) fn after_failure(error: &CliError) -> Option<String> {
+pub(crate) fn after_failure(error: &CliError) -> Option<String> {
     let is_missing_or_denied = match error {
         CliError::Missing(_) => true,
         CliError::Server {

@@ -71,7 +71,7 @@ const GUESSED_FLAGS: [(&[&str], &str, &str); 4] = [
 ];
 
 /// Corrects the suggestions of an error from parsing `words`, which start with the subcommands.
-pub(in crate::cli) fn revise(mut error: Error, root: &Command, words: &[OsString]) -> Error {
+pub(crate) fn revise(mut error: Error, root: &Command, words: &[OsString]) -> Error {
     let mut command = root;
     for word in words {
         let Some(subcommand) = command.find_subcommand(word) else {

@@ -27,7 +27,7 @@ const UNMANAGED_TTL: Duration = Duration::from_secs(25);
 const ENTRIES_MAX: usize = 1_000;
 
 /// The namespace and name of an object.
-pub(in crate::cli) type ObjectKey = (Name, Name);
+pub(crate) type ObjectKey = (Name, Name);
 
 /// Objects of one kind, by namespace and name.
 pub(super) type ObjectMap<T> = BTreeMap<ObjectKey, T>;

@@ -35,14 +35,14 @@ const RELOAD_INTERVAL: Duration = Duration::from_secs(10);
 const ROLLOUT_INTERVAL: Duration = Duration::from_secs(15);
 
 /// Loads the details for one open view.
-pub(in crate::cli) struct DetailLoader {
+pub(crate) struct DetailLoader {
     live: Arc<Live>,
     route: Route,
     next: Instant,
 }
 
 impl DetailLoader {
-    pub(in crate::cli) fn new(live: Arc<Live>) -> Self {
+    pub(crate) fn new(live: Arc<Live>) -> Self {
         Self {
             live,
             route: Route::All,
@@ -52,7 +52,7 @@ impl DetailLoader {
 
     /// Starts loading the details for a route, unless they were loaded recently. The results appear
     /// in later snapshots.
-    pub(in crate::cli) fn load(&mut self, route: &Route, snapshot: &Arc<LiveSnapshot>) {
+    pub(crate) fn load(&mut self, route: &Route, snapshot: &Arc<LiveSnapshot>) {
         if self.route == *route && Instant::now() < self.next {
             return;
         }

@@ -11,19 +11,19 @@ use crate::cli::query::report::rows;
 use crate::ledger::{LimitKey, LimitObject, Micros};
 
 /// The sampling interval.
-pub(in crate::cli) const SAMPLE_INTERVAL: Duration = Duration::from_secs(30);
+pub(crate) const SAMPLE_INTERVAL: Duration = Duration::from_secs(30);
 /// The number of samples per limit, which covers one hour.
 const SAMPLES_MAX: usize = 120;
 
 /// The usage of one limit at one point in time.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
 #[serde(into = "[u64; 4]")]
-pub(in crate::cli) struct Sample {
+pub(crate) struct Sample {
     /// Unix time, in seconds.
-    pub(in crate::cli) at: u64,
-    pub(in crate::cli) in_use: u64,
-    pub(in crate::cli) slots: u64,
-    pub(in crate::cli) waiting: u64,
+    pub(crate) at: u64,
+    pub(crate) in_use: u64,
+    pub(crate) slots: u64,
+    pub(crate) waiting: u64,
 }
 
 /// Samples are numerous, so they are serialized as arrays to save space.
@@ -35,11 +35,11 @@ impl From<Sample> for [u64; 4] {
 
 /// The samples of the last hour, for each limit and lock.
 #[derive(Clone, Debug, Default)]
-pub(in crate::cli) struct History(BTreeMap<LimitKey, VecDeque<Sample>>);
+pub(crate) struct History(BTreeMap<LimitKey, VecDeque<Sample>>);
 
 impl History {
     /// Records a sample of each limit, and drops the history of limits that no longer exist.
-    pub(in crate::cli) fn record(&mut self, limits: &[LimitObject], now: Micros) {
+    pub(crate) fn record(&mut self, limits: &[LimitObject], now: Micros) {
         let mut previous = std::mem::take(&mut self.0);
         for (key, sample) in samples(limits, now) {
             let mut samples = previous.remove(&key).unwrap_or_default();
@@ -52,7 +52,7 @@ impl History {
     }
 
     /// Returns the samples of one limit, oldest first.
-    pub(in crate::cli) fn get(&self, limit: &LimitKey) -> Vec<Sample> {
+    pub(crate) fn get(&self, limit: &LimitKey) -> Vec<Sample> {
         self.0.get(limit).into_iter().flatten().copied().collect()
     }
 }

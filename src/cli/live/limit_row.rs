@@ -18,40 +18,40 @@ use crate::ledger::{LimitKey, LimitObject};
 /// The row of one limit or lock. A family's numbers are the sums over its workers.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
-pub(in crate::cli) struct LiveLimitRow {
+pub(crate) struct LiveLimitRow {
     /// `limit` or `lock`.
-    pub(in crate::cli) kind: &'static str,
-    pub(in crate::cli) namespace: String,
-    pub(in crate::cli) key: String,
+    pub(crate) kind: &'static str,
+    pub(crate) namespace: String,
+    pub(crate) key: String,
     /// The name of a hashed lock, escaped for display.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(in crate::cli) lock_name: Option<String>,
+    pub(crate) lock_name: Option<String>,
     /// The key with the original name of its worker, if that differs.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(in crate::cli) worker_key: Option<String>,
+    pub(crate) worker_key: Option<String>,
     /// The total slots, summed over all workers for a family. Absent for a lock.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(in crate::cli) slots: Option<u64>,
+    pub(crate) slots: Option<u64>,
     /// Absent if the limit or lock was not read.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(in crate::cli) in_use: Option<u64>,
+    pub(crate) in_use: Option<u64>,
     /// The refill rate, such as `100/60s`. Only for a rate limit.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(in crate::cli) rate: Option<String>,
+    pub(crate) rate: Option<String>,
     /// The number of requests blocked by this limit or lock.
-    pub(in crate::cli) blocked: usize,
+    pub(crate) blocked: usize,
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(in crate::cli) since: Option<Time>,
-    pub(in crate::cli) disabled: bool,
+    pub(crate) since: Option<Time>,
+    pub(crate) disabled: bool,
     /// A short description of any unusual state. Empty if there is none.
-    pub(in crate::cli) state: String,
+    pub(crate) state: String,
     /// `bad`, `notable`, `faint` or empty.
-    pub(in crate::cli) tone: &'static str,
+    pub(crate) tone: &'static str,
 }
 
 impl LiveLimitRow {
     /// Returns the name of a hashed lock or worker, or else the key.
-    pub(in crate::cli) fn displayed_key(&self) -> &str {
+    pub(crate) fn displayed_key(&self) -> &str {
         self.lock_name
             .as_ref()
             .or(self.worker_key.as_ref())

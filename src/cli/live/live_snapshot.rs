@@ -44,25 +44,25 @@ const INTERVAL_MAX: Duration = Duration::from_secs(10);
 const IDLE_TTL: Duration = Duration::from_secs(3);
 
 /// The cluster state at one point in time, with its history and staleness.
-pub(in crate::cli) struct LiveSnapshot {
+pub(crate) struct LiveSnapshot {
     /// The objects and their ledger. Its time may be long past; see `staleness`.
-    pub(in crate::cli) cluster: Snapshot,
+    pub(crate) cluster: Snapshot,
     /// `None` if the snapshot is fully live.
-    pub(in crate::cli) staleness: Option<Staleness>,
+    pub(crate) staleness: Option<Staleness>,
     /// The requests blocked by each limit.
-    pub(in crate::cli) waits: BTreeMap<LimitKey, Wait>,
-    pub(in crate::cli) history: History,
+    pub(crate) waits: BTreeMap<LimitKey, Wait>,
+    pub(crate) history: History,
     /// Advice to append to the messages of individual pods.
-    pub(in crate::cli) advice: BTreeMap<Uid, Advice>,
+    pub(crate) advice: BTreeMap<Uid, Advice>,
     /// The holders that had a problem when they were last inspected.
-    pub(in crate::cli) stuck: Vec<Unhealthy>,
+    pub(crate) stuck: Vec<Unhealthy>,
     /// The rollouts that were deadlocked when they were last inspected.
-    pub(in crate::cli) deadlocks: Deadlocks,
+    pub(crate) deadlocks: Deadlocks,
 }
 
 /// The way in which a snapshot is out of date.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(in crate::cli) enum Staleness {
+pub(crate) enum Staleness {
     /// The whole snapshot is stale, for the given reason.
     Stale(String),
     /// The watches of some kinds are failing. The snapshot's notes contain the errors.
@@ -70,7 +70,7 @@ pub(in crate::cli) enum Staleness {
 }
 
 /// Publishes snapshots from a background task, which is aborted on drop.
-pub(in crate::cli) struct SnapshotPublisher {
+pub(crate) struct SnapshotPublisher {
     latest: watch::Sender<Option<Arc<LiveSnapshot>>>,
     task: JoinHandle<()>,
 }
@@ -83,14 +83,14 @@ impl Drop for SnapshotPublisher {
 
 impl SnapshotPublisher {
     /// Spawns the publisher task.
-    pub(in crate::cli) fn spawn(live: Arc<Live>) -> Self {
+    pub(crate) fn spawn(live: Arc<Live>) -> Self {
         let latest = watch::Sender::default();
         let task = tokio::spawn(publish(live, latest.clone()));
         Self { latest, task }
     }
 
     /// Returns a receiver for the latest snapshot and all later ones.
-    pub(in crate::cli) fn subscribe(&self) -> watch::Receiver<Option<Arc<LiveSnapshot>>> {
+    pub(crate) fn subscribe(&self) -> watch::Receiver<Option<Arc<LiveSnapshot>>> {
         self.latest.subscribe()
     }
 }
@@ -221,7 +221,7 @@ impl LiveSnapshot {
 
     /// Returns the reasons why nothing is being granted in `namespace`, or in any namespace if it
     /// is `None`.
-    pub(in crate::cli) fn warnings(&self, namespace: Option<&str>) -> Vec<String> {
+    pub(crate) fn warnings(&self, namespace: Option<&str>) -> Vec<String> {
         self.cluster
             .controllers
             .warnings(self.namespaces(namespace))
@@ -241,7 +241,7 @@ impl LiveSnapshot {
     }
 
     /// Returns whether a release that serves `namespace`, or any namespace in use, has no leader.
-    pub(in crate::cli) fn is_leaderless(&self, namespace: Option<&str>) -> bool {
+    pub(crate) fn is_leaderless(&self, namespace: Option<&str>) -> bool {
         self.namespaces(namespace).into_iter().any(|namespace| {
             let health = self.cluster.controllers.health_of(namespace);
             matches!(health, ControllerHealth::NoLeader(_))
@@ -297,7 +297,7 @@ impl LiveSnapshot {
         cluster.ledger.waiting_requests().chain(held_back(cluster))
     }
 
-    pub(in crate::cli) fn new(mut cluster: Snapshot, history: History) -> Self {
+    pub(crate) fn new(mut cluster: Snapshot, history: History) -> Self {
         let mut waits = cluster.ledger.waits();
         for (view, key) in held_back(&cluster) {
             let Some(key) = key else { continue };

@@ -1,4 +1,4 @@
-//! The live views shared by `sluice ui` and `sluice top`.
+//! The commands [`ui`] and [`top`], and the live views that they share.
 //!
 //! - [`watches`] keeps the [`cache`] current with one watch per kind. [`server_health`] detects API
 //!   server outages, and [`rates`] refills rate limits between status writes. [`shared_limits`]
@@ -28,6 +28,8 @@ mod requested;
 mod search;
 mod server_health;
 mod shared_limits;
+pub(super) mod top;
+pub(super) mod ui;
 pub(super) mod views;
 pub(super) mod watches;
 

@@ -29,7 +29,7 @@ const ALL_REQUESTS: &str = "All waiting requests";
 
 /// The category of a problem.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(in crate::cli) enum ProblemKind {
+pub(crate) enum ProblemKind {
     /// A paused limit, lock or slot name blocks requests.
     Pause,
     /// Requests cannot start, for example because their limit does not exist.
@@ -49,30 +49,30 @@ pub(in crate::cli) enum ProblemKind {
 
 /// A problem that persists until a user acts.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
-pub(in crate::cli) struct ProblemRow {
+pub(crate) struct ProblemRow {
     #[serde(skip)]
-    pub(in crate::cli) kind: ProblemKind,
-    pub(in crate::cli) who: String,
+    pub(crate) kind: ProblemKind,
+    pub(crate) who: String,
     /// The first affected request, or the affected limit.
-    pub(in crate::cli) first: RequestRow,
-    pub(in crate::cli) reason: String,
+    pub(crate) first: RequestRow,
+    pub(crate) reason: String,
     /// The description to display beside `who`.
-    pub(in crate::cli) message: String,
+    pub(crate) message: String,
     /// The cause in one clause, if the message does not start with it.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(in crate::cli) headline: Option<String>,
-    pub(in crate::cli) command: String,
+    pub(crate) headline: Option<String>,
+    pub(crate) command: String,
     /// The problem as a sentence that names its subject.
     #[serde(skip)]
-    pub(in crate::cli) summary: String,
+    pub(crate) summary: String,
     /// The fix as an imperative.
     #[serde(skip)]
-    pub(in crate::cli) remedy: String,
+    pub(crate) remedy: String,
 }
 
 /// Returns all problems: pauses, then requests with the longest wait first, holders and limits.
 /// `unhealthy` are the holders that have a problem.
-pub(in crate::cli) fn problems(
+pub(crate) fn problems(
     snapshot: &LiveSnapshot,
     unhealthy: &[Unhealthy],
     namespace: Option<&str>,

@@ -7,13 +7,13 @@ use crate::cli::query::read::limits;
 use crate::ledger::{GrantedLease, LimitObject, Micros};
 
 /// Returns the number of unavailable slots: those in use, plus external usage.
-pub(in crate::cli) fn unavailable(limit: &LimitObject) -> u64 {
+pub(crate) fn unavailable(limit: &LimitObject) -> u64 {
     let outside = limit.counted_outside().map_or(0, |outside| outside.units);
     leases::used(limit).saturating_add(outside)
 }
 
 /// A limit or lock, and the time at which it was observed.
-pub(in crate::cli) struct ObservedLimit {
+pub(crate) struct ObservedLimit {
     limit: LimitObject,
     /// The name, if this is a hashed lock.
     pub(super) name: LockNames,
@@ -21,7 +21,7 @@ pub(in crate::cli) struct ObservedLimit {
 }
 
 impl ObservedLimit {
-    pub(in crate::cli) fn new(limit: LimitObject, name: LockNames, at: Micros) -> Self {
+    pub(crate) fn new(limit: LimitObject, name: LockNames, at: Micros) -> Self {
         Self { limit, name, at }
     }
 
@@ -38,7 +38,7 @@ impl ObservedLimit {
     }
 
     /// Returns the limit, refilled up to `now`.
-    pub(in crate::cli) fn as_of(&self, now: Micros) -> LimitObject {
+    pub(crate) fn as_of(&self, now: Micros) -> LimitObject {
         limits::advance(self.limit.clone(), now.since(self.at))
     }
 }

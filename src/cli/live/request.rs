@@ -16,26 +16,26 @@ use crate::ledger::{LimitKey, LimitKind, Reason};
 
 /// The details of one pod, claim or Job.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
-pub(in crate::cli) struct RequestDetail {
+pub(crate) struct RequestDetail {
     /// The full explanation, as printed by `sluice why`.
     #[serde(flatten)]
-    pub(in crate::cli) answer: Explanation,
+    pub(crate) answer: Explanation,
     /// The state, as a predicate to follow the name: `has been waiting for 40m`.
-    pub(in crate::cli) how: String,
+    pub(crate) how: String,
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(in crate::cli) owner: Option<String>,
+    pub(crate) owner: Option<String>,
     /// A summary of the message in short sentences. Empty unless the request lacks only capacity.
-    pub(in crate::cli) brief: Vec<String>,
+    pub(crate) brief: Vec<String>,
     /// The lines of the message that the summary omits.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(in crate::cli) advice: Option<String>,
+    pub(crate) advice: Option<String>,
     /// The holders of the slots that the request is waiting for.
-    pub(in crate::cli) holders: Vec<RequestRow>,
+    pub(crate) holders: Vec<RequestRow>,
 }
 
 impl RequestDetail {
     /// Returns a headline such as `Pod render/frames-1 has been waiting for 40m`.
-    pub(in crate::cli) fn headline(&self) -> String {
+    pub(crate) fn headline(&self) -> String {
         let answer = &self.answer;
         format!(
             "{} {}/{} {}",

@@ -20,50 +20,50 @@ use crate::ledger::{
 };
 
 /// The maximum number of rows in a table. The remaining objects are reachable through search.
-pub(in crate::cli) const ROWS_MAX: usize = 200;
+pub(crate) const ROWS_MAX: usize = 200;
 
 /// One request, or several adjacent requests with the same owner.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize)]
 #[serde(rename_all = "camelCase")]
-pub(in crate::cli) struct RequestRow {
+pub(crate) struct RequestRow {
     /// `pod`, `claim` or `job`.
-    pub(in crate::cli) kind: &'static str,
-    pub(in crate::cli) namespace: String,
+    pub(crate) kind: &'static str,
+    pub(crate) namespace: String,
     /// The name of the first request in the row.
-    pub(in crate::cli) name: String,
+    pub(crate) name: String,
     /// The owner of a pod, or the holder description of a claim.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(in crate::cli) owner: Option<String>,
+    pub(crate) owner: Option<String>,
     /// The user who owns a hold.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(in crate::cli) user: Option<String>,
+    pub(crate) user: Option<String>,
     /// The end time of a granted hold.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(in crate::cli) until: Option<Time>,
-    pub(in crate::cli) count: usize,
+    pub(crate) until: Option<Time>,
+    pub(crate) count: usize,
     /// The total slots of all requests in the row. Absent for a lock.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(in crate::cli) slots: Option<u64>,
+    pub(crate) slots: Option<u64>,
     /// The slot names of a holder, such as `2, 3`.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(in crate::cli) slot_names: Option<String>,
+    pub(crate) slot_names: Option<String>,
     /// `exclusive` or `shared`. Only for a lock.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(in crate::cli) mode: Option<String>,
+    pub(crate) mode: Option<String>,
     /// The time at which the first request was granted or started waiting.
-    pub(in crate::cli) since: Time,
+    pub(crate) since: Time,
     /// The queue position: `4`, or a range such as `4–9`.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(in crate::cli) place: Option<String>,
+    pub(crate) place: Option<String>,
     /// An unusual property, such as a non-zero priority.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(in crate::cli) note: Option<String>,
+    pub(crate) note: Option<String>,
     /// The reason for waiting, unless it is only insufficient capacity. For a holder, why it is stuck.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(in crate::cli) message: Option<String>,
+    pub(crate) message: Option<String>,
     /// The phase, or the reason for waiting. Only set in search results.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(in crate::cli) state: Option<String>,
+    pub(crate) state: Option<String>,
 }
 
 impl RequestRow {
@@ -90,7 +90,7 @@ impl RequestRow {
     }
 
     /// Returns the name in command-line form.
-    pub(in crate::cli) fn short(&self) -> String {
+    pub(crate) fn short(&self) -> String {
         format::short(self.kind, &self.name)
     }
 }

@@ -14,11 +14,11 @@ use crate::ledger::{LimitKey, LimitObject, Name};
 
 /// The results of a search.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
-pub(in crate::cli) struct Matches {
-    pub(in crate::cli) limits: Vec<LiveLimitRow>,
-    pub(in crate::cli) requests: Vec<RequestRow>,
+pub(crate) struct Matches {
+    pub(crate) limits: Vec<LiveLimitRow>,
+    pub(crate) requests: Vec<RequestRow>,
     /// Whether the results were truncated.
-    pub(in crate::cli) more: bool,
+    pub(crate) more: bool,
 }
 
 /// Finds objects whose name contains `text`, ignoring case. Waiting requests come first.

@@ -26,7 +26,7 @@ use crate::ledger::{HolderKind, LimitKey, LimitKind, LimitObject, Name, SEGMENT_
 
 /// The location that a view displays.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub(in crate::cli) enum Route {
+pub(crate) enum Route {
     /// All limits and locks.
     #[default]
     All,
@@ -38,7 +38,7 @@ pub(in crate::cli) enum Route {
 
 impl Route {
     /// Returns the route of one object. `kind` is `limit`, `lock`, `pod`, `claim` or `job`.
-    pub(in crate::cli) fn object(kind: &str, namespace: &str, name: &str) -> Option<Self> {
+    pub(crate) fn object(kind: &str, namespace: &str, name: &str) -> Option<Self> {
         let limit = |kind| {
             let name = name.replace(':', SEGMENT_SEPARATOR);
             Self::Limit(LimitKey::new(kind, namespace.into(), name.into()))
@@ -58,7 +58,7 @@ impl Route {
 /// The content of a view.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 #[serde(rename_all = "camelCase", tag = "view")]
-pub(in crate::cli) enum View {
+pub(crate) enum View {
     All(All),
     Limit(Box<Limit>),
     Why(Box<RequestDetail>),
@@ -71,16 +71,16 @@ pub(in crate::cli) enum View {
 
 /// An overview of all limits and locks, starting with those that have a queue.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
-pub(in crate::cli) struct All {
+pub(crate) struct All {
     /// The number of waiting requests, including those that are in no queue, for example because
     /// their limit does not exist.
-    pub(in crate::cli) waiting: usize,
+    pub(crate) waiting: usize,
     /// The time at which the oldest of these requests started waiting.
-    pub(in crate::cli) since: Option<Time>,
-    pub(in crate::cli) trouble: Vec<ProblemRow>,
-    pub(in crate::cli) limits: Vec<LiveLimitRow>,
+    pub(crate) since: Option<Time>,
+    pub(crate) trouble: Vec<ProblemRow>,
+    pub(crate) limits: Vec<LiveLimitRow>,
     /// The number of limits and locks omitted because of [`ROWS_MAX`].
-    pub(in crate::cli) more: usize,
+    pub(crate) more: usize,
     /// The command that creates a first limit. Only if there is none, and nothing is waiting.
     #[serde(skip_serializing_if = "Option::is_none")]
     create: Option<String>,
@@ -89,38 +89,34 @@ pub(in crate::cli) struct All {
 /// The view of one limit or lock.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
-pub(in crate::cli) struct Limit {
+pub(crate) struct Limit {
     #[serde(flatten)]
-    pub(in crate::cli) line: LiveLimitRow,
+    pub(crate) line: LiveLimitRow,
     /// The message of the `Ready` condition if the limit is not ready, or else about a mode other
     /// than `Active` or a stuck rollout.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(in crate::cli) message: Option<String>,
+    pub(crate) message: Option<String>,
     /// The slot names, such as `amber, birch` or `0..3`. Only for a named limit.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(in crate::cli) slot_names: Option<String>,
-    pub(in crate::cli) paused_names: Vec<PausedName>,
+    pub(crate) slot_names: Option<String>,
+    pub(crate) paused_names: Vec<PausedName>,
     /// Notes about unused names and ineffective pauses.
-    pub(in crate::cli) name_notes: Vec<String>,
-    pub(in crate::cli) past: Vec<Sample>,
+    pub(crate) name_notes: Vec<String>,
+    pub(crate) past: Vec<Sample>,
     /// Whether the limit is a family.
-    pub(in crate::cli) per_worker: bool,
+    pub(crate) per_worker: bool,
     /// The per-worker limits of a family, longest queue first.
-    pub(in crate::cli) workers: Vec<LiveLimitRow>,
+    pub(crate) workers: Vec<LiveLimitRow>,
     /// The number of workers omitted because of [`ROWS_MAX`].
-    pub(in crate::cli) more_workers: usize,
-    pub(in crate::cli) holders: Vec<RequestRow>,
-    pub(in crate::cli) queue: Vec<RequestRow>,
+    pub(crate) more_workers: usize,
+    pub(crate) holders: Vec<RequestRow>,
+    pub(crate) queue: Vec<RequestRow>,
     /// Commands that modify the limit, as (description, command).
-    pub(in crate::cli) changes: Vec<(String, String)>,
+    pub(crate) changes: Vec<(String, String)>,
 }
 
 /// Builds the view for a route. If `namespace` is set, lists are restricted to that namespace.
-pub(in crate::cli) fn view(
-    snapshot: &LiveSnapshot,
-    route: &Route,
-    namespace: Option<&str>,
-) -> View {
+pub(crate) fn view(snapshot: &LiveSnapshot, route: &Route, namespace: Option<&str>) -> View {
     match route {
         Route::All => View::All(all(snapshot, namespace)),
         Route::Search(text) => View::Found(search(snapshot, text, namespace)),
@@ -150,7 +146,7 @@ pub(in crate::cli) fn view(
 }
 
 /// Returns the CLI commands that are equivalent to a view.
-pub(in crate::cli) fn commands(route: &Route, namespace: Option<&str>) -> Vec<String> {
+pub(crate) fn commands(route: &Route, namespace: Option<&str>) -> Vec<String> {
     let commands = match route {
         Route::All => vec![match namespace {
             Some(namespace) => CommandLine::sluice("limits").namespace(namespace),

@@ -44,7 +44,7 @@ const READ_TIMEOUT: Duration = Duration::from_secs(90);
 const CONTROLLER_POLL_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The running watches and their cache.
-pub(in crate::cli) struct Live {
+pub(crate) struct Live {
     pub(super) cache: SharedCache,
     pub(super) clock: ServerClock,
     /// The user's read permissions, probed at startup.
@@ -56,11 +56,11 @@ pub(in crate::cli) struct Live {
     /// Signals all watches to restart.
     restart: watch::Sender<()>,
     /// The client for requests other than the watches.
-    pub(in crate::cli) client: Client,
+    pub(crate) client: Client,
     /// The kubeconfig context, or else the address of the API server, for display.
-    pub(in crate::cli) cluster: String,
+    pub(crate) cluster: String,
     /// The current namespace.
-    pub(in crate::cli) namespace: String,
+    pub(crate) namespace: String,
     tasks: JoinSet<()>,
 }
 
@@ -91,10 +91,7 @@ enum ListScope {
 impl Live {
     /// Connects and starts watching every kind that the user can read. `priority_max` is the
     /// controller's `--max-priority`.
-    pub(in crate::cli) async fn start(
-        scope: &Scope,
-        priority_max: Option<i32>,
-    ) -> Result<Self, CliError> {
+    pub(crate) async fn start(scope: &Scope, priority_max: Option<i32>) -> Result<Self, CliError> {
         let (mut config, namespace) = scope.config().await?;
         let server = config.cluster_url.authority().map(ToString::to_string);
         config.read_timeout = Some(READ_TIMEOUT);
@@ -162,13 +159,13 @@ impl Live {
     }
 
     /// Returns the current time on the server's clock.
-    pub(in crate::cli) fn now(&self) -> Micros {
+    pub(crate) fn now(&self) -> Micros {
         Micros(self.clock.micros())
     }
 
     /// Returns the namespace to restrict the views to: the requested one, or the current one if the
     /// user can read no other.
-    pub(in crate::cli) fn view_namespace(&self, requested: Option<&str>) -> Option<String> {
+    pub(crate) fn view_namespace(&self, requested: Option<&str>) -> Option<String> {
         if requested.is_none() && self.visibility.limits != Coverage::Cluster {
             return Some(self.namespace.clone());
         }
@@ -441,7 +438,7 @@ impl Live {
     }
 
     /// Waits until every kind has been listed once.
-    pub(in crate::cli) async fn listed(&self) {
+    pub(crate) async fn listed(&self) {
         let mut changed = self.changed.subscribe();
         while !self.cache.lock().unlisted.is_empty() {
             if changed.changed().await.is_err() {

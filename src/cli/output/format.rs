@@ -1,10 +1,10 @@
 //! Human-readable formatting of ages, times, amounts and modes.
 
-pub(in crate::cli) use crate::client::convert::timestamp;
+pub(crate) use crate::client::convert::timestamp;
 use crate::ledger::{Amount, Micros};
 
 /// Formats an age as kubectl does: at most two units, omitting a second unit of zero.
-pub(in crate::cli) fn age(now: Micros, then: Micros) -> String {
+pub(crate) fn age(now: Micros, then: Micros) -> String {
     let seconds = now.since(then).0 / 1_000;
     let minutes = seconds / 60;
     let hours = seconds / 3_600;
@@ -22,18 +22,18 @@ pub(in crate::cli) fn age(now: Micros, then: Micros) -> String {
 }
 
 /// Formats a time as RFC 3339 with one-second precision, as the API does.
-pub(in crate::cli) fn time(at: Micros) -> String {
+pub(crate) fn time(at: Micros) -> String {
     format!("{:.0}", timestamp(at))
 }
 
 /// Formats a time for use in a message.
-pub(in crate::cli) fn display_time(at: Micros) -> String {
+pub(crate) fn display_time(at: Micros) -> String {
     timestamp(at).strftime("%F %T UTC").to_string()
 }
 
 /// A time that serializes as RFC 3339 and is displayed as an age.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
-pub(in crate::cli) struct Time(pub(in crate::cli) Micros);
+pub(crate) struct Time(pub(crate) Micros);
 
 impl serde::Serialize for Time {
     fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
@@ -42,7 +42,7 @@ impl serde::Serialize for Time {
 }
 
 /// Formats an amount: `2`, `exclusive` or `shared`.
-pub(in crate::cli) fn amount(amount: Amount) -> String {
+pub(crate) fn amount(amount: Amount) -> String {
     match amount {
         Amount::Slots(slots) | Amount::Rate(slots) => slots.to_string(),
         Amount::Shared => "shared".to_owned(),
@@ -51,7 +51,7 @@ pub(in crate::cli) fn amount(amount: Amount) -> String {
 }
 
 /// Splits an amount into a slot count or a lock mode.
-pub(in crate::cli) fn parts(of: Amount) -> (Option<u32>, Option<String>) {
+pub(crate) fn parts(of: Amount) -> (Option<u32>, Option<String>) {
     match of {
         Amount::Slots(slots) | Amount::Rate(slots) => (Some(slots), None),
         Amount::Shared | Amount::Exclusive => (None, Some(amount(of))),
@@ -59,7 +59,7 @@ pub(in crate::cli) fn parts(of: Amount) -> (Option<u32>, Option<String>) {
 }
 
 /// Formats the slot names of a holder as it receives them, such as `2,3`, or `-` if it has none.
-pub(in crate::cli) fn slot_names(names: &[String]) -> String {
+pub(crate) fn slot_names(names: &[String]) -> String {
     match names {
         [] => "-".to_owned(),
         names => names.join(","),
@@ -68,7 +68,7 @@ pub(in crate::cli) fn slot_names(names: &[String]) -> String {
 
 /// Formats a name in command-line form: bare for limits and pods, otherwise prefixed with the kind,
 /// as in `lock/production`.
-pub(in crate::cli) fn short(kind: &str, name: &str) -> String {
+pub(crate) fn short(kind: &str, name: &str) -> String {
     match kind {
         "limit" => crate::api::worker::with_names(name),
         "pod" => name.to_owned(),
@@ -77,7 +77,7 @@ pub(in crate::cli) fn short(kind: &str, name: &str) -> String {
 }
 
 /// Formats a count with a pluralized noun: `1 slot`, `2 slots`.
-pub(in crate::cli) fn counted(count: impl std::fmt::Display, noun: &str) -> String {
+pub(crate) fn counted(count: impl std::fmt::Display, noun: &str) -> String {
     match count.to_string().as_str() {
         "1" => format!("1 {noun}"),
         many => format!("{many} {noun}s"),
@@ -85,7 +85,7 @@ pub(in crate::cli) fn counted(count: impl std::fmt::Display, noun: &str) -> Stri
 }
 
 /// Formats a combined count: `1 limit or lock`, `3 limits and locks`.
-pub(in crate::cli) fn limits_and_locks(count: usize) -> String {
+pub(crate) fn limits_and_locks(count: usize) -> String {
     match count {
         1 => "1 limit or lock".to_owned(),
         _ => format!("{count} limits and locks"),

@@ -9,7 +9,7 @@ use crate::cli::error::CliError;
 
 /// An output format of a list.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
-pub(in crate::cli) enum ListFormat {
+pub(crate) enum ListFormat {
     /// Human-readable text.
     #[default]
     Table,
@@ -25,7 +25,7 @@ pub(in crate::cli) enum ListFormat {
 
 /// The `--output` and `--no-headers` flags.
 #[derive(Debug, clap::Args)]
-pub(in crate::cli) struct ListOutput {
+pub(crate) struct ListOutput {
     /// Output format.
     #[arg(
         short = 'o',
@@ -41,37 +41,37 @@ pub(in crate::cli) struct ListOutput {
 }
 
 /// A listed object, as kubectl names it.
-pub(in crate::cli) struct ObjectName<'a> {
+pub(crate) struct ObjectName<'a> {
     /// The lower-case kind with its API group, such as `job.batch`.
-    pub(in crate::cli) kind: &'static str,
-    pub(in crate::cli) namespace: &'a str,
-    pub(in crate::cli) name: &'a str,
+    pub(crate) kind: &'static str,
+    pub(crate) namespace: &'a str,
+    pub(crate) name: &'a str,
 }
 
 impl ListOutput {
     /// Returns whether the output is text, whose notes go to stderr, rather than JSON or YAML.
-    pub(in crate::cli) fn is_text(&self) -> bool {
+    pub(crate) fn is_text(&self) -> bool {
         !matches!(self.format, ListFormat::Json | ListFormat::Yaml)
     }
 
     /// Returns whether only names are printed.
-    pub(in crate::cli) fn is_names(&self) -> bool {
+    pub(crate) fn is_names(&self) -> bool {
         self.format == ListFormat::Name
     }
 
     /// Returns whether scripts expect exactly one line per object.
-    pub(in crate::cli) fn is_rows_only(&self) -> bool {
+    pub(crate) fn is_rows_only(&self) -> bool {
         self.no_headers || self.is_names()
     }
 
     /// Returns the width that a table should fit. `None` for a pipe and for `-o wide`.
-    pub(in crate::cli) fn width(&self) -> Option<usize> {
+    pub(crate) fn width(&self) -> Option<usize> {
         let (width, _) = terminal_size::terminal_size_of(std::io::stdout())?;
         (self.format == ListFormat::Table).then_some(usize::from(width.0))
     }
 
     /// Reports that a list in a text format is empty.
-    pub(in crate::cli) fn print_empty(&self, message: String) -> Result<(), CliError> {
+    pub(crate) fn print_empty(&self, message: String) -> Result<(), CliError> {
         if self.is_rows_only() {
             print_notes(&[message]);
             Ok(())
@@ -82,7 +82,7 @@ impl ListOutput {
 
     /// Prints a list as JSON, YAML or names, or else prints `table`, whose first line is the header.
     /// kubectl will resolve the names in `namespace`.
-    pub(in crate::cli) fn print<'a>(
+    pub(crate) fn print<'a>(
         &self,
         list: &impl Serialize,
         names: impl Iterator<Item = ObjectName<'a>>,

@@ -11,7 +11,7 @@ const SECONDS_WITHIN: Span = Span::seconds(600);
 
 /// Formats a time for a reader at `now`: `18:04 CET`, with the date if that is not today, and with
 /// seconds if the time is less than ten minutes away.
-pub(in crate::cli) fn format(at: Micros, now: Micros) -> String {
+pub(crate) fn format(at: Micros, now: Micros) -> String {
     format_in(&TimeZone::system(), at, now)
 }
 

@@ -13,7 +13,7 @@ const GAP: usize = 3;
 
 /// The semantic style of a cell, displayed as a colour on terminals.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(in crate::cli) enum Tone {
+pub(crate) enum Tone {
     #[default]
     Plain,
     Good,
@@ -24,7 +24,7 @@ pub(in crate::cli) enum Tone {
 
 /// A table cell.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(in crate::cli) struct Cell {
+pub(crate) struct Cell {
     text: String,
     tone: Tone,
 }
@@ -36,7 +36,7 @@ impl<T: Into<String>> From<T> for Cell {
 }
 
 impl Cell {
-    pub(in crate::cli) fn toned(text: impl Into<String>, tone: Tone) -> Self {
+    pub(crate) fn toned(text: impl Into<String>, tone: Tone) -> Self {
         Self {
             text: printable(&text.into()),
             tone,
@@ -46,7 +46,7 @@ impl Cell {
 
 /// Wraps `text` in the escape sequences for `tone`. They are stripped when the output is not a
 /// terminal.
-pub(in crate::cli) fn styled(text: &str, tone: Tone) -> String {
+pub(crate) fn styled(text: &str, tone: Tone) -> String {
     let style = match tone {
         Tone::Plain => return text.to_owned(),
         Tone::Good => Style::new().fg_color(Some(AnsiColor::Green.into())),
@@ -58,7 +58,7 @@ pub(in crate::cli) fn styled(text: &str, tone: Tone) -> String {
 }
 
 /// Truncates `text` to `columns` columns, marking the cut with `…`.
-pub(in crate::cli) fn truncate(text: &str, columns: usize) -> String {
+pub(crate) fn truncate(text: &str, columns: usize) -> String {
     let text = printable(text);
     if text.width() <= columns {
         return text;
@@ -72,7 +72,7 @@ pub(in crate::cli) fn truncate(text: &str, columns: usize) -> String {
 
 /// Makes untrusted text safe for a terminal by escaping control sequences, line breaks, invisible
 /// characters and bidirectional formatting characters.
-pub(in crate::cli) fn printable(text: &str) -> String {
+pub(crate) fn printable(text: &str) -> String {
     let mut output = String::with_capacity(text.len());
     for character in text.chars() {
         if is_control(character) || is_invisible(character) {
@@ -86,7 +86,7 @@ pub(in crate::cli) fn printable(text: &str) -> String {
 
 /// Escapes the characters that a terminal interprets, other than `except`. JSON parses to the same
 /// value afterwards.
-pub(in crate::cli) fn escape_controls(text: &str, except: Option<char>) -> String {
+pub(crate) fn escape_controls(text: &str, except: Option<char>) -> String {
     let mut output = String::with_capacity(text.len());
     for character in text.chars() {
         if is_control(character) && Some(character) != except {
@@ -113,24 +113,20 @@ fn is_invisible(character: char) -> bool {
 }
 
 /// A table builder that declares each header together with the cells below it.
-pub(in crate::cli) struct Columns<'a, R> {
+pub(crate) struct Columns<'a, R> {
     rows: &'a [R],
     /// The headers, then the cells of each row.
     lines: Vec<Vec<Cell>>,
 }
 
 impl<'a, R> Columns<'a, R> {
-    pub(in crate::cli) fn new(rows: &'a [R]) -> Self {
+    pub(crate) fn new(rows: &'a [R]) -> Self {
         let lines = vec![Vec::new(); rows.len().saturating_add(1)];
         Self { rows, lines }
     }
 
     /// Appends a column that displays `cell` for each row.
-    pub(in crate::cli) fn column<C: Into<Cell>>(
-        mut self,
-        header: &str,
-        cell: impl Fn(&'a R) -> C,
-    ) -> Self {
+    pub(crate) fn column<C: Into<Cell>>(mut self, header: &str, cell: impl Fn(&'a R) -> C) -> Self {
         let body = self.rows.iter().map(|row| cell(row).into());
         let cells = std::iter::once(Cell::from(header)).chain(body);
         for (line, cell) in self.lines.iter_mut().zip(cells) {
@@ -140,7 +136,7 @@ impl<'a, R> Columns<'a, R> {
     }
 
     /// Appends a column if `is_displayed` is set.
-    pub(in crate::cli) fn column_if<C: Into<Cell>>(
+    pub(crate) fn column_if<C: Into<Cell>>(
         self,
         is_displayed: bool,
         header: &str,
@@ -154,7 +150,7 @@ impl<'a, R> Columns<'a, R> {
     }
 
     /// Appends a column if any row has a value for it. The cells of the other rows are empty.
-    pub(in crate::cli) fn optional_column<C: Into<Cell>>(
+    pub(crate) fn optional_column<C: Into<Cell>>(
         self,
         header: &str,
         cell: impl Fn(&'a R) -> Option<C>,
@@ -167,11 +163,7 @@ impl<'a, R> Columns<'a, R> {
 
     /// Removes columns in the order of `expendable` until the table fits `width`. Returns the headers
     /// of the removed columns.
-    pub(in crate::cli) fn shrink<'h>(
-        &mut self,
-        width: usize,
-        expendable: &[&'h str],
-    ) -> Vec<&'h str> {
+    pub(crate) fn shrink<'h>(&mut self, width: usize, expendable: &[&'h str]) -> Vec<&'h str> {
         let mut removed = Vec::new();
         for header in expendable {
             if self.width() <= width {
@@ -200,13 +192,13 @@ impl<'a, R> Columns<'a, R> {
     }
 
     /// Returns the number of terminal columns that the table needs.
-    pub(in crate::cli) fn width(&self) -> usize {
+    pub(crate) fn width(&self) -> usize {
         let with_gaps = self.column_widths().into_iter().map(|width| width + GAP);
         with_gaps.sum::<usize>().saturating_sub(GAP)
     }
 
     /// Renders the table with one line per row and no trailing whitespace.
-    pub(in crate::cli) fn render(&self) -> String {
+    pub(crate) fn render(&self) -> String {
         let widths = self.column_widths();
         let mut out = String::new();
         for line in &self.lines {

@@ -1,12 +1,12 @@
 //! Greedy word wrapping. A word that is longer than a line is not split.
 
 /// Wraps prose. The first line starts with `first`, and the others with `rest`.
-pub(in crate::cli) fn paragraph(text: &str, first: &str, rest: &str, width: usize) -> String {
+pub(crate) fn paragraph(text: &str, first: &str, rest: &str, width: usize) -> String {
     fill(text.split_whitespace(), first, rest, width).join("\n")
 }
 
 /// Fills lines with words. Returns no line if there are no words.
-pub(in crate::cli) fn fill<'a>(
+pub(crate) fn fill<'a>(
     words: impl Iterator<Item = &'a str>,
     first: &str,
     rest: &str,
@@ -27,6 +27,6 @@ pub(in crate::cli) fn fill<'a>(
 }
 
 /// Returns the width of a line, as clap counts it.
-pub(in crate::cli) fn columns(text: &str) -> usize {
+pub(crate) fn columns(text: &str) -> usize {
     text.chars().count()
 }

@@ -4,18 +4,18 @@ use std::fmt;
 
 /// The parts of an explanation. Displays as one line, for JSON and for lists.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub(in crate::cli) struct Diagnosis {
+pub(crate) struct Diagnosis {
     /// Clauses about objects that were read.
-    pub(in crate::cli) facts: Vec<String>,
+    pub(crate) facts: Vec<String>,
     /// Alternatives, each an imperative with its cost.
-    pub(in crate::cli) options: Vec<String>,
+    pub(crate) options: Vec<String>,
     /// The address of a section of the manual.
-    pub(in crate::cli) link: Option<String>,
+    pub(crate) link: Option<String>,
 }
 
 impl Diagnosis {
     /// Creates a diagnosis that has only one fact.
-    pub(in crate::cli) fn of_fact(fact: impl Into<String>) -> Self {
+    pub(crate) fn of_fact(fact: impl Into<String>) -> Self {
         Self {
             facts: vec![fact.into()],
             ..Self::default()
@@ -23,7 +23,7 @@ impl Diagnosis {
     }
 
     /// Appends the parts of `other` that are new. Its link replaces the previous one.
-    pub(in crate::cli) fn merge(&mut self, other: Self) {
+    pub(crate) fn merge(&mut self, other: Self) {
         append_new(&mut self.facts, other.facts);
         append_new(&mut self.options, other.options);
         if other.link.is_some() {
@@ -32,19 +32,19 @@ impl Diagnosis {
     }
 
     /// Returns the facts as one line.
-    pub(in crate::cli) fn summary(&self) -> String {
+    pub(crate) fn summary(&self) -> String {
         self.facts.join("; ")
     }
 
     /// Returns the options and the link as one line, which is empty if there are none.
-    pub(in crate::cli) fn remedy(&self) -> String {
+    pub(crate) fn remedy(&self) -> String {
         let options = (!self.options.is_empty()).then(|| self.options.join(", or "));
         let parts: Vec<String> = options.into_iter().chain(self.reference()).collect();
         parts.join("; ")
     }
 
     /// Returns a line for each part. `command` is a suggested fix, which precedes the link.
-    pub(in crate::cli) fn lines(&self, command: Option<&str>) -> Vec<String> {
+    pub(crate) fn lines(&self, command: Option<&str>) -> Vec<String> {
         let mut lines = self.facts.clone();
         if !self.options.is_empty() {
             lines.push("options:".to_owned());

@@ -22,13 +22,13 @@ fn condition<'a>(status: &'a Value, kind: &str) -> &'a Value {
 }
 
 /// Returns whether a Node reports that it is ready.
-pub(in crate::cli) fn is_ready(node: &DynamicObject) -> bool {
+pub(crate) fn is_ready(node: &DynamicObject) -> bool {
     condition(&node.data["status"], "Ready")["status"] == "True"
 }
 
 /// How a holder's problem affects its slots, most urgent first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(in crate::cli) enum Severity {
+pub(crate) enum Severity {
     /// The pod has terminated or is being deleted, and no kubelet has confirmed that its containers have stopped.
     Unconfirmed,
     /// The pod should be running, but its node is not ready.
@@ -39,22 +39,22 @@ pub(in crate::cli) enum Severity {
 
 /// A problem of a holder.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(in crate::cli) struct Problem {
-    pub(in crate::cli) severity: Severity,
+pub(crate) struct Problem {
+    pub(crate) severity: Severity,
     /// The cause, if the holder is stuck.
-    pub(in crate::cli) stall: Option<Stall>,
+    pub(crate) stall: Option<Stall>,
     /// Human-readable predicate, such as `is in CrashLoopBackOff`.
-    pub(in crate::cli) description: String,
-    pub(in crate::cli) location: StallLocation,
+    pub(crate) description: String,
+    pub(crate) location: StallLocation,
     /// The controller that would replace the holder, such as `Job render`.
-    pub(in crate::cli) owner: Option<String>,
+    pub(crate) owner: Option<String>,
     /// Whether that controller is a Job, whose template cannot be corrected.
-    pub(in crate::cli) is_owned_by_job: bool,
+    pub(crate) is_owned_by_job: bool,
 }
 
 impl Problem {
     /// Creates the problem of a stuck holder.
-    pub(in crate::cli) fn stuck(stall: Stall, description: impl Into<String>) -> Self {
+    pub(crate) fn stuck(stall: Stall, description: impl Into<String>) -> Self {
         let severity = match stall {
             Stall::NodeLost => Severity::NodeLost,
             _ if stall.is_unreachable() => Severity::Unconfirmed,
@@ -68,7 +68,7 @@ impl Problem {
     }
 
     /// Creates the description of a state that needs no action.
-    pub(in crate::cli) fn transient(description: String) -> Self {
+    pub(crate) fn transient(description: String) -> Self {
         Self {
             severity: Severity::Informational,
             stall: None,
@@ -80,7 +80,7 @@ impl Problem {
     }
 
     /// Sets the owner to that of `holder`.
-    pub(in crate::cli) fn with_owner_of(self, holder: &RequestInfo) -> Self {
+    pub(crate) fn with_owner_of(self, holder: &RequestInfo) -> Self {
         Self {
             owner: holder.owner.clone(),
             is_owned_by_job: holder
@@ -94,7 +94,7 @@ impl Problem {
 
 /// Returns the problem of a pod or Job, if any. `holder` is `None` if it no longer exists, and
 /// `is_node_ready` is `None` if the node was not read.
-pub(in crate::cli) fn diagnose(
+pub(crate) fn diagnose(
     holder: Option<&RequestInfo>,
     is_node_ready: Option<bool>,
     granted_at: Micros,

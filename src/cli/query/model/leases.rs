@@ -3,7 +3,7 @@
 use crate::ledger::{Lease, Level, LimitKind, LimitObject};
 
 /// Returns all leases of a limit or lock. The flag is true for leases in `status.adopted`.
-pub(in crate::cli) fn entries(limit: &LimitObject) -> impl Iterator<Item = (&Lease, bool)> {
+pub(crate) fn entries(limit: &LimitObject) -> impl Iterator<Item = (&Lease, bool)> {
     let status = limit.status.read();
     let leases = status.into_iter().flat_map(|status| &status.leases);
     let adopted = status.into_iter().flat_map(|status| &status.adopted);
@@ -13,14 +13,14 @@ pub(in crate::cli) fn entries(limit: &LimitObject) -> impl Iterator<Item = (&Lea
 }
 
 /// Like [`entries`], but sorted oldest first.
-pub(in crate::cli) fn oldest_first(limit: &LimitObject) -> Vec<(&Lease, bool)> {
+pub(crate) fn oldest_first(limit: &LimitObject) -> Vec<(&Lease, bool)> {
     let mut all: Vec<_> = entries(limit).collect();
     all.sort_by_key(|(lease, _)| (lease.granted_at, lease.token));
     all
 }
 
 /// Returns the number of slots held, or the number of holders of a lock.
-pub(in crate::cli) fn held(limit: &LimitObject) -> u64 {
+pub(crate) fn held(limit: &LimitObject) -> u64 {
     let status = limit.status.read();
     match limit.key.kind {
         LimitKind::Limit => status.map_or(0, |status| status.units()),
@@ -31,7 +31,7 @@ pub(in crate::cli) fn held(limit: &LimitObject) -> u64 {
 }
 
 /// Like [`held`], but includes the used slots of a rate limit that have not been refilled yet.
-pub(in crate::cli) fn used(limit: &LimitObject) -> u64 {
+pub(crate) fn used(limit: &LimitObject) -> u64 {
     let decays = limit.spec.read().is_some_and(|spec| spec.decay.is_some());
     if !decays {
         return held(limit);

@@ -16,46 +16,42 @@ use crate::ledger::LimitKey;
 
 /// The verified names of locks.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub(in crate::cli) struct LockNames(BTreeMap<LimitKey, String>);
+pub(crate) struct LockNames(BTreeMap<LimitKey, String>);
 
 impl LockNames {
     /// Returns the name of one limit or lock, if it has any.
-    pub(in crate::cli) fn of(key: &LimitKey, object: &DynamicObject) -> Self {
+    pub(crate) fn of(key: &LimitKey, object: &DynamicObject) -> Self {
         let mut found = Self::default();
         found.record(key, object.annotations());
         found
     }
 
     /// Records the name in the annotations of a limit or lock, if its hash matches.
-    pub(in crate::cli) fn record(
-        &mut self,
-        key: &LimitKey,
-        annotations: &BTreeMap<String, String>,
-    ) {
+    pub(crate) fn record(&mut self, key: &LimitKey, annotations: &BTreeMap<String, String>) {
         if let Some(name) = annotations.get(names::LOCK_NAME) {
             self.record_name(key, name);
         }
     }
 
     /// Records a name, if its hash matches.
-    pub(in crate::cli) fn record_name(&mut self, key: &LimitKey, name: &str) {
+    pub(crate) fn record_name(&mut self, key: &LimitKey, name: &str) {
         if lock_name::hashed(name, key.namespace.as_str()).as_ref() == Some(key) {
             self.0.insert(key.clone(), name.to_owned());
         }
     }
 
     /// Adds the names of other locks.
-    pub(in crate::cli) fn extend(&mut self, other: &Self) {
+    pub(crate) fn extend(&mut self, other: &Self) {
         self.0.extend(other.0.clone());
     }
 
     /// Returns the name of a lock, unescaped.
-    pub(in crate::cli) fn get(&self, key: &LimitKey) -> Option<String> {
+    pub(crate) fn get(&self, key: &LimitKey) -> Option<String> {
         self.0.get(key).cloned()
     }
 
     /// Returns the subject of a message about a limit or lock, with its name escaped and truncated.
-    pub(in crate::cli) fn label(&self, key: &LimitKey) -> String {
+    pub(crate) fn label(&self, key: &LimitKey) -> String {
         match self.0.get(key) {
             Some(name) => format!("lock {} in namespace {}", quoted(name), key.namespace),
             None => worker::with_names(&key.to_string()),
@@ -63,7 +59,7 @@ impl LockNames {
     }
 
     /// Replaces the hashed locks and workers in one of the ledger's messages with their names.
-    pub(in crate::cli) fn substitute(&self, message: &str) -> String {
+    pub(crate) fn substitute(&self, message: &str) -> String {
         let replace =
             |text: String, key: &LimitKey| text.replace(&key.to_string(), &self.label(key));
         self.0.keys().fold(worker::with_names(message), replace)

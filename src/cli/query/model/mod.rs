@@ -8,11 +8,11 @@
 //! - [`lock_names`]: the names of locks that were created on demand.
 //! - [`visibility`]: the data that the user does not have permission to read.
 
-pub(in crate::cli) mod diagnosis;
-pub(in crate::cli) mod health;
-pub(in crate::cli) mod leases;
-pub(in crate::cli) mod lock_names;
-pub(in crate::cli) mod request;
-pub(in crate::cli) mod stall_remedy;
-pub(in crate::cli) mod visibility;
-pub(in crate::cli) mod workload;
+pub(crate) mod diagnosis;
+pub(crate) mod health;
+pub(crate) mod leases;
+pub(crate) mod lock_names;
+pub(crate) mod request;
+pub(crate) mod stall_remedy;
+pub(crate) mod visibility;
+pub(crate) mod workload;

@@ -19,25 +19,25 @@ use crate::ledger::{
 const STARTING: [&str; 2] = ["ContainerCreating", "PodInitializing"];
 
 /// A CamelCase reason and a message.
-pub(in crate::cli) type EventSummary = (String, String);
+pub(crate) type EventSummary = (String, String);
 
 /// An event that a controller emitted for a pod or Job.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(in crate::cli) struct ControllerEvent {
-    pub(in crate::cli) summary: EventSummary,
-    pub(in crate::cli) time: Option<Micros>,
+pub(crate) struct ControllerEvent {
+    pub(crate) summary: EventSummary,
+    pub(crate) time: Option<Micros>,
 }
 
 /// The latest events of a pod or Job. A timeout is retained separately, so that it hides no cause.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub(in crate::cli) struct LatestEvents {
+pub(crate) struct LatestEvents {
     timeout: Option<ControllerEvent>,
     other: Option<ControllerEvent>,
 }
 
 impl LatestEvents {
     /// Records an event, unless a newer one of its kind is known.
-    pub(in crate::cli) fn record(&mut self, event: ControllerEvent) {
+    pub(crate) fn record(&mut self, event: ControllerEvent) {
         let latest = match Reason::parse(&event.summary.0) {
             Reason::SlotTimeout => &mut self.timeout,
             _ => &mut self.other,
@@ -48,11 +48,11 @@ impl LatestEvents {
     }
 
     /// Returns the event that explains a request which is still waiting.
-    pub(in crate::cli) fn of_wait(&self) -> Option<&ControllerEvent> {
+    pub(crate) fn of_wait(&self) -> Option<&ControllerEvent> {
         self.other.as_ref().or(self.timeout.as_ref())
     }
 
-    pub(in crate::cli) fn newest(&self) -> Option<&ControllerEvent> {
+    pub(crate) fn newest(&self) -> Option<&ControllerEvent> {
         self.other
             .iter()
             .chain(&self.timeout)
@@ -74,50 +74,50 @@ impl From<EventSummary> for LatestEvents {
 
 /// A parsed pod, claim or Job.
 #[derive(Clone, Debug)]
-pub(in crate::cli) struct RequestInfo {
-    pub(in crate::cli) view: RequestView,
+pub(crate) struct RequestInfo {
+    pub(crate) view: RequestView,
     /// The display phase.
-    pub(in crate::cli) phase: String,
+    pub(crate) phase: String,
     /// Whether the request sets a priority above its default. Only the controller knows whether
     /// that is allowed.
-    pub(in crate::cli) raises_priority: bool,
+    pub(crate) raises_priority: bool,
     /// Whether the object requests slots, locks or rate limits.
-    pub(in crate::cli) has_request: bool,
+    pub(crate) has_request: bool,
     /// The holder description of a claim.
-    pub(in crate::cli) holder: Option<String>,
+    pub(crate) holder: Option<String>,
     /// The workload of a pod.
-    pub(in crate::cli) workload: Option<Workload>,
+    pub(crate) workload: Option<Workload>,
     /// The owner of the pod or Job, for display.
-    pub(in crate::cli) owner: Option<String>,
+    pub(crate) owner: Option<String>,
     /// The `pod-template-hash` of a Deployment's pod.
-    pub(in crate::cli) template: Option<String>,
+    pub(crate) template: Option<String>,
     /// The reason and message in the status of a claim, or of a failed pod or Job.
-    pub(in crate::cli) reported: Option<EventSummary>,
+    pub(crate) reported: Option<EventSummary>,
     /// The scheduler's message, if the pod is unschedulable.
-    pub(in crate::cli) unscheduled: Option<String>,
+    pub(crate) unscheduled: Option<String>,
     /// The scheduling gates of other controllers.
-    pub(in crate::cli) other_gates: Vec<String>,
+    pub(crate) other_gates: Vec<String>,
     /// The description of an annotation whose key is probably misspelt.
-    pub(in crate::cli) unknown_annotation: Option<String>,
+    pub(crate) unknown_annotation: Option<String>,
     /// The pod's record of the pod rules that applied to it.
-    pub(in crate::cli) rules: Option<String>,
+    pub(crate) rules: Option<String>,
     /// Whether the request is known to have been written after the pod was created. Only
     /// `pods::read` sets it.
-    pub(in crate::cli) is_annotated_later: bool,
+    pub(crate) is_annotated_later: bool,
     /// Symptoms of a pod that is not doing its work.
-    pub(in crate::cli) health: Health,
+    pub(crate) health: Health,
 }
 
 impl RequestInfo {
     /// Iterates over the limits and locks that the request names or was granted.
-    pub(in crate::cli) fn limit_keys(&self) -> impl Iterator<Item = &LimitKey> {
+    pub(crate) fn limit_keys(&self) -> impl Iterator<Item = &LimitKey> {
         let granted = self.view.granted.iter();
         let leases = granted.flat_map(|granted| granted.leases.iter());
         self.named_keys().chain(leases.map(|lease| &lease.limit))
     }
 
     /// Iterates over the limits and locks that the request names.
-    pub(in crate::cli) fn named_keys(&self) -> impl Iterator<Item = &LimitKey> {
+    pub(crate) fn named_keys(&self) -> impl Iterator<Item = &LimitKey> {
         let mentions = match &self.view.ask {
             Ask::Wants(wants) => wants.mentions.iter(),
             Ask::Bad(_) => [].iter(),
@@ -128,18 +128,18 @@ impl RequestInfo {
 
 /// The details of a pod or claim that the controller does not read.
 #[derive(Clone, Debug, Default)]
-pub(in crate::cli) struct Health {
+pub(crate) struct Health {
     /// The reason why a container cannot start, such as `CrashLoopBackOff`.
     pub(super) waiting_reason: Option<String>,
     /// The name of the pod's scheduling group.
     pub(super) scheduling_group: Option<String>,
     /// When the claim was last renewed, by the API server's clock.
-    pub(in crate::cli) renewed_at: Option<Micros>,
+    pub(crate) renewed_at: Option<Micros>,
 }
 
 impl Health {
     /// Extracts the health of a pod.
-    pub(in crate::cli) fn of(pod: &PodWire) -> Self {
+    pub(crate) fn of(pod: &PodWire) -> Self {
         let mut reasons = pod.waiting_reasons();
         Self {
             waiting_reason: reasons
@@ -152,7 +152,7 @@ impl Health {
 
     /// Extracts the health of a claim. A renewal has no timestamp, but the API server records when
     /// its field manager last wrote.
-    pub(in crate::cli) fn of_claim(claim: &DynamicObject) -> Self {
+    pub(crate) fn of_claim(claim: &DynamicObject) -> Self {
         let renewals = claim
             .metadata
             .managed_fields
@@ -179,13 +179,13 @@ impl Health {
 }
 
 /// The namespace and name of each object to look up, by UID.
-pub(in crate::cli) type ObjectKeys = BTreeMap<Uid, (Name, Name)>;
+pub(crate) type ObjectKeys = BTreeMap<Uid, (Name, Name)>;
 
 /// The lookup result for each holder: `None` if no object with that UID exists.
-pub(in crate::cli) type HolderInfo = BTreeMap<Uid, Option<RequestInfo>>;
+pub(crate) type HolderInfo = BTreeMap<Uid, Option<RequestInfo>>;
 
 /// Returns the keys of the holders of these leases.
-pub(in crate::cli) fn keys<'a>(leases: impl Iterator<Item = &'a Lease>) -> ObjectKeys {
+pub(crate) fn keys<'a>(leases: impl Iterator<Item = &'a Lease>) -> ObjectKeys {
     let key = |lease: &Lease| {
         (
             lease.uid.clone(),
@@ -196,7 +196,7 @@ pub(in crate::cli) fn keys<'a>(leases: impl Iterator<Item = &'a Lease>) -> Objec
 }
 
 /// Returns the API `kind` of a holder.
-pub(in crate::cli) fn kind(kind: HolderKind) -> &'static str {
+pub(crate) fn kind(kind: HolderKind) -> &'static str {
     match kind {
         HolderKind::Pod => "Pod",
         HolderKind::Claim => "SlotClaim",
@@ -205,12 +205,12 @@ pub(in crate::cli) fn kind(kind: HolderKind) -> &'static str {
 }
 
 /// Returns the name of a request in command-line form: `a` for a pod, `claim/a` for a claim.
-pub(in crate::cli) fn short(kind: HolderKind, name: &str) -> String {
+pub(crate) fn short(kind: HolderKind, name: &str) -> String {
     format::short(kind.word(), name)
 }
 
 /// Parses NAME or KIND/NAME. Returns `None` if the kind is unknown or the name is missing.
-pub(in crate::cli) fn parse_name(text: &str) -> Option<(Option<HolderKind>, &str)> {
+pub(crate) fn parse_name(text: &str) -> Option<(Option<HolderKind>, &str)> {
     let Some((kind, name)) = text.split_once('/') else {
         return (!text.is_empty()).then_some((None, text));
     };
@@ -228,7 +228,7 @@ pub(in crate::cli) fn parse_name(text: &str) -> Option<(Option<HolderKind>, &str
 }
 
 /// Returns whether `phase` is terminal, so that the request no longer needs slots.
-pub(in crate::cli) fn is_terminal(phase: &str) -> bool {
+pub(crate) fn is_terminal(phase: &str) -> bool {
     matches!(
         phase,
         "Succeeded" | "Complete" | "Failed" | "Denied" | "TimedOut" | "Revoked" | "Released"
@@ -237,7 +237,7 @@ pub(in crate::cli) fn is_terminal(phase: &str) -> bool {
 
 /// Returns whether a request affects the queues: it is waiting, or it is a live holder, whose rank
 /// determines which requests reserve slots.
-pub(in crate::cli) fn affects_order(view: &RequestView) -> bool {
+pub(crate) fn affects_order(view: &RequestView) -> bool {
     let is_live = match &view.claim {
         Some(claim) => claim.phase == ClaimPhase::Granted && !claim.release,
         None => view.progress.phase == PodPhase::Live && !view.deleting,

@@ -11,19 +11,14 @@ use crate::cli::command_line::{CommandLine, changes};
 use crate::ledger::{HolderKind, Lease, LimitKey, Stall, manual};
 
 /// The advice for a stuck holder.
-pub(in crate::cli) struct Remedy {
+pub(crate) struct Remedy {
     /// The options, one of which contains `command`, and the link.
-    pub(in crate::cli) advice: Diagnosis,
-    pub(in crate::cli) command: Option<CommandLine>,
+    pub(crate) advice: Diagnosis,
+    pub(crate) command: Option<CommandLine>,
 }
 
 impl Remedy {
-    pub(in crate::cli) fn of(
-        stall: Stall,
-        problem: &Problem,
-        limit: &LimitKey,
-        lease: &Lease,
-    ) -> Self {
+    pub(crate) fn of(stall: Stall, problem: &Problem, limit: &LimitKey, lease: &Lease) -> Self {
         if problem.location.lost_node.is_some() {
             return Self::dead_holder();
         }
@@ -62,7 +57,7 @@ impl Remedy {
     }
 
     /// Returns the forced release of a holder whose end no controller can observe.
-    pub(in crate::cli) fn release(limit: &LimitKey, lease: &Lease, reason: &str) -> Self {
+    pub(crate) fn release(limit: &LimitKey, lease: &Lease, reason: &str) -> Self {
         let command = changes::force_release(limit, lease, reason);
         let option = format!(
             "make sure that the work of {} has stopped, or it will overlap with the next holder, \

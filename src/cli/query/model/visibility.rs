@@ -6,7 +6,7 @@ use crate::ledger::Name;
 
 /// The waiting requests that may be missing because the user cannot read them.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
-pub(in crate::cli) enum HiddenRequests {
+pub(crate) enum HiddenRequests {
     #[default]
     Nothing,
     /// Requests in other namespaces, for limits that serve those namespaces.
@@ -17,14 +17,14 @@ pub(in crate::cli) enum HiddenRequests {
 
 /// The outcome of listing the limits and locks of one namespace.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(in crate::cli) enum Listing {
+pub(crate) enum Listing {
     Read,
     Denied,
 }
 
 /// The namespaces whose limits and locks were listed.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(in crate::cli) enum Coverage {
+pub(crate) enum Coverage {
     /// All were read, so a missing name exists nowhere.
     Cluster,
     /// Only these were listed. Nothing is known about the others.
@@ -39,7 +39,7 @@ impl Default for Coverage {
 
 impl Coverage {
     /// Returns the outcome for a namespace, or `None` if it was not listed.
-    pub(in crate::cli) fn of(&self, namespace: &Name) -> Option<Listing> {
+    pub(crate) fn of(&self, namespace: &Name) -> Option<Listing> {
         match self {
             Self::Cluster => Some(Listing::Read),
             Self::Namespaces(listings) => listings.get(namespace).copied(),
@@ -47,7 +47,7 @@ impl Coverage {
     }
 
     /// Records the outcome for a namespace.
-    pub(in crate::cli) fn record(&mut self, namespace: Name, listing: Listing) {
+    pub(crate) fn record(&mut self, namespace: Name, listing: Listing) {
         if let Self::Namespaces(listings) = self {
             listings.insert(namespace, listing);
         }
@@ -56,27 +56,27 @@ impl Coverage {
 
 /// The parts of the cluster state that the user does not have permission to read.
 #[derive(Clone, Debug, Default)]
-pub(in crate::cli) struct Visibility {
+pub(crate) struct Visibility {
     /// Warnings that describe the missing data.
-    pub(in crate::cli) notes: Vec<String>,
+    pub(crate) notes: Vec<String>,
     /// The namespaces whose limits and locks were read.
-    pub(in crate::cli) limits: Coverage,
+    pub(crate) limits: Coverage,
     /// The waiting requests that may be missing.
-    pub(in crate::cli) hidden: HiddenRequests,
+    pub(crate) hidden: HiddenRequests,
     /// Whether the labels of a queried namespace are unreadable, so that namespace selectors cannot
     /// be evaluated for it.
-    pub(in crate::cli) lacks_labels: bool,
+    pub(crate) lacks_labels: bool,
 }
 
 /// The reads that were denied, which one note describes together.
 #[derive(Clone, Debug, Default)]
-pub(in crate::cli) struct Denials {
+pub(crate) struct Denials {
     /// Each location, such as `in namespace a`, with the kinds that could not be read there.
     by_location: Vec<(String, Vec<&'static str>)>,
 }
 
 impl Denials {
-    pub(in crate::cli) fn record(&mut self, kind: &'static str, location: String) {
+    pub(crate) fn record(&mut self, kind: &'static str, location: String) {
         let mut known = self.by_location.iter_mut();
         match known.find(|(other, _)| *other == location) {
             Some((_, denied)) => denied.push(kind),
@@ -85,7 +85,7 @@ impl Denials {
     }
 
     /// Returns the note, if any read was denied.
-    pub(in crate::cli) fn note(&self) -> Option<String> {
+    pub(crate) fn note(&self) -> Option<String> {
         let denied = self
             .by_location
             .iter()
@@ -107,7 +107,7 @@ fn join_with_and(words: &[&str]) -> String {
 
 impl Visibility {
     /// Records that some requests may be missing, with a note for the user.
-    pub(in crate::cli) fn mark_hidden(&mut self, hidden: HiddenRequests, note: String) {
+    pub(crate) fn mark_hidden(&mut self, hidden: HiddenRequests, note: String) {
         self.hidden = self.hidden.max(hidden);
         self.notes.push(note);
     }

@@ -12,15 +12,15 @@ use crate::controller::translate::MetaWire;
 use crate::controller::translate::owner::{self, TEMPLATE_HASH};
 
 /// The workload kind that replaces pods through ReplicaSets.
-pub(in crate::cli) const DEPLOYMENT: &str = "Deployment";
+pub(crate) const DEPLOYMENT: &str = "Deployment";
 /// The workload kind whose pods have ordinals.
-pub(in crate::cli) const STATEFUL_SET: &str = "StatefulSet";
+pub(crate) const STATEFUL_SET: &str = "StatefulSet";
 /// The workload kind whose Jobs are created on a schedule.
-pub(in crate::cli) const CRON_JOB: &str = "CronJob";
+pub(crate) const CRON_JOB: &str = "CronJob";
 /// Tekton's run of a pipeline, which has a TaskRun for each task.
-pub(in crate::cli) const PIPELINE_RUN: &str = "PipelineRun";
+pub(crate) const PIPELINE_RUN: &str = "PipelineRun";
 /// KEDA's workload, which creates Jobs on demand.
-pub(in crate::cli) const SCALED_JOB: &str = "ScaledJob";
+pub(crate) const SCALED_JOB: &str = "ScaledJob";
 
 /// The API groups of Argo Workflows and Tekton.
 const ARGO: &str = "argoproj.io";
@@ -48,20 +48,20 @@ const NAME_LABELS: [(&str, &str); 2] = [
 
 /// The kind and name of a workload.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(in crate::cli) struct Workload {
-    pub(in crate::cli) kind: &'static str,
-    pub(in crate::cli) name: String,
+pub(crate) struct Workload {
+    pub(crate) kind: &'static str,
+    pub(crate) name: String,
 }
 
 /// The ownership metadata of a pod.
 #[derive(Clone, Copy)]
-pub(in crate::cli) struct OwnerInfo<'a> {
+pub(crate) struct OwnerInfo<'a> {
     controller: Option<&'a OwnerReference>,
     labels: Option<&'a BTreeMap<String, String>>,
 }
 
 impl<'a> OwnerInfo<'a> {
-    pub(in crate::cli) fn new(
+    pub(crate) fn new(
         owners: &'a [OwnerReference],
         labels: Option<&'a BTreeMap<String, String>>,
     ) -> Self {
@@ -93,7 +93,7 @@ impl<'a> From<&'a DynamicObject> for OwnerInfo<'a> {
 
 impl Workload {
     /// Parses `job/render`, or `job.batch/render` as printed by kubectl.
-    pub(in crate::cli) fn parse(text: &str) -> Option<Self> {
+    pub(crate) fn parse(text: &str) -> Option<Self> {
         let (kind, name) = text.split_once('/')?;
         let (kind, ..) = KINDS
             .iter()
@@ -108,21 +108,21 @@ impl Workload {
 
     /// Returns the workload of a pod. For a Deployment's pod, this is the Deployment rather than
     /// the ReplicaSet.
-    pub(in crate::cli) fn of<'a>(pod: impl Into<OwnerInfo<'a>>) -> Option<Self> {
+    pub(crate) fn of<'a>(pod: impl Into<OwnerInfo<'a>>) -> Option<Self> {
         let info = pod.into();
         let workload = owner::workload(info.controller?, info.label(TEMPLATE_HASH));
         Self::if_known(workload.kind.as_str(), workload.name.as_str())
     }
 
     /// Returns the PipelineRun or ScaledJob of a pod. `label` returns the value of a pod label.
-    pub(in crate::cli) fn labelled<'a>(label: impl Fn(&str) -> Option<&'a str>) -> Option<Self> {
+    pub(crate) fn labelled<'a>(label: impl Fn(&str) -> Option<&'a str>) -> Option<Self> {
         NAME_LABELS
             .into_iter()
             .find_map(|(kind, name_label)| Self::if_known(kind, label(name_label)?))
     }
 
     /// Returns all workloads that a pod belongs to, such as a TaskRun and its PipelineRun.
-    pub(in crate::cli) fn all_of(pod: OwnerInfo<'_>) -> impl Iterator<Item = Self> {
+    pub(crate) fn all_of(pod: OwnerInfo<'_>) -> impl Iterator<Item = Self> {
         let labelled = Self::labelled(|name| pod.label(name).map(String::as_str));
         [Self::of(pod), Self::owner(pod), labelled]
             .into_iter()
@@ -144,7 +144,7 @@ impl Workload {
     }
 
     /// Returns the name in command-line form: `deploy/web`.
-    pub(in crate::cli) fn short(&self) -> String {
+    pub(crate) fn short(&self) -> String {
         let kind = KINDS.iter().find(|(name, ..)| *name == self.kind);
         format!(
             "{}/{}",
@@ -155,7 +155,7 @@ impl Workload {
 
     /// Returns the name in a form that kubectl cannot mistake for another kind:
     /// `workflow.argoproj.io/nightly`.
-    pub(in crate::cli) fn qualified(&self) -> String {
+    pub(crate) fn qualified(&self) -> String {
         format!(
             "{}.{}/{}",
             self.kind.to_lowercase(),
@@ -172,24 +172,24 @@ impl Workload {
     }
 
     /// Returns the API group, unless the kind is a custom resource.
-    pub(in crate::cli) fn built_in_group(&self) -> Option<&'static str> {
+    pub(crate) fn built_in_group(&self) -> Option<&'static str> {
         let group = self.group();
         matches!(group, "apps" | "batch").then_some(group)
     }
 
     /// Returns whether this is a run of a workflow engine, which creates pods without a Job.
-    pub(in crate::cli) fn is_engine_run(&self) -> bool {
+    pub(crate) fn is_engine_run(&self) -> bool {
         matches!(self.group(), ARGO | TEKTON)
     }
 
     /// Returns whether a pod, or a Job of a CronJob, belongs to this workload.
-    pub(in crate::cli) fn owns<'a>(&self, pod: impl Into<OwnerInfo<'a>>) -> bool {
+    pub(crate) fn owns<'a>(&self, pod: impl Into<OwnerInfo<'a>>) -> bool {
         Self::all_of(pod.into()).any(|workload| workload == *self)
     }
 }
 
 /// Formats the owner of a pod for display. The owner can be any controller, such as a RayCluster.
-pub(in crate::cli) fn display_owner(info: OwnerInfo<'_>) -> Option<String> {
+pub(crate) fn display_owner(info: OwnerInfo<'_>) -> Option<String> {
     let owner = info.controller?;
     let of_any = || format!("{} {}", owner.kind, owner.name);
     let display_owner = Workload::of(info).map_or_else(of_any, |workload| workload.to_string());
@@ -197,7 +197,7 @@ pub(in crate::cli) fn display_owner(info: OwnerInfo<'_>) -> Option<String> {
 }
 
 /// Returns the `pod-template-hash` of a Deployment's pod.
-pub(in crate::cli) fn template(info: OwnerInfo<'_>) -> Option<String> {
+pub(crate) fn template(info: OwnerInfo<'_>) -> Option<String> {
     info.label(TEMPLATE_HASH).cloned()
 }
 

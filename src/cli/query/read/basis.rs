@@ -11,16 +11,16 @@ use crate::ledger::{Cause, LimitKey, Micros, Reason, RequestState, RequestStatus
 
 /// What the controller last reported about a waiting request.
 #[derive(Clone, Copy, Debug)]
-pub(in crate::cli) struct Statement<'a> {
+pub(crate) struct Statement<'a> {
     /// A string, because a newer controller may have further reasons.
-    pub(in crate::cli) reason: &'a str,
-    pub(in crate::cli) message: &'a str,
-    pub(in crate::cli) source: Source,
+    pub(crate) reason: &'a str,
+    pub(crate) message: &'a str,
+    pub(crate) source: Source,
 }
 
 /// Where the controller wrote a [`Statement`].
 #[derive(Clone, Copy, Debug)]
-pub(in crate::cli) enum Source {
+pub(crate) enum Source {
     /// An event, which occurred at this time.
     Event(Option<Micros>),
     /// The status of a claim, which has no time and is not renewed.
@@ -29,7 +29,7 @@ pub(in crate::cli) enum Source {
 
 /// Something that the snapshot lacks to compute a request's status.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(in crate::cli) enum Gap {
+pub(crate) enum Gap {
     /// A requested limit or lock was not read.
     Limit(LimitKey, Unread),
     /// This limit selects namespaces by labels that the user cannot read.
@@ -42,7 +42,7 @@ pub(in crate::cli) enum Gap {
 
 /// The source of a request's status.
 #[derive(Clone, Debug)]
-pub(in crate::cli) enum Basis<'a> {
+pub(crate) enum Basis<'a> {
     Computed,
     Reported(Statement<'a>),
     /// The computation is incomplete, and the controller has no readable statement.
@@ -51,7 +51,7 @@ pub(in crate::cli) enum Basis<'a> {
 
 impl Snapshot {
     /// Chooses the source of a request's status. Composes no text, so it suits long queues.
-    pub(in crate::cli) fn basis(&self, uid: &Uid) -> Basis<'_> {
+    pub(crate) fn basis(&self, uid: &Uid) -> Basis<'_> {
         let Some(state) = self.state_that_depends_on_limits(uid) else {
             return Basis::Computed;
         };
@@ -72,7 +72,7 @@ impl Snapshot {
     }
 
     /// Returns the computed cause of a wait, unless it rests on something that was not read.
-    pub(in crate::cli) fn cause(&self, uid: &Uid) -> Option<Cause> {
+    pub(crate) fn cause(&self, uid: &Uid) -> Option<Cause> {
         let state = self.ledger.request_state(uid)?;
         let is_known = self.unread_input(uid, &state).is_none();
         match state {
@@ -82,7 +82,7 @@ impl Snapshot {
     }
 
     /// Like [`Self::cause`], with the message.
-    pub(in crate::cli) fn computed_wait(&self, uid: &Uid) -> Option<RequestStatus> {
+    pub(crate) fn computed_wait(&self, uid: &Uid) -> Option<RequestStatus> {
         self.cause(uid)?;
         self.ledger.told(uid, |limit| !self.is_partly_read(limit))
     }
@@ -93,7 +93,7 @@ impl Snapshot {
     }
 
     /// Returns what the snapshot lacks to compute a request's status, if anything.
-    pub(in crate::cli) fn gap_of(&self, uid: &Uid) -> Option<Gap> {
+    pub(crate) fn gap_of(&self, uid: &Uid) -> Option<Gap> {
         self.gap(uid, &self.state_that_depends_on_limits(uid)?)
     }
 

@@ -15,7 +15,7 @@ use crate::controller::translate;
 use crate::ledger::{ClaimPhase, HolderKind, RequestView};
 
 /// Parses a claim as the controller does.
-pub(in crate::cli) fn read(object: DynamicObject, priority_max: Option<i32>) -> RequestInfo {
+pub(crate) fn read(object: DynamicObject, priority_max: Option<i32>) -> RequestInfo {
     let text = |part: &str, field: &str| {
         let text = object.data[part][field].as_str().unwrap_or_default();
         printable(text)
@@ -63,7 +63,7 @@ fn phase(view: &RequestView) -> String {
 }
 
 /// Lists all claims that are waiting or granted.
-pub(in crate::cli) async fn list_relevant(
+pub(crate) async fn list_relevant(
     client: &Client,
     namespace: Option<&str>,
     priority_max: Option<i32>,

@@ -29,13 +29,13 @@ const LABELS: &str = "app.kubernetes.io/component=controller";
 /// An environment variable that the chart always sets for the controller.
 const CONTROLLER_VARIABLE: &str = "SLUICE_ADMISSION_POLICIES";
 /// The namespace and name of the Lease if the chart is installed as documented.
-pub(in crate::cli) const DEFAULT_LEASE: (&str, &str) = ("sluice-system", "sluice");
+pub(crate) const DEFAULT_LEASE: (&str, &str) = ("sluice-system", "sluice");
 /// The grace period added to a Lease's duration, to allow for clock skew and one-second resolution.
 const CLOCK_SKEW_SECONDS: u64 = 2;
 
 /// The health of the controllers that serve a namespace.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
-pub(in crate::cli) enum ControllerHealth {
+pub(crate) enum ControllerHealth {
     /// The Lease cannot be read, or leader election is disabled.
     #[default]
     Unknown,
@@ -49,7 +49,7 @@ pub(in crate::cli) enum ControllerHealth {
 
 /// The releases that are visible to the user.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub(in crate::cli) struct Controllers {
+pub(crate) struct Controllers {
     /// The served namespaces (empty means all) and the health of each release.
     releases: Vec<(Vec<String>, ControllerHealth)>,
     /// Whether `releases` is complete, so that a namespace it does not cover is known to be
@@ -59,7 +59,7 @@ pub(in crate::cli) struct Controllers {
 
 impl Controllers {
     /// Discovers the controllers of a cluster. Read errors result in unknown health.
-    pub(in crate::cli) async fn read(client: &Client, clock: &ServerClock) -> Self {
+    pub(crate) async fn read(client: &Client, clock: &ServerClock) -> Self {
         let found = releases(client, None).await.unwrap_or_default();
         if found.is_empty() {
             let health = default_health(client, clock).await;
@@ -81,7 +81,7 @@ impl Controllers {
     }
 
     /// Returns the health of the release that serves `namespace`.
-    pub(in crate::cli) fn health_of(&self, namespace: &str) -> ControllerHealth {
+    pub(crate) fn health_of(&self, namespace: &str) -> ControllerHealth {
         match self
             .releases
             .iter()
@@ -94,7 +94,7 @@ impl Controllers {
     }
 
     /// Returns the reasons why nothing is being granted in these namespaces.
-    pub(in crate::cli) fn warnings<'a>(
+    pub(crate) fn warnings<'a>(
         &self,
         namespaces: impl IntoIterator<Item = &'a str>,
     ) -> Vec<String> {
@@ -124,7 +124,7 @@ impl Controllers {
 impl Server {
     /// Reads the controllers' health and returns the reasons why nothing is being granted in these
     /// namespaces.
-    pub(in crate::cli) async fn warnings<'a>(
+    pub(crate) async fn warnings<'a>(
         &self,
         namespaces: impl IntoIterator<Item = &'a str>,
     ) -> Vec<String> {
@@ -139,7 +139,7 @@ fn covers(served: &[String], namespace: &str) -> bool {
 }
 
 /// Formats the warning that no leader is elected.
-pub(in crate::cli) fn no_leader_message(since: Option<Micros>) -> String {
+pub(crate) fn no_leader_message(since: Option<Micros>) -> String {
     let since = match since {
         Some(since) => format!(
             "nothing has been granted since {} because no leader is elected",
@@ -156,7 +156,7 @@ pub(in crate::cli) fn no_leader_message(since: Option<Micros>) -> String {
 }
 
 /// Formats the warning that no controller serves one or more namespaces.
-pub(in crate::cli) fn unserved_message(namespaces: &str) -> String {
+pub(crate) fn unserved_message(namespaces: &str) -> String {
     format!(
         "no controller serves namespace {namespaces} (see the chart's controller.namespaces), \
          so nothing is granted or counted there"
@@ -164,18 +164,18 @@ pub(in crate::cli) fn unserved_message(namespaces: &str) -> String {
 }
 
 /// Returns whether `reason` means that no controller is handling the request.
-pub(in crate::cli) fn is_controller_absent(reason: Reason) -> bool {
+pub(crate) fn is_controller_absent(reason: Reason) -> bool {
     matches!(reason, Reason::NoController | Reason::NamespaceNotServed)
 }
 
 /// The controller Deployment of a release.
-pub(in crate::cli) struct Release {
-    pub(in crate::cli) deployment: Deployment,
+pub(crate) struct Release {
+    pub(crate) deployment: Deployment,
     arguments: Vec<String>,
 }
 
 /// Lists the releases in a namespace, or in the whole cluster.
-pub(in crate::cli) async fn releases(
+pub(crate) async fn releases(
     client: &Client,
     namespace: Option<&str>,
 ) -> kube::Result<Vec<Release>> {
@@ -194,7 +194,7 @@ pub(in crate::cli) async fn releases(
 }
 
 /// Returns `true` if the chart has labelled an object. Kustomize may have replaced that label.
-pub(in crate::cli) fn has_chart_label(object: &impl kube::ResourceExt) -> bool {
+pub(crate) fn has_chart_label(object: &impl kube::ResourceExt) -> bool {
     let product = object.labels().get("app.kubernetes.io/part-of");
     product.is_some_and(|product| product == "sluice")
 }
@@ -208,7 +208,7 @@ fn is_controller(deployment: &Deployment) -> bool {
 }
 
 /// Returns the health according to the Lease at its default location, if that exists.
-pub(in crate::cli) async fn default_health(
+pub(crate) async fn default_health(
     client: &Client,
     clock: &ServerClock,
 ) -> kube::Result<Option<ControllerHealth>> {
@@ -244,7 +244,7 @@ fn evaluate_lease(record: Option<&Record>, now: Micros) -> ControllerHealth {
 }
 
 impl Release {
-    pub(in crate::cli) fn of(deployment: Deployment) -> Self {
+    pub(crate) fn of(deployment: Deployment) -> Self {
         let arguments = pod(&deployment)
             .and_then(|pod| pod.containers.first())
             .and_then(|container| container.args.clone())
@@ -256,12 +256,12 @@ impl Release {
     }
 
     /// Returns the spec of the Deployment's pod template.
-    pub(in crate::cli) fn pod(&self) -> Option<&PodSpec> {
+    pub(crate) fn pod(&self) -> Option<&PodSpec> {
         pod(&self.deployment)
     }
 
     /// Returns the served namespaces. Empty means all.
-    pub(in crate::cli) fn namespaces(&self) -> Vec<String> {
+    pub(crate) fn namespaces(&self) -> Vec<String> {
         let listed = self.argument("--namespaces").unwrap_or_default();
         listed
             .split(',')
@@ -271,18 +271,18 @@ impl Release {
     }
 
     /// Returns whether the release serves a namespace.
-    pub(in crate::cli) fn serves(&self, namespace: &str) -> bool {
+    pub(crate) fn serves(&self, namespace: &str) -> bool {
         covers(&self.namespaces(), namespace)
     }
 
     /// Returns the namespace and name of the election Lease.
-    pub(in crate::cli) fn lease(&self) -> (&str, &str) {
+    pub(crate) fn lease(&self) -> (&str, &str) {
         let argument = |flag| self.argument(flag).unwrap_or_default();
         (argument("--lease-namespace"), argument("--lease-name"))
     }
 
     /// Reads the release's Lease and returns its health.
-    pub(in crate::cli) async fn health(
+    pub(crate) async fn health(
         &self,
         client: &Client,
         clock: &ServerClock,
@@ -298,7 +298,7 @@ impl Release {
 
     /// Returns the value of a controller flag. If the flag is repeated, the last value wins, as in
     /// the controller.
-    pub(in crate::cli) fn argument(&self, flag: &str) -> Option<&str> {
+    pub(crate) fn argument(&self, flag: &str) -> Option<&str> {
         let next = self.arguments.iter().skip(1).map(Some).chain([None]);
         let values = self
             .arguments
@@ -319,7 +319,7 @@ fn pod(deployment: &Deployment) -> Option<&PodSpec> {
 #[cfg(test)]
 impl Controllers {
     /// Creates releases with the given namespaces and health.
-    pub(in crate::cli) fn for_test(releases: &[(&[&str], ControllerHealth)]) -> Self {
+    pub(crate) fn for_test(releases: &[(&[&str], ControllerHealth)]) -> Self {
         let owned = |names: &[&str]| names.iter().map(|it| (*it).to_owned()).collect();
         let releases = releases
             .iter()

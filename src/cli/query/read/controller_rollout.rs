@@ -19,7 +19,7 @@ const PODS_MAX: u32 = 100;
 
 /// The reason why some replicas may not run the current pod template.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(in crate::cli) enum IncompleteRollout {
+pub(crate) enum IncompleteRollout {
     /// Kubernetes has not processed the latest change of the Deployment.
     NotStarted,
     /// Replicas of an earlier template remain.
@@ -44,19 +44,19 @@ impl fmt::Display for IncompleteRollout {
 
 impl Release {
     /// Returns `spec.replicas` of the Deployment.
-    pub(in crate::cli) fn desired_replicas(&self) -> i32 {
+    pub(crate) fn desired_replicas(&self) -> i32 {
         let spec = self.deployment.spec.as_ref();
         spec.and_then(|spec| spec.replicas).unwrap_or(1)
     }
 
     /// Returns the number of ready replicas, of any template.
-    pub(in crate::cli) fn ready_replicas(&self) -> i32 {
+    pub(crate) fn ready_replicas(&self) -> i32 {
         let status = self.deployment.status.as_ref();
         status.and_then(|status| status.ready_replicas).unwrap_or(0)
     }
 
     /// Returns the state of the rollout, unless every replica has the current template.
-    pub(in crate::cli) fn incomplete_rollout(&self) -> Option<IncompleteRollout> {
+    pub(crate) fn incomplete_rollout(&self) -> Option<IncompleteRollout> {
         let status = self.deployment.status.as_ref()?;
         if status.observed_generation < self.deployment.metadata.generation {
             return Some(IncompleteRollout::NotStarted);
@@ -79,7 +79,7 @@ impl Release {
     }
 
     /// Reads the controller's pods, and counts the ready ones by image.
-    pub(in crate::cli) async fn ready_images(
+    pub(crate) async fn ready_images(
         &self,
         client: &Client,
     ) -> kube::Result<BTreeMap<String, usize>> {

@@ -28,22 +28,22 @@ const LISTED_MAX: u32 = 500;
 const UNKNOWN_ANNOTATION: &str = "UnknownAnnotation";
 
 /// The reasons for writes that the API server rejected. Only events have the server's message.
-pub(in crate::cli) const REJECTION_REASONS: [Reason; 3] = [
+pub(crate) const REJECTION_REASONS: [Reason; 3] = [
     Reason::RevealRefused,
     Reason::AbortRefused,
     Reason::LimitNotCreated,
 ];
 
 /// The latest events of each pod or Job. Those without a readable event are omitted.
-pub(in crate::cli) type Events = BTreeMap<Uid, LatestEvents>;
+pub(crate) type Events = BTreeMap<Uid, LatestEvents>;
 
 /// Returns the field selector for the controller's events.
-pub(in crate::cli) fn selector() -> String {
+pub(crate) fn selector() -> String {
     format!("reportingComponent={}", names::REPORTER)
 }
 
 /// Reads the events of these pods and Jobs, with one request for each.
-pub(in crate::cli) async fn of_requests(
+pub(crate) async fn of_requests(
     client: &Client,
     requests: impl IntoIterator<Item = (Uid, Name)>,
 ) -> Events {
@@ -80,7 +80,7 @@ pub(super) async fn of_namespace(client: &Client, namespace: &Name) -> Result<Ev
 
 /// Reads the events of those `waiting` requests for which the API server has rejected a write. They
 /// are searched for cluster-wide, or else in the namespace `own`.
-pub(in crate::cli) async fn of_rejected(
+pub(crate) async fn of_rejected(
     client: &Client,
     own: &str,
     waiting: &BTreeMap<Uid, Name>,
@@ -119,7 +119,7 @@ async fn rejections(client: &Client, namespace: Option<&str>) -> Option<Events> 
 }
 
 /// Retains the latest events of each object.
-pub(in crate::cli) fn latest(all: impl IntoIterator<Item = (Uid, ControllerEvent)>) -> Events {
+pub(crate) fn latest(all: impl IntoIterator<Item = (Uid, ControllerEvent)>) -> Events {
     let mut events = Events::new();
     for (uid, event) in all {
         events.entry(uid).or_default().record(event);
@@ -128,7 +128,7 @@ pub(in crate::cli) fn latest(all: impl IntoIterator<Item = (Uid, ControllerEvent
 }
 
 /// Parses an event of the controller, and returns it with the UID of its object.
-pub(in crate::cli) fn read(event: Event) -> Option<(Uid, ControllerEvent)> {
+pub(crate) fn read(event: Event) -> Option<(Uid, ControllerEvent)> {
     let time = time_of(&event);
     let reason = event.reason?;
     let is_ours = event.reporting_component.as_deref() == Some(names::REPORTER);

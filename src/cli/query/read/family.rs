@@ -13,16 +13,16 @@ use crate::controller::translate;
 use crate::ledger::{FamilyRef, LimitKey, LimitKind, Name};
 
 /// The family of a per-worker limit.
-pub(in crate::cli) struct Family {
-    pub(in crate::cli) target: LimitKey,
-    pub(in crate::cli) object: DynamicObject,
+pub(crate) struct Family {
+    pub(crate) target: LimitKey,
+    pub(crate) object: DynamicObject,
     /// The worker's name, as in pod labels and the family's spec.
-    pub(in crate::cli) worker: Name,
+    pub(crate) worker: Name,
 }
 
 /// Returns the family that a limit belongs to, if any. The limit itself need not exist, since
 /// Sluice creates it on demand.
-pub(in crate::cli) async fn family(
+pub(crate) async fn family(
     server: &Server,
     limit: &LimitKey,
     object: Option<&DynamicObject>,
@@ -50,7 +50,7 @@ pub(in crate::cli) async fn family(
 }
 
 /// Reads a limit or lock. For a worker that has no limit, returns the one that its family would create.
-pub(in crate::cli) async fn find_or_derive(
+pub(crate) async fn find_or_derive(
     server: &Server,
     key: &LimitKey,
 ) -> Result<Option<DynamicObject>, CliError> {

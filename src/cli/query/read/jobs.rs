@@ -21,11 +21,11 @@ use crate::controller::translate::{self, ExternalController, JobWire, LeftAlone}
 use crate::ledger::{Ask, Attempt, HolderKind, PodPhase, Reason, RequestView};
 
 /// The values of PriorityClasses by name. The default class is also listed under an empty name.
-pub(in crate::cli) type PriorityValues = BTreeMap<String, i32>;
+pub(crate) type PriorityValues = BTreeMap<String, i32>;
 
 /// Reads the PriorityClasses as the controller does. If they cannot be listed, every Job gets
 /// priority 0.
-pub(in crate::cli) async fn classes(client: &Client) -> PriorityValues {
+pub(crate) async fn classes(client: &Client) -> PriorityValues {
     let api: Api<PriorityClass> = Api::all(client.clone());
     let listed = api.list(&ListParams::default()).await;
 
@@ -46,17 +46,17 @@ fn wire(object: &DynamicObject) -> Result<JobWire, String> {
 }
 
 /// Returns the reason why Sluice does not manage a Job as a whole, or `None` if it does.
-pub(in crate::cli) fn unmanaged_reason(object: &DynamicObject) -> Option<LeftAlone> {
+pub(crate) fn unmanaged_reason(object: &DynamicObject) -> Option<LeftAlone> {
     wire(object).map_or(Some(LeftAlone::AsksNothing), |wire| wire.left_alone())
 }
 
 /// Returns the other controller that suspends and resumes a Job, if any.
-pub(in crate::cli) fn starter(object: &DynamicObject) -> Option<ExternalController> {
+pub(crate) fn starter(object: &DynamicObject) -> Option<ExternalController> {
     wire(object).ok()?.external_controller()
 }
 
 /// Parses a Job as the controller does.
-pub(in crate::cli) fn read(
+pub(crate) fn read(
     object: &DynamicObject,
     classes: &PriorityValues,
     priority_max: Option<i32>,
@@ -153,7 +153,7 @@ fn abandon_reason(view: &RequestView) -> (Reason, &'static str) {
 }
 
 /// Lists all Jobs that are waiting for slots or hold them as a whole.
-pub(in crate::cli) async fn list_relevant(
+pub(crate) async fn list_relevant(
     client: &Client,
     namespace: Option<&str>,
     priority_max: Option<i32>,

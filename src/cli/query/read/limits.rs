@@ -28,13 +28,13 @@ use crate::ledger::{
 };
 
 /// Returns the API handle for the kind and namespace of `target`.
-pub(in crate::cli) fn api(client: &Client, target: &LimitKey) -> Api<DynamicObject> {
+pub(crate) fn api(client: &Client, target: &LimitKey) -> Api<DynamicObject> {
     let resource = kind::resource(target.kind);
     Api::namespaced_with(client.clone(), target.namespace.as_str(), &resource)
 }
 
 /// Parses a limit or lock, refilling a rate limit up to `now`.
-pub(in crate::cli) fn read(kind: LimitKind, object: DynamicObject, now: Micros) -> LimitObject {
+pub(crate) fn read(kind: LimitKind, object: DynamicObject, now: Micros) -> LimitObject {
     let elapsed = written_at(&object).map_or(Span(0), |at| now.since(at));
     advance(translate::limit(kind, object), elapsed)
 }
@@ -53,7 +53,7 @@ fn written_at(object: &DynamicObject) -> Option<Micros> {
 }
 
 /// Returns the limit as it would be after `elapsed`, with a rate limit refilled accordingly.
-pub(in crate::cli) fn advance(mut limit: LimitObject, elapsed: Span) -> LimitObject {
+pub(crate) fn advance(mut limit: LimitObject, elapsed: Span) -> LimitObject {
     let decay = limit.spec.read().and_then(|spec| spec.decay);
     if let (Some(decay), Parsed::Read(status)) = (decay, &mut limit.status)
         && status.level.is_some()
@@ -65,7 +65,7 @@ pub(in crate::cli) fn advance(mut limit: LimitObject, elapsed: Span) -> LimitObj
 }
 
 /// Lists the limits or the locks in a namespace, or cluster-wide.
-pub(in crate::cli) async fn list(
+pub(crate) async fn list(
     client: &Client,
     clock: &ServerClock,
     kind: LimitKind,
@@ -75,7 +75,7 @@ pub(in crate::cli) async fn list(
 }
 
 /// Like [`list`], but also adds the names of hashed locks to `names`.
-pub(in crate::cli) async fn list_named(
+pub(crate) async fn list_named(
     client: &Client,
     clock: &ServerClock,
     kind: LimitKind,
@@ -86,7 +86,7 @@ pub(in crate::cli) async fn list_named(
 }
 
 /// Like [`list_named`], but lists only the objects that match a label selector.
-pub(in crate::cli) async fn list_selected(
+pub(crate) async fn list_selected(
     client: &Client,
     clock: &ServerClock,
     kind: LimitKind,
@@ -117,7 +117,7 @@ pub(in crate::cli) async fn list_selected(
 }
 
 /// Lists both limits and locks in a namespace, or cluster-wide.
-pub(in crate::cli) async fn list_both(
+pub(crate) async fn list_both(
     client: &Client,
     clock: &ServerClock,
     namespace: Option<&str>,
@@ -126,7 +126,7 @@ pub(in crate::cli) async fn list_both(
 }
 
 /// Like [`list_both`], but also adds the names of hashed locks to `names`.
-pub(in crate::cli) async fn list_both_named(
+pub(crate) async fn list_both_named(
     client: &Client,
     clock: &ServerClock,
     namespace: Option<&str>,
@@ -138,10 +138,7 @@ pub(in crate::cli) async fn list_both_named(
 }
 
 /// Reads a limit or lock. If it does not exist, the error includes a suggestion.
-pub(in crate::cli) async fn get(
-    server: &Server,
-    target: &LimitKey,
-) -> Result<DynamicObject, CliError> {
+pub(crate) async fn get(server: &Server, target: &LimitKey) -> Result<DynamicObject, CliError> {
     match find(server, target).await? {
         Some(object) => Ok(object),
         None => Err(missing(server, target).await),
@@ -149,7 +146,7 @@ pub(in crate::cli) async fn get(
 }
 
 /// Reads a limit or lock, if it exists.
-pub(in crate::cli) async fn find(
+pub(crate) async fn find(
     server: &Server,
     target: &LimitKey,
 ) -> Result<Option<DynamicObject>, CliError> {
@@ -160,11 +157,11 @@ pub(in crate::cli) async fn find(
 }
 
 /// The advice for a missing name that another namespace may share.
-pub(in crate::cli) const ELSEWHERE: &str = "write NAMESPACE/NAME for one in another namespace";
+pub(crate) const ELSEWHERE: &str = "write NAMESPACE/NAME for one in another namespace";
 
 /// What a search for a missing limit or lock has established.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(in crate::cli) enum Absence {
+pub(crate) enum Absence {
     /// The user probably meant something else, which the message names.
     Mistaken,
     /// No namespace shares one of that name. Only this permits advice to create it, or to run
@@ -175,15 +172,12 @@ pub(in crate::cli) enum Absence {
 }
 
 /// Builds the error for a missing limit or lock, with a suggestion.
-pub(in crate::cli) async fn missing(server: &Server, target: &LimitKey) -> CliError {
+pub(crate) async fn missing(server: &Server, target: &LimitKey) -> CliError {
     explain_missing(server, target).await.1
 }
 
 /// Like [`missing`], but also returns the outcome of the search.
-pub(in crate::cli) async fn explain_missing(
-    server: &Server,
-    target: &LimitKey,
-) -> (Absence, CliError) {
+pub(crate) async fn explain_missing(server: &Server, target: &LimitKey) -> (Absence, CliError) {
     let shared = find_in_other_namespace(server, target).await;
     let mut absence = Absence::Mistaken;
     let other = target.other_kind();
@@ -385,7 +379,7 @@ async fn find_similar(server: &Server, target: &LimitKey) -> Option<String> {
 }
 
 /// Builds the error for a current namespace that does not exist.
-pub(in crate::cli) fn no_namespace(name: &str) -> CliError {
+pub(crate) fn no_namespace(name: &str) -> CliError {
     CliError::Missing(format!(
         "namespace {name} does not exist; run `{}` to list them, and select one with -n",
         CommandLine::kubectl("get namespaces")
@@ -393,14 +387,14 @@ pub(in crate::cli) fn no_namespace(name: &str) -> CliError {
 }
 
 /// Returns whether a namespace is known not to exist.
-pub(in crate::cli) async fn namespace_is_missing(server: &Server, name: &str) -> bool {
+pub(crate) async fn namespace_is_missing(server: &Server, name: &str) -> bool {
     let namespaces: Api<Namespace> = Api::all(server.client.clone());
     matches!(apiserver::get_opt(&namespaces, name).await, Ok(None))
 }
 
 /// Applies a merge patch to a limit or lock. A UID precondition makes it fail if the object was
 /// recreated since it was read.
-pub(in crate::cli) async fn merge(
+pub(crate) async fn merge(
     server: &Server,
     target: &LimitKey,
     object: &DynamicObject,
@@ -412,7 +406,7 @@ pub(in crate::cli) async fn merge(
 }
 
 /// Like [`merge`], but returns the raw API error.
-pub(in crate::cli) async fn merge_in(
+pub(crate) async fn merge_in(
     client: &Client,
     target: &LimitKey,
     object: &DynamicObject,
@@ -433,7 +427,7 @@ pub(in crate::cli) async fn merge_in(
 }
 
 /// Parses the spec of a limit as the API type, so that a change can be validated before it is sent.
-pub(in crate::cli) fn typed_spec(
+pub(crate) fn typed_spec(
     target: &LimitKey,
     object: &DynamicObject,
 ) -> Result<ConcurrencyLimitSpec, CliError> {
@@ -445,7 +439,7 @@ pub(in crate::cli) fn typed_spec(
 }
 
 /// Returns whether a limit selects the namespaces that it serves by label.
-pub(in crate::cli) fn has_namespace_selector(limit: &LimitObject) -> bool {
+pub(crate) fn has_namespace_selector(limit: &LimitObject) -> bool {
     limit
         .spec
         .read()
@@ -453,13 +447,13 @@ pub(in crate::cli) fn has_namespace_selector(limit: &LimitObject) -> bool {
 }
 
 /// Returns whether a limit is a family, which has a separate limit for each worker.
-pub(in crate::cli) fn is_family(object: &DynamicObject) -> bool {
+pub(crate) fn is_family(object: &DynamicObject) -> bool {
     object.data["spec"]["perWorker"].is_object()
 }
 
 /// Lists the limits and locks of all namespaces, or else of the user's own. For callers that are
 /// already reporting an error, so a second failure is ignored.
-pub(in crate::cli) async fn list_visible(server: &Server) -> Vec<LimitObject> {
+pub(crate) async fn list_visible(server: &Server) -> Vec<LimitObject> {
     let list =
         |namespace| Retry::SHORT.run(move || list_both(&server.client, &server.clock, namespace));
     match list(None).await {

@@ -16,16 +16,16 @@ use crate::cli::query::model::lock_names::LockNames;
 use crate::ledger::{Lease, LimitKey, LimitKind, LimitObject, Micros};
 
 /// A limit or lock, and the limits of its workers if it is a family.
-pub(in crate::cli) struct LoadedLimit {
+pub(crate) struct LoadedLimit {
     /// The object as the API server returned it.
-    pub(in crate::cli) object: DynamicObject,
-    pub(in crate::cli) limit: LimitObject,
-    pub(in crate::cli) workers: Vec<LimitObject>,
+    pub(crate) object: DynamicObject,
+    pub(crate) limit: LimitObject,
+    pub(crate) workers: Vec<LimitObject>,
 }
 
 impl LoadedLimit {
     /// Reads a limit or lock and its workers. If it does not exist, the error includes a suggestion.
-    pub(in crate::cli) async fn read(server: &Server, key: &LimitKey) -> Result<Self, CliError> {
+    pub(crate) async fn read(server: &Server, key: &LimitKey) -> Result<Self, CliError> {
         let Some(object) = family::find_or_derive(server, key).await? else {
             return Err(limits::missing(server, key).await);
         };
@@ -33,7 +33,7 @@ impl LoadedLimit {
     }
 
     /// Reads the workers of an object that the caller has already read or written.
-    pub(in crate::cli) async fn with_workers(
+    pub(crate) async fn with_workers(
         server: &Server,
         kind: LimitKind,
         object: DynamicObject,
@@ -54,13 +54,13 @@ impl LoadedLimit {
     }
 
     /// Returns the limit, followed by its workers.
-    pub(in crate::cli) fn all(&self) -> Vec<&LimitObject> {
+    pub(crate) fn all(&self) -> Vec<&LimitObject> {
         std::iter::once(&self.limit).chain(&self.workers).collect()
     }
 
     /// Returns the oldest lease of each holder, oldest first. A holder can have leases in several
     /// workers.
-    pub(in crate::cli) fn holders(&self) -> Vec<&Lease> {
+    pub(crate) fn holders(&self) -> Vec<&Lease> {
         let mut leases: Vec<&Lease> = self
             .all()
             .into_iter()
@@ -75,7 +75,7 @@ impl LoadedLimit {
     }
 
     /// Returns the number of slots held, or the number of holders of a lock.
-    pub(in crate::cli) fn held(&self) -> u64 {
+    pub(crate) fn held(&self) -> u64 {
         self.all()
             .into_iter()
             .map(leases::held)
@@ -83,13 +83,13 @@ impl LoadedLimit {
     }
 
     /// Returns the name of the limit or lock for a message.
-    pub(in crate::cli) fn label(&self) -> String {
+    pub(crate) fn label(&self) -> String {
         LockNames::of(&self.limit.key, &self.object).label(&self.limit.key)
     }
 }
 
 /// Returns the key of the family that created a limit, or `None` if it is not a worker's limit.
-pub(in crate::cli) fn family_key(limit: &LimitObject) -> Option<LimitKey> {
+pub(crate) fn family_key(limit: &LimitObject) -> Option<LimitKey> {
     limit.owner.as_ref()?;
     let (family, _) = limit.key.parent()?;
     Some(family)
@@ -98,7 +98,7 @@ pub(in crate::cli) fn family_key(limit: &LimitObject) -> Option<LimitKey> {
 #[cfg(test)]
 impl LoadedLimit {
     /// Creates a limit with these workers.
-    pub(in crate::cli) fn for_test(object: DynamicObject, workers: &[DynamicObject]) -> Self {
+    pub(crate) fn for_test(object: DynamicObject, workers: &[DynamicObject]) -> Self {
         use crate::cli::fixtures;
 
         Self {

@@ -13,7 +13,7 @@ use crate::ledger::{HolderKind, Name, Uid};
 
 /// The reason why some objects were not read.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-pub(in crate::cli) enum ReadFailure {
+pub(crate) enum ReadFailure {
     #[error("permission denied; ask a cluster administrator for permission to get them")]
     Forbidden,
     #[error("{0}")]
@@ -33,10 +33,7 @@ impl From<kube::Error> for ReadFailure {
 }
 
 /// Parses an object as the controller does, except that a Job's PriorityClass is ignored.
-pub(in crate::cli) fn read(
-    kind: HolderKind,
-    object: &DynamicObject,
-) -> Result<RequestInfo, String> {
+pub(crate) fn read(kind: HolderKind, object: &DynamicObject) -> Result<RequestInfo, String> {
     match kind {
         HolderKind::Pod => pods::read(object, None),
         HolderKind::Claim => Ok(claims::read(object.clone(), None)),
@@ -46,16 +43,12 @@ pub(in crate::cli) fn read(
 
 /// Looks up pods, claims or Jobs. Deleted objects map to `None`, and objects that cannot be read
 /// are omitted.
-pub(in crate::cli) async fn by_uid(
-    client: &Client,
-    kind: HolderKind,
-    keys: &ObjectKeys,
-) -> HolderInfo {
+pub(crate) async fn by_uid(client: &Client, kind: HolderKind, keys: &ObjectKeys) -> HolderInfo {
     by_uid_with_failure(client, kind, keys).await.0
 }
 
 /// Like [`by_uid`], but also returns the reason why an object was omitted.
-pub(in crate::cli) async fn by_uid_with_failure(
+pub(crate) async fn by_uid_with_failure(
     client: &Client,
     kind: HolderKind,
     keys: &ObjectKeys,

@@ -13,23 +13,23 @@
 //! - [`unhealthy`], [`job_health`]: holders that are stuck. [`released`]: holders that are still
 //!   running after a forced release.
 
-pub(in crate::cli) mod basis;
-pub(in crate::cli) mod claims;
-pub(in crate::cli) mod controller_health;
-pub(in crate::cli) mod controller_rollout;
-pub(in crate::cli) mod events;
-pub(in crate::cli) mod family;
+pub(crate) mod basis;
+pub(crate) mod claims;
+pub(crate) mod controller_health;
+pub(crate) mod controller_rollout;
+pub(crate) mod events;
+pub(crate) mod family;
 mod job_health;
-pub(in crate::cli) mod jobs;
-pub(in crate::cli) mod limits;
-pub(in crate::cli) mod loaded;
-pub(in crate::cli) mod lookup;
-pub(in crate::cli) mod objects;
-pub(in crate::cli) mod pods;
-pub(in crate::cli) mod reach;
-pub(in crate::cli) mod released;
-pub(in crate::cli) mod requests;
-pub(in crate::cli) mod snapshot;
+pub(crate) mod jobs;
+pub(crate) mod limits;
+pub(crate) mod loaded;
+pub(crate) mod lookup;
+pub(crate) mod objects;
+pub(crate) mod pods;
+pub(crate) mod reach;
+pub(crate) mod released;
+pub(crate) mod requests;
+pub(crate) mod snapshot;
 mod snapshot_loader;
-pub(in crate::cli) mod unhealthy;
-pub(in crate::cli) mod waiting;
+pub(crate) mod unhealthy;
+pub(crate) mod waiting;

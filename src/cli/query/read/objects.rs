@@ -21,10 +21,10 @@ use crate::controller::translate::label_map;
 use crate::ledger::{LimitKey, LimitObject, Name};
 
 /// The maximum number of namespaces whose limits are read only because a request names them.
-pub(in crate::cli) const REQUESTED_NAMESPACES_MAX: usize = 8;
+pub(crate) const REQUESTED_NAMESPACES_MAX: usize = 8;
 
 /// Labels by namespace.
-pub(in crate::cli) type Labels = Vec<(Name, BTreeMap<Name, Name>)>;
+pub(crate) type Labels = Vec<(Name, BTreeMap<Name, Name>)>;
 
 /// The subject of a snapshot.
 #[derive(Clone, Copy)]
@@ -201,7 +201,7 @@ impl Query<'_> {
 }
 
 /// Reads the labels of all namespaces.
-pub(in crate::cli) async fn labels(client: &Client) -> Result<Labels, CliError> {
+pub(crate) async fn labels(client: &Client) -> Result<Labels, CliError> {
     let resource = ApiResource::erase::<Namespace>(&());
     let api: Api<DynamicObject> = Api::all_with(client.clone(), &resource);
     let objects = list_all(&api, "namespaces", |_| true).await?;

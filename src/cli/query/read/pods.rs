@@ -22,7 +22,7 @@ use crate::ledger::{HolderKind, Name, RequestView};
 const GETS_MAX: usize = 16;
 
 /// Parses a pod as the controller does.
-pub(in crate::cli) fn read(
+pub(crate) fn read(
     object: &DynamicObject,
     priority_max: Option<i32>,
 ) -> Result<RequestInfo, String> {
@@ -35,7 +35,7 @@ pub(in crate::cli) fn read(
 }
 
 /// Like [`read`], but for an already deserialized pod. Used by callers that read thousands of pods.
-pub(in crate::cli) fn read_wire(wire: PodWire, priority_max: Option<i32>) -> RequestInfo {
+pub(crate) fn read_wire(wire: PodWire, priority_max: Option<i32>) -> RequestInfo {
     let meta = &wire.metadata;
     let has_request = names::ASKING_ANNOTATIONS
         .iter()
@@ -134,7 +134,7 @@ fn unscheduled(status: &PodStatusWire) -> Option<String> {
 
 /// Lists the pods with Sluice's label that are waiting or running. Invalid pods are
 /// skipped with a note.
-pub(in crate::cli) async fn list_relevant(
+pub(crate) async fn list_relevant(
     client: &Client,
     namespace: Option<&str>,
     priority_max: Option<i32>,
@@ -198,7 +198,7 @@ pub(super) async fn list_holders(
 }
 
 /// Returns the value of an annotation.
-pub(in crate::cli) fn annotation<'a>(object: &'a DynamicObject, name: &str) -> Option<&'a str> {
+pub(crate) fn annotation<'a>(object: &'a DynamicObject, name: &str) -> Option<&'a str> {
     object
         .metadata
         .annotations

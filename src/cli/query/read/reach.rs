@@ -73,7 +73,7 @@ pub(super) fn involved(keys: &BTreeSet<LimitKey>, requests: &[RequestInfo]) -> B
 }
 
 /// Returns the first segment of a key, which a family shares with its workers.
-pub(in crate::cli) fn root(key: &LimitKey) -> LimitKey {
+pub(crate) fn root(key: &LimitKey) -> LimitKey {
     key.parent()
         .map_or_else(|| key.clone(), |(parent, _)| root(&parent))
 }

@@ -11,13 +11,13 @@ use crate::controller::translate::MetaWire;
 use crate::ledger::{End, HolderKind, LimitObject, RequestView, Uid};
 
 /// Returns whether a pod or Job is running, or can run again.
-pub(in crate::cli) fn can_run(holder: &RequestView) -> bool {
+pub(crate) fn can_run(holder: &RequestView) -> bool {
     holder.claim.is_none() && holder.is_gate_open() && holder.end() == End::Live && !holder.deleting
 }
 
 /// Returns the problem and the fix for each such holder of these limits. The annotation has only
 /// UIDs, so this lists all managed pods and Jobs, or those in `namespace` without that permission.
-pub(in crate::cli) async fn running(
+pub(crate) async fn running(
     client: &Client,
     limits: &[&LimitObject],
     namespace: Option<&str>,

@@ -13,7 +13,7 @@ use crate::ledger::HolderKind;
 pub(super) const READS_MAX: usize = 8;
 
 /// Returns the API handle for pods, claims or Jobs, in a namespace or cluster-wide.
-pub(in crate::cli) fn api(
+pub(crate) fn api(
     client: &Client,
     kind: HolderKind,
     namespace: Option<&str>,

@@ -26,7 +26,7 @@ use crate::ledger::{
 
 /// What a snapshot knows about one limit or lock.
 #[derive(Clone, Copy, Debug)]
-pub(in crate::cli) enum LimitLookup<'a> {
+pub(crate) enum LimitLookup<'a> {
     Read(&'a LimitObject),
     /// Its namespace was listed, and has none of that name.
     Absent,
@@ -35,7 +35,7 @@ pub(in crate::cli) enum LimitLookup<'a> {
 
 /// Why a limit or lock is unknown.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(in crate::cli) enum Unread {
+pub(crate) enum Unread {
     /// The API server denied the list. Only this justifies advice about a role.
     Denied,
     /// Its namespace was not listed.
@@ -44,7 +44,7 @@ pub(in crate::cli) enum Unread {
 
 impl Unread {
     /// Returns a clause such as `you do not have permission to read limit a/b`.
-    pub(in crate::cli) fn describe(self, key: &LimitKey) -> String {
+    pub(crate) fn describe(self, key: &LimitKey) -> String {
         match self {
             Self::Denied => format!("you do not have permission to read {key}"),
             Self::NotRead => format!("{key} was not read"),
@@ -53,21 +53,21 @@ impl Unread {
 }
 
 /// The cluster state at one point in time.
-pub(in crate::cli) struct Snapshot {
-    pub(in crate::cli) ledger: Ledger,
-    pub(in crate::cli) limits: BTreeMap<LimitKey, LimitObject>,
+pub(crate) struct Snapshot {
+    pub(crate) ledger: Ledger,
+    pub(crate) limits: BTreeMap<LimitKey, LimitObject>,
     /// The names of the hashed locks among `limits`.
-    pub(in crate::cli) lock_names: LockNames,
+    pub(crate) lock_names: LockNames,
     /// The time of the read, on the server's clock.
-    pub(in crate::cli) now: Micros,
+    pub(crate) now: Micros,
     /// The health of the controllers.
-    pub(in crate::cli) controllers: Controllers,
+    pub(crate) controllers: Controllers,
     /// The gaps in this snapshot that are due to missing permissions.
-    pub(in crate::cli) visibility: Visibility,
+    pub(crate) visibility: Visibility,
     /// The pods, claims and Jobs that were read.
-    pub(in crate::cli) requests: BTreeMap<Uid, Arc<RequestInfo>>,
+    pub(crate) requests: BTreeMap<Uid, Arc<RequestInfo>>,
     /// The latest events of the requests that need them.
-    pub(in crate::cli) events: Events,
+    pub(crate) events: Events,
     /// The namespaces whose labels were read.
     pub(super) labelled: BTreeSet<Name>,
     /// The limits and families that have a waiting request which also names an unread limit. The
@@ -79,7 +79,7 @@ pub(in crate::cli) struct Snapshot {
 
 impl Snapshot {
     /// Records which objects were not read. Call it once `requests` is set.
-    pub(in crate::cli) fn set_visibility(&mut self, visibility: Visibility) {
+    pub(crate) fn set_visibility(&mut self, visibility: Visibility) {
         self.visibility = visibility;
         self.incomplete_queues = self
             .requests
@@ -105,13 +105,13 @@ impl Snapshot {
     }
 
     /// Returns whether the ledger has started to grant a request. The controller need not have.
-    pub(in crate::cli) fn is_granting(&self, uid: &Uid) -> bool {
+    pub(crate) fn is_granting(&self, uid: &Uid) -> bool {
         self.ledger.request_state(uid) == Some(RequestState::Granting)
     }
 
     /// Feeds the objects into a new ledger and discards its effects. `found` must be all limits and
     /// locks, unless the caller then calls [`Self::set_visibility`].
-    pub(in crate::cli) fn of(
+    pub(crate) fn of(
         found: Vec<LimitObject>,
         requests: Vec<RequestView>,
         labels: Labels,
@@ -182,7 +182,7 @@ impl Snapshot {
     }
 
     /// Returns a limit or lock, or why the snapshot does not have it.
-    pub(in crate::cli) fn limit(&self, key: &LimitKey) -> LimitLookup<'_> {
+    pub(crate) fn limit(&self, key: &LimitKey) -> LimitLookup<'_> {
         match self.visibility.limits.of(&key.namespace) {
             Some(Listing::Read) => self
                 .limits
@@ -194,7 +194,7 @@ impl Snapshot {
     }
 
     /// Returns why it is unknown whether a limit or lock exists, if it is.
-    pub(in crate::cli) fn unread(&self, key: &LimitKey) -> Option<Unread> {
+    pub(crate) fn unread(&self, key: &LimitKey) -> Option<Unread> {
         match self.limit(key) {
             LimitLookup::Unread(why) => Some(why),
             LimitLookup::Read(_) | LimitLookup::Absent => None,
@@ -202,7 +202,7 @@ impl Snapshot {
     }
 
     /// Returns a limit or lock that a request names and that was not read, if any.
-    pub(in crate::cli) fn unread_limit(&self, uid: &Uid) -> Option<(LimitKey, Unread)> {
+    pub(crate) fn unread_limit(&self, uid: &Uid) -> Option<(LimitKey, Unread)> {
         if self.has_searched_cluster() {
             return None;
         }
@@ -214,19 +214,19 @@ impl Snapshot {
 
     /// Returns whether the limits and locks of all namespaces were read. Otherwise a missing one may
     /// be a shared one without its namespace, so no message may advise creating or ignoring it.
-    pub(in crate::cli) fn has_searched_cluster(&self) -> bool {
+    pub(crate) fn has_searched_cluster(&self) -> bool {
         self.visibility.limits == Coverage::Cluster
     }
 
     /// Returns the family of a per-worker limit. Returns `None` for any other limit, even if its
     /// name has the same form.
-    pub(in crate::cli) fn family_of(&self, limit: &LimitKey) -> Option<&LimitObject> {
+    pub(crate) fn family_of(&self, limit: &LimitKey) -> Option<&LimitObject> {
         let family = self.limits.get(&limit.parent()?.0)?;
         family.spec.read()?.family.is_some().then_some(family)
     }
 
     /// Returns a limit or lock, followed by its workers if it is a family.
-    pub(in crate::cli) fn with_workers(&self, key: &LimitKey) -> Vec<&LimitObject> {
+    pub(crate) fn with_workers(&self, key: &LimitKey) -> Vec<&LimitObject> {
         let workers = self
             .limits
             .values()
@@ -236,7 +236,7 @@ impl Snapshot {
 
     /// Returns whether the queue of `limit` may be incomplete because the user cannot read all
     /// requests, or all of their limits.
-    pub(in crate::cli) fn is_partly_read(&self, limit: &LimitKey) -> bool {
+    pub(crate) fn is_partly_read(&self, limit: &LimitKey) -> bool {
         if !self.incomplete_queues.is_empty() && self.incomplete_queues.contains(&root(limit)) {
             return true;
         }

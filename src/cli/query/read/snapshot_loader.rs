@@ -21,7 +21,7 @@ const GRANTED_WITHIN: Span = Span::seconds(3);
 
 impl Snapshot {
     /// Reads everything that explains one request. `related` is another that the caller has read.
-    pub(in crate::cli) async fn read_request(
+    pub(crate) async fn read_request(
         server: &Server,
         request: &RequestInfo,
         related: Option<RequestInfo>,
@@ -41,7 +41,7 @@ impl Snapshot {
     }
 
     /// Reads everything that explains the queue of one limit or lock.
-    pub(in crate::cli) async fn read_queue(
+    pub(crate) async fn read_queue(
         server: &Server,
         key: &LimitKey,
         priority_max: Option<i32>,
@@ -70,7 +70,7 @@ impl Snapshot {
     }
 
     /// Reads everything that explains the requests of all namespaces, or else of the current one.
-    pub(in crate::cli) async fn read_cluster(server: &Server) -> Result<Self, CliError> {
+    pub(crate) async fn read_cluster(server: &Server) -> Result<Self, CliError> {
         let query = Query {
             server,
             keys: &BTreeSet::new(),

@@ -27,12 +27,12 @@ use crate::controller::translate;
 use crate::ledger::{
     End, HolderKind, Lease, LimitKey, LimitObject, Micros, Name, ReleasePolicy, Span, Stall, Uid,
 };
-pub(in crate::cli) use groups::{Group, diagnose, groups, messages};
+pub(crate) use groups::{Group, diagnose, groups, messages};
 
 /// The maximum number of pods to look up individually. With more holders, pods are listed first.
 const LOOKUPS_MAX: usize = 1_000;
 /// The maximum number of claims to read for their `podRef`, description or end time.
-pub(in crate::cli) const CLAIMS_MAX: usize = 64;
+pub(crate) const CLAIMS_MAX: usize = 64;
 /// The maximum number of nodes to read. For the rest, readiness is inferred from the pod's
 /// conditions.
 const NODES_MAX: usize = 32;
@@ -41,21 +41,21 @@ const REREADS_MAX: usize = 16;
 /// The time within which a controller removes the lease of a pod that was deleted normally.
 const RELEASED_WITHIN: Duration = Duration::from_secs(1);
 /// The maximum number of holders that one command describes.
-pub(in crate::cli) const DESCRIBED_MAX: usize = 5;
+pub(crate) const DESCRIBED_MAX: usize = 5;
 
 /// A holder with a problem.
 #[derive(Clone, Debug)]
-pub(in crate::cli) struct Unhealthy {
-    pub(in crate::cli) limit: LimitKey,
-    pub(in crate::cli) lease: Lease,
+pub(crate) struct Unhealthy {
+    pub(crate) limit: LimitKey,
+    pub(crate) lease: Lease,
     /// The pod that has the problem, if the holder is a claim with a `podRef`.
     pod_ref: Option<Name>,
-    pub(in crate::cli) problem: Problem,
+    pub(crate) problem: Problem,
     /// The limit's `terminatingTimeoutSeconds`, if it applies to this problem.
     timeout: Option<Span>,
     /// Whether the slots stay held until there is proof of termination or an administrator releases
     /// them.
-    pub(in crate::cli) needs_proof: bool,
+    pub(crate) needs_proof: bool,
     /// Whether no controller serves the holder's namespace.
     is_unserved: bool,
 }
@@ -103,14 +103,14 @@ impl Unhealthy {
     }
 
     /// Returns the cause if the holder retains its slots until a user acts.
-    pub(in crate::cli) fn stall(&self) -> Option<Stall> {
+    pub(crate) fn stall(&self) -> Option<Stall> {
         let stall = self.problem.stall;
         // Without a need for proof, the slots are freed after the settling time.
         stall.filter(|stall| *stall != Stall::Unconfirmed || self.needs_proof || self.is_unserved)
     }
 
     /// Returns how to free the slots of a stuck holder.
-    pub(in crate::cli) fn remedy(&self) -> Option<Remedy> {
+    pub(crate) fn remedy(&self) -> Option<Remedy> {
         if self.is_unserved {
             let reason = "namespace is not served";
             return Some(Remedy::release(&self.limit, &self.lease, reason));
@@ -124,7 +124,7 @@ impl Unhealthy {
     }
 
     /// Creates the report of a holder that has a problem of its own.
-    pub(in crate::cli) fn new(limit: &LimitObject, lease: &Lease, problem: Problem) -> Self {
+    pub(crate) fn new(limit: &LimitObject, lease: &Lease, problem: Problem) -> Self {
         let is_unreachable = matches!(problem.stall, Some(Stall::NodeLost | Stall::NotTerminating));
         let timeout = if is_unreachable && lease.kind == HolderKind::Pod {
             limit.spec.read().and_then(|spec| spec.terminating_timeout)
@@ -185,15 +185,15 @@ fn ended_job(limit: &LimitObject, lease: &Lease) -> Option<Problem> {
 
 /// The result of an inspection.
 #[derive(Debug, Default)]
-pub(in crate::cli) struct Report {
+pub(crate) struct Report {
     /// The holders with a problem. Those that need proof come first.
-    pub(in crate::cli) unhealthy: Vec<Unhealthy>,
+    pub(crate) unhealthy: Vec<Unhealthy>,
     /// The number of holders whose pods were not read, and the reason. `None` if all were read.
-    pub(in crate::cli) unread: Option<(usize, ReadFailure)>,
+    pub(crate) unread: Option<(usize, ReadFailure)>,
 }
 
 /// Returns whether a limit or lock has `releasePolicy: Confirmed`.
-pub(in crate::cli) fn requires_proof(limit: &LimitObject) -> bool {
+pub(crate) fn requires_proof(limit: &LimitObject) -> bool {
     limit
         .spec
         .read()
@@ -202,13 +202,13 @@ pub(in crate::cli) fn requires_proof(limit: &LimitObject) -> bool {
 
 /// Returns whether a view of `namespace`, or of the cluster, includes a holder: that namespace has the
 /// limit, or the holder.
-pub(in crate::cli) fn concerns(namespace: Option<&str>, limit: &LimitKey, lease: &Lease) -> bool {
+pub(crate) fn concerns(namespace: Option<&str>, limit: &LimitKey, lease: &Lease) -> bool {
     namespace
         .is_none_or(|name| name == limit.namespace.as_str() || name == lease.namespace.as_str())
 }
 
 /// Inspects the holders of these limits and locks, and the pods of their claims and Jobs. `only` selects a single holder.
-pub(in crate::cli) async fn inspect(
+pub(crate) async fn inspect(
     client: &Client,
     limits: &[&LimitObject],
     only: Option<&Uid>,
@@ -219,7 +219,7 @@ pub(in crate::cli) async fn inspect(
 }
 
 /// Like [`inspect`], for the holders whose lease matches a predicate.
-pub(in crate::cli) async fn inspect_where(
+pub(crate) async fn inspect_where(
     client: &Client,
     limits: &[&LimitObject],
     is_selected: &(dyn Fn(&LimitObject, &Lease) -> bool + Sync),

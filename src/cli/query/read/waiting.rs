@@ -11,7 +11,7 @@ use crate::ledger::{HolderKind, Name};
 
 /// Returns the other namespaces whose limits or locks the current one requests, as far as its
 /// requests are readable.
-pub(in crate::cli) async fn requested_namespaces(server: &Server) -> BTreeSet<Name> {
+pub(crate) async fn requested_namespaces(server: &Server) -> BTreeSet<Name> {
     let reader = Reader {
         server,
         namespaces: &BTreeSet::from([server.namespace.clone()]),

@@ -16,26 +16,26 @@ use crate::ledger::{LimitKey, Micros};
 
 /// A hold (`sluice hold`).
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, JsonSchema)]
-pub(in crate::cli) struct Hold {
+pub(crate) struct Hold {
     /// Namespace of the claim.
     namespace: String,
     /// Name of the claim.
     name: String,
     /// User who owns the hold.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(in crate::cli) user: Option<String>,
+    pub(crate) user: Option<String>,
     /// Reason for the hold (`spec.holder`).
     #[serde(skip_serializing_if = "Option::is_none")]
     holder: Option<String>,
     /// End time. May be in the past while the hold is expiring.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Option<String>")]
-    pub(in crate::cli) until: Option<Time>,
+    pub(crate) until: Option<Time>,
 }
 
 impl Hold {
     /// Returns `None` unless the request is a hold.
-    pub(in crate::cli) fn of(request: &RequestInfo, now: Micros) -> Option<Self> {
+    pub(crate) fn of(request: &RequestInfo, now: Micros) -> Option<Self> {
         let view = &request.view;
         let claim = view.claim.as_ref().filter(|claim| claim.until.is_some())?;
         Some(Self {
@@ -48,7 +48,7 @@ impl Hold {
     }
 
     /// Returns `held by ana until 18:04 CET ("demo")`, or `requested by ana` if it has no end time.
-    pub(in crate::cli) fn summary(&self, now: Micros) -> String {
+    pub(crate) fn summary(&self, now: Micros) -> String {
         let user = self.user.as_deref().unwrap_or("an unknown user");
         let reason = quoted(self.holder.as_deref());
         match self.until.map(|until| until.0) {
@@ -63,14 +63,14 @@ impl Hold {
 }
 
 /// Returns a holder description as a suffix for a name: ` ("demo")`. Empty if there is none.
-pub(in crate::cli) fn quoted(description: Option<&str>) -> String {
+pub(crate) fn quoted(description: Option<&str>) -> String {
     description.map_or_else(String::new, |text| {
         format!(" (\"{}\")", text.replace('"', "\\\""))
     })
 }
 
 /// Returns the user and the end time of a request. Both are `None` unless it is a hold.
-pub(in crate::cli) fn user_and_end(
+pub(crate) fn user_and_end(
     request: Option<&RequestInfo>,
     now: Micros,
 ) -> (Option<String>, Option<Time>) {
@@ -81,7 +81,7 @@ pub(in crate::cli) fn user_and_end(
 }
 
 /// Formats an end time for a table.
-pub(in crate::cli) fn end_cell(until: Option<Time>, now: Micros) -> String {
+pub(crate) fn end_cell(until: Option<Time>, now: Micros) -> String {
     match until {
         None => String::new(),
         Some(Time(end)) if end <= now => "expiring".to_owned(),
@@ -90,10 +90,7 @@ pub(in crate::cli) fn end_cell(until: Option<Time>, now: Micros) -> String {
 }
 
 /// Returns the granted holds among these holders, the first to end first.
-pub(in crate::cli) fn among<'a>(
-    holders: impl Iterator<Item = &'a RequestInfo>,
-    now: Micros,
-) -> Vec<Hold> {
+pub(crate) fn among<'a>(holders: impl Iterator<Item = &'a RequestInfo>, now: Micros) -> Vec<Hold> {
     let mut holds: Vec<Hold> = holders
         .filter_map(|holder| Hold::of(holder, now))
         .filter(|hold| hold.until.is_some())
@@ -103,7 +100,7 @@ pub(in crate::cli) fn among<'a>(
 }
 
 /// Returns the holds of a limit or lock and of its workers, the first to end first.
-pub(in crate::cli) fn of_limit(snapshot: &Snapshot, key: &LimitKey) -> Vec<Hold> {
+pub(crate) fn of_limit(snapshot: &Snapshot, key: &LimitKey) -> Vec<Hold> {
     let holders = snapshot
         .with_workers(key)
         .into_iter()
@@ -113,7 +110,7 @@ pub(in crate::cli) fn of_limit(snapshot: &Snapshot, key: &LimitKey) -> Vec<Hold>
 }
 
 /// Returns a line for each of the first [`DESCRIBED_MAX`] holds, and one that counts the others.
-pub(in crate::cli) fn lines(holds: &[Hold], now: Micros) -> Vec<String> {
+pub(crate) fn lines(holds: &[Hold], now: Micros) -> Vec<String> {
     let line = |hold: &Hold| {
         format!(
             "claim {}/{} is {}",

@@ -8,13 +8,13 @@
 //! - [`suggest`]: the command that unblocks a request.
 //! - [`explain`]: the full explanation of one pod, claim or Job.
 
-pub(in crate::cli) mod explain;
-pub(in crate::cli) mod holds;
-pub(in crate::cli) mod mode;
-pub(in crate::cli) mod named_slots;
+pub(crate) mod explain;
+pub(crate) mod holds;
+pub(crate) mod mode;
+pub(crate) mod named_slots;
 mod overdue;
-pub(in crate::cli) mod overtaking;
-pub(in crate::cli) mod reapply;
-pub(in crate::cli) mod request_status;
-pub(in crate::cli) mod rows;
-pub(in crate::cli) mod suggest;
+pub(crate) mod overtaking;
+pub(crate) mod reapply;
+pub(crate) mod request_status;
+pub(crate) mod rows;
+pub(crate) mod suggest;

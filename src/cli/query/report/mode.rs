@@ -14,18 +14,18 @@ use crate::ledger::{LimitKey, LimitObject, Micros, Mode};
 
 /// The mode of a limit or lock that is not `Active`.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(in crate::cli) struct Inactive {
+pub(crate) struct Inactive {
     /// The limit or lock to resume.
-    pub(in crate::cli) key: LimitKey,
+    pub(crate) key: LimitKey,
     /// `Paused` or `Disabled`.
-    pub(in crate::cli) mode: Mode,
+    pub(crate) mode: Mode,
     /// The time of the change of mode, if a controller has recorded it.
-    pub(in crate::cli) since: Option<Micros>,
+    pub(crate) since: Option<Micros>,
 }
 
 impl Inactive {
     /// Returns the mode of a limit or lock, unless it is `Active`. A worker's has no time.
-    pub(in crate::cli) fn of(limit: &LimitObject) -> Option<Self> {
+    pub(crate) fn of(limit: &LimitObject) -> Option<Self> {
         let mode = limit.spec.read()?.mode;
         if mode == Mode::Active {
             return None;
@@ -38,20 +38,20 @@ impl Inactive {
     }
 
     /// Like [`Self::of`], for the object of `key`, and only if it is `Disabled`.
-    pub(in crate::cli) fn disabled(key: &LimitKey, object: &DynamicObject) -> Option<Self> {
+    pub(crate) fn disabled(key: &LimitKey, object: &DynamicObject) -> Option<Self> {
         let limit = translate::limit(key.kind, object.clone());
         Self::of(&limit).filter(|inactive| inactive.mode == Mode::Disabled)
     }
 
     /// Like [`Self::of`], with the time of a worker's family.
-    pub(in crate::cli) fn in_snapshot(snapshot: &Snapshot, key: &LimitKey) -> Option<Self> {
+    pub(crate) fn in_snapshot(snapshot: &Snapshot, key: &LimitKey) -> Option<Self> {
         let own = Self::of(snapshot.limits.get(key)?)?;
         let family = snapshot.limits.get(&own.key).and_then(Self::of);
         Some(family.unwrap_or(own))
     }
 
     /// Like [`Self::of`], with the time of a worker's family if the user can read it.
-    pub(in crate::cli) async fn read(server: &Server, limit: &LimitObject) -> Option<Self> {
+    pub(crate) async fn read(server: &Server, limit: &LimitObject) -> Option<Self> {
         let own = Self::of(limit)?;
         if own.key == limit.key {
             return Some(own);
@@ -65,12 +65,12 @@ impl Inactive {
     }
 
     /// Returns the command that makes the limit or lock `Active`.
-    pub(in crate::cli) fn command(&self) -> CommandLine {
+    pub(crate) fn command(&self) -> CommandLine {
         changes::resume(&self.key)
     }
 
     /// Returns the state as a predicate, such as `is paused (since 2026-11-21 10:00:00 UTC)`.
-    pub(in crate::cli) fn state(&self) -> String {
+    pub(crate) fn state(&self) -> String {
         let mode = match self.mode {
             Mode::Paused => "paused",
             Mode::Disabled | Mode::Active => self.mode.as_str(),
@@ -82,7 +82,7 @@ impl Inactive {
     }
 
     /// Returns the state of the limit or lock named `label`, its effect, and the command.
-    pub(in crate::cli) fn message(&self, label: &str) -> String {
+    pub(crate) fn message(&self, label: &str) -> String {
         let advice = match self.mode {
             Mode::Disabled => "every request starts without being counted; to enforce it",
             Mode::Paused | Mode::Active => "nothing is being granted; to resume",

@@ -15,15 +15,15 @@ const LISTED_MAX: usize = 12;
 
 /// A paused slot name.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, JsonSchema)]
-pub(in crate::cli) struct PausedName {
+pub(crate) struct PausedName {
     /// Slot name.
-    pub(in crate::cli) name: String,
+    pub(crate) name: String,
     /// Worker that the name is paused for. Absent if it is paused for all workers, or if the limit
     /// is not a family.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(in crate::cli) worker: Option<String>,
+    pub(crate) worker: Option<String>,
     /// Reason for the pause. May be empty.
-    pub(in crate::cli) reason: String,
+    pub(crate) reason: String,
 }
 
 impl PausedName {
@@ -33,7 +33,7 @@ impl PausedName {
     }
 
     /// Returns the name followed by the reason, such as `birch (disk full)`.
-    pub(in crate::cli) fn describe(&self) -> String {
+    pub(crate) fn describe(&self) -> String {
         match self.reason.as_str() {
             "" => self.label(),
             reason => format!("{} ({reason})", self.label()),
@@ -42,7 +42,7 @@ impl PausedName {
 }
 
 /// Returns the key in `spec.pausedNames` that pauses `name`, for one worker or for all.
-pub(in crate::cli) fn paused_key(worker: Option<&str>, name: &str) -> String {
+pub(crate) fn paused_key(worker: Option<&str>, name: &str) -> String {
     match worker {
         Some(worker) => format!("{worker}:{name}"),
         None => name.to_owned(),
@@ -50,17 +50,17 @@ pub(in crate::cli) fn paused_key(worker: Option<&str>, name: &str) -> String {
 }
 
 /// Returns the names in the spec, if this is a named limit.
-pub(in crate::cli) fn of(limit: &LimitObject) -> Option<&NamedSlots> {
+pub(crate) fn of(limit: &LimitObject) -> Option<&NamedSlots> {
     limit.spec.read()?.names.as_deref()
 }
 
 /// Returns all names in the spec, with a range expanded.
-pub(in crate::cli) fn listed(limit: &LimitObject) -> Vec<String> {
+pub(crate) fn listed(limit: &LimitObject) -> Vec<String> {
     strings(of(limit).map(NamedSlots::list).unwrap_or_default())
 }
 
 /// Returns the names of a lease.
-pub(in crate::cli) fn held(lease: &Lease) -> Vec<String> {
+pub(crate) fn held(lease: &Lease) -> Vec<String> {
     strings(lease.names())
 }
 
@@ -70,7 +70,7 @@ fn strings(names: &[Name]) -> Vec<String> {
 
 /// Returns the names that are not in service. For a family, these are the names that no override
 /// puts in service either.
-pub(in crate::cli) fn unused(limit: &LimitObject) -> Vec<String> {
+pub(crate) fn unused(limit: &LimitObject) -> Vec<String> {
     let count = limit.spec.read().map_or(0, |spec| spec.unused_names());
     let list = of(limit).map(NamedSlots::list).unwrap_or_default();
     let first = list
@@ -80,7 +80,7 @@ pub(in crate::cli) fn unused(limit: &LimitObject) -> Vec<String> {
 }
 
 /// Returns the listed names that are paused.
-pub(in crate::cli) fn paused(limit: &LimitObject) -> Vec<PausedName> {
+pub(crate) fn paused(limit: &LimitObject) -> Vec<PausedName> {
     partition_paused(limit).0
 }
 
@@ -102,7 +102,7 @@ fn partition_paused(limit: &LimitObject) -> (Vec<PausedName>, Vec<PausedName>) {
 }
 
 /// Formats names for a message: `amber, birch`, or `0..7`. A long list is truncated.
-pub(in crate::cli) fn summary(names: &[String]) -> String {
+pub(crate) fn summary(names: &[String]) -> String {
     let mut entries = match names.len() {
         ..=2 => names.to_vec(),
         _ => compact(names),
@@ -117,7 +117,7 @@ pub(in crate::cli) fn summary(names: &[String]) -> String {
 }
 
 /// Returns the notes about names that are never granted, and about pauses that have no effect.
-pub(in crate::cli) fn spec_notes(limit: &LimitObject) -> Vec<String> {
+pub(crate) fn spec_notes(limit: &LimitObject) -> Vec<String> {
     let unlisted = partition_paused(limit).1.into_iter().take(LISTED_MAX);
     let unlisted = unlisted.map(|pause| {
         let key = &limit.key;
@@ -132,7 +132,7 @@ pub(in crate::cli) fn spec_notes(limit: &LimitObject) -> Vec<String> {
 
 /// Returns a note about the names that are not in service. A worker's limit has none, because its
 /// family may list more names for larger workers.
-pub(in crate::cli) fn unused_note(limit: &LimitObject) -> Option<String> {
+pub(crate) fn unused_note(limit: &LimitObject) -> Option<String> {
     if limit.owner.is_some() {
         return None;
     }
@@ -156,13 +156,13 @@ pub(in crate::cli) fn unused_note(limit: &LimitObject) -> Option<String> {
 }
 
 /// Returns a note that lists the paused names with their reasons.
-pub(in crate::cli) fn paused_note(limit: &LimitObject) -> Option<String> {
+pub(crate) fn paused_note(limit: &LimitObject) -> Option<String> {
     let paused: Vec<String> = paused(limit).iter().map(PausedName::describe).collect();
     (!paused.is_empty()).then(|| format!("{} has paused names: {}", limit.key, summary(&paused)))
 }
 
 /// Returns [`spec_notes`] and [`paused_note`].
-pub(in crate::cli) fn notes(limit: &LimitObject) -> Vec<String> {
+pub(crate) fn notes(limit: &LimitObject) -> Vec<String> {
     let mut notes = spec_notes(limit);
     notes.extend(paused_note(limit));
     notes
@@ -175,7 +175,7 @@ fn unnamed_holders(limit: &LimitObject) -> usize {
 }
 
 /// Renders a table of paused names, preceded by an empty line. Empty if there are none.
-pub(in crate::cli) fn paused_table(paused: &[PausedName]) -> String {
+pub(crate) fn paused_table(paused: &[PausedName]) -> String {
     if paused.is_empty() {
         return String::new();
     }
@@ -194,7 +194,7 @@ pub(in crate::cli) fn paused_table(paused: &[PausedName]) -> String {
 
 /// Renders the state of every name, preceded by an empty line. Adjacent names in the same state
 /// share a row. A family has no holders, so only its paused names are listed.
-pub(in crate::cli) fn state_table(limit: &LimitObject) -> String {
+pub(crate) fn state_table(limit: &LimitObject) -> String {
     let parts = limit.spec.read().zip(limit.status.read());
     let Some((spec, status)) = parts.filter(|(spec, _)| spec.family.is_none()) else {
         return paused_table(&paused(limit));
@@ -230,7 +230,7 @@ pub(in crate::cli) fn state_table(limit: &LimitObject) -> String {
 }
 
 /// Returns the holder of a lease, such as `pod team/a`.
-pub(in crate::cli) fn holder(lease: &Lease) -> String {
+pub(crate) fn holder(lease: &Lease) -> String {
     format!("{} {}/{}", lease.kind.word(), lease.namespace, lease.name)
 }
 
@@ -248,7 +248,7 @@ fn state_cell(slot: &NamedSlot, is_unknown: bool) -> Cell {
 }
 
 /// Returns a warning for a single name such as `0-3`, which was probably meant as a range.
-pub(in crate::cli) fn range_warning(names: &crate::api::slot_names::SlotNames) -> Option<String> {
+pub(crate) fn range_warning(names: &crate::api::slot_names::SlotNames) -> Option<String> {
     let [name] = names.entries() else {
         return None;
     };

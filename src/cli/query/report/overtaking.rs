@@ -10,7 +10,7 @@ use crate::ledger::{Micros, Overtakers, Overtaking, Reason, Uid, Waiter};
 
 /// Which later requests can be granted before a waiting request, and until when.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, JsonSchema)]
-pub(in crate::cli) struct Overtakable {
+pub(crate) struct Overtakable {
     /// Later requests that can be granted first: `SamePriority`, `AnyPriority` or
     /// `OtherNamespaces`. Absent if the request cannot be overtaken.
     #[serde(rename = "overtakableBy", skip_serializing_if = "Option::is_none")]
@@ -34,12 +34,12 @@ impl Serialize for By {
 
 impl Overtakable {
     /// Queries the ledger about a request that is reported as waiting for `reason`.
-    pub(in crate::cli) fn of(snapshot: &Snapshot, uid: &Uid, reason: Reason) -> Self {
+    pub(crate) fn of(snapshot: &Snapshot, uid: &Uid, reason: Reason) -> Self {
         Self::new(snapshot.ledger.overtaking(uid), reason)
     }
 
     /// Like [`Self::of`], but only for the limit whose queue is displayed.
-    pub(in crate::cli) fn in_queue(snapshot: &Snapshot, waiter: &Waiter, reason: Reason) -> Self {
+    pub(crate) fn in_queue(snapshot: &Snapshot, waiter: &Waiter, reason: Reason) -> Self {
         Self::new(
             snapshot.ledger.overtaking_in(&waiter.uid, &waiter.limit),
             reason,
@@ -59,7 +59,7 @@ impl Overtakable {
 
     /// Returns a table cell such as `by same priority until 18:04:30 CET`, or `None` if the request
     /// cannot be overtaken.
-    pub(in crate::cli) fn cell(self, now: Micros) -> Option<String> {
+    pub(crate) fn cell(self, now: Micros) -> Option<String> {
         let by = match self.by?.0 {
             Overtakers::SamePriority => "by same priority",
             Overtakers::AnyPriority => "by any priority",
@@ -73,6 +73,6 @@ impl Overtakable {
 }
 
 /// Returns whether a request with this reason is granted once enough holders release their slots.
-pub(in crate::cli) fn is_blocked_by_holders(reason: Reason) -> bool {
+pub(crate) fn is_blocked_by_holders(reason: Reason) -> bool {
     reason.is_capacity() || reason == Reason::NamespaceFull
 }

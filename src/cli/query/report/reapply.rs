@@ -6,7 +6,7 @@ use crate::cli::command_line::changes;
 use crate::cli::output::table::printable;
 
 /// Returns how to reapply the release that installed an object.
-pub(in crate::cli) fn advice(object: &impl ResourceExt) -> String {
+pub(crate) fn advice(object: &impl ResourceExt) -> String {
     let label = |key| object.labels().get(key).map(|value| printable(value));
     let annotation = |key| object.annotations().get(key).map(|value| printable(value));
 
@@ -30,7 +30,7 @@ pub(in crate::cli) fn advice(object: &impl ResourceExt) -> String {
 }
 
 /// Returns the command that reapplies a Helm release with its current values.
-pub(in crate::cli) fn helm_upgrade(release: &str, namespace: &str) -> String {
+pub(crate) fn helm_upgrade(release: &str, namespace: &str) -> String {
     let command = changes::helm_upgrade(release, namespace);
     format!("`{command}` (with Helm 4, add --force-conflicts)")
 }

@@ -23,12 +23,12 @@ use crate::ledger::{
 
 /// Returns the status of a request, or `None` if the ledger does not know it because it was just
 /// created or deleted.
-pub(in crate::cli) fn request_status(snapshot: &Snapshot, uid: &Uid) -> Option<RequestStatus> {
+pub(crate) fn request_status(snapshot: &Snapshot, uid: &Uid) -> Option<RequestStatus> {
     read_status(snapshot, &mut snapshot.ledger.status_reader(), uid)
 }
 
 /// Like [`request_status`], with a reader of the snapshot's ledger that many requests share.
-pub(in crate::cli) fn read_status(
+pub(crate) fn read_status(
     snapshot: &Snapshot,
     reader: &mut StatusReader<'_>,
     uid: &Uid,

@@ -21,131 +21,131 @@ use crate::ledger::{
 /// Summary of a limit or lock.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
-pub(in crate::cli) struct LimitRow {
+pub(crate) struct LimitRow {
     /// `limit` or `lock`.
-    pub(in crate::cli) kind: &'static str,
+    pub(crate) kind: &'static str,
     /// Namespace of the limit or lock.
-    pub(in crate::cli) namespace: String,
+    pub(crate) namespace: String,
     /// Key, as used in annotations.
-    pub(in crate::cli) key: String,
+    pub(crate) key: String,
     /// Name of the object.
-    pub(in crate::cli) name: String,
+    pub(crate) name: String,
     /// Name with which a lock was created on demand. Only if the key is its hash.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(in crate::cli) lock_name: Option<String>,
+    pub(crate) lock_name: Option<String>,
     /// Name of the worker, as in pod labels. Only for a worker's limit.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(in crate::cli) worker: Option<String>,
+    pub(crate) worker: Option<String>,
     /// Total slots, or slots per worker with `perWorker`. Absent for a lock.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(in crate::cli) slots: Option<u64>,
+    pub(crate) slots: Option<u64>,
     /// Refill rate, such as `100/60s`. Only for a rate limit.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(in crate::cli) rate: Option<String>,
+    pub(crate) rate: Option<String>,
     /// Slot names, with a range expanded. Only for a named limit.
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub(in crate::cli) slot_names: Vec<String>,
+    pub(crate) slot_names: Vec<String>,
     /// Slot names that are paused. Absent if there are none.
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub(in crate::cli) paused_names: Vec<PausedName>,
+    pub(crate) paused_names: Vec<PausedName>,
     /// Slot names that are never granted, because the limit has fewer slots than names. Absent if
     /// there are none.
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub(in crate::cli) unused_names: Vec<String>,
+    pub(crate) unused_names: Vec<String>,
     /// Whether this is a family, which has a separate limit for each worker.
-    pub(in crate::cli) per_worker: bool,
+    pub(crate) per_worker: bool,
     /// Number of slots held, or number of holders of a lock, including adopted holders. For a rate
     /// limit, includes used slots that have not been refilled yet.
-    pub(in crate::cli) in_use: u64,
+    pub(crate) in_use: u64,
     /// Slots used outside Sluice, as last reported.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(in crate::cli) outside: Option<u64>,
+    pub(crate) outside: Option<u64>,
     /// Number of waiting requests. Can lag by five seconds, or longer when many limits change.
-    pub(in crate::cli) waiting: i64,
+    pub(crate) waiting: i64,
     /// `Active`, `Paused` or `Disabled`. Absent if the spec is invalid.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(in crate::cli) mode: Option<&'static str>,
+    pub(crate) mode: Option<&'static str>,
     /// Status of the `Ready` condition. Absent if no controller has set it.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(in crate::cli) ready: Option<bool>,
+    pub(crate) ready: Option<bool>,
     /// Reason of the `Ready` condition.
-    pub(in crate::cli) reason: String,
+    pub(crate) reason: String,
     /// Message of the `Ready` condition, or a description of the problem if there is no such
     /// condition.
-    pub(in crate::cli) message: String,
+    pub(crate) message: String,
 }
 
 /// A holder of a limit or lock.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
-pub(in crate::cli) struct HolderRow {
+pub(crate) struct HolderRow {
     /// `Pod`, `SlotClaim` or `Job`.
-    pub(in crate::cli) kind: &'static str,
+    pub(crate) kind: &'static str,
     /// Namespace of the holder.
-    pub(in crate::cli) namespace: String,
+    pub(crate) namespace: String,
     /// Name of the holder.
-    pub(in crate::cli) name: String,
+    pub(crate) name: String,
     /// UID of the holder.
-    pub(in crate::cli) uid: String,
+    pub(crate) uid: String,
     /// Worker whose slots are held. Only if the holders of a family are listed.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(in crate::cli) worker: Option<String>,
+    pub(crate) worker: Option<String>,
     /// Number of slots held. Absent for a lock.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(in crate::cli) slots: Option<u32>,
+    pub(crate) slots: Option<u32>,
     /// Names of the slots held. Only for a named limit.
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub(in crate::cli) slot_names: Vec<String>,
+    pub(crate) slot_names: Vec<String>,
     /// `exclusive` or `shared`. Only for a lock.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(in crate::cli) mode: Option<String>,
+    pub(crate) mode: Option<String>,
     /// Time of the grant.
-    pub(in crate::cli) since: String,
+    pub(crate) since: String,
     /// Fencing token, or 0 if none was issued.
-    pub(in crate::cli) token: u64,
+    pub(crate) token: u64,
     /// Attempt number of the request that was granted.
-    pub(in crate::cli) attempt: String,
+    pub(crate) attempt: String,
     /// Whether the holder was found running and exceeds the capacity. Nothing is granted until it
     /// fits.
-    pub(in crate::cli) adopted: bool,
+    pub(crate) adopted: bool,
     /// For a pod: its phase, `Terminating` or `Gated` (the grant is in progress). For a claim: its
     /// phase, `Releasing` (released by its holder) or `Reusable` (pooled by its client for
     /// successive acquisitions). For a Job: its status. `Gone` if the object no longer exists.
     /// Absent if you do not have permission to read it.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(in crate::cli) phase: Option<String>,
+    pub(crate) phase: Option<String>,
     /// Holder description (`spec.holder`), which for a hold is its reason. Only for a claim.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(in crate::cli) holder: Option<String>,
+    pub(crate) holder: Option<String>,
     /// User who owns the hold. Only for a hold.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(in crate::cli) user: Option<String>,
+    pub(crate) user: Option<String>,
     /// End time of the hold. May be in the past while the hold is expiring.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Option<String>")]
-    pub(in crate::cli) until: Option<Time>,
+    pub(crate) until: Option<Time>,
     /// Time of the last renewal, or of the grant. Only for a claim that a process renews.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Option<String>")]
-    pub(in crate::cli) renewed: Option<Time>,
+    pub(crate) renewed: Option<Time>,
     /// Earliest time at which that claim expires without another renewal.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Option<String>")]
-    pub(in crate::cli) expires: Option<Time>,
+    pub(crate) expires: Option<Time>,
     /// Owner of the pod, such as `Job render`. Absent if you do not have permission to read it.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(in crate::cli) owner: Option<String>,
+    pub(crate) owner: Option<String>,
 }
 
 impl HolderRow {
     /// Returns whether the holder's object no longer exists.
-    pub(in crate::cli) fn is_gone(&self) -> bool {
+    pub(crate) fn is_gone(&self) -> bool {
         self.phase.as_deref() == Some("Gone")
     }
 }
 
 /// Builds the row of a limit or lock.
-pub(in crate::cli) fn limit(limit: &LimitObject) -> LimitRow {
+pub(crate) fn limit(limit: &LimitObject) -> LimitRow {
     let spec = limit.spec.read();
     let status = limit.status.read();
     let ready = status.and_then(|status| status.conditions.get("Ready"));
@@ -203,7 +203,7 @@ fn family_total(limit: &LimitObject) -> Option<u64> {
 }
 
 /// Like [`limit`], with the name of a hashed lock.
-pub(in crate::cli) fn named_limit(object: &LimitObject, names: &LockNames) -> LimitRow {
+pub(crate) fn named_limit(object: &LimitObject, names: &LockNames) -> LimitRow {
     LimitRow {
         lock_name: names.get(&object.key),
         ..limit(object)
@@ -211,7 +211,7 @@ pub(in crate::cli) fn named_limit(object: &LimitObject, names: &LockNames) -> Li
 }
 
 /// Renders a table of limits and locks. `namespaces` adds the NAMESPACE column.
-pub(in crate::cli) fn limit_table(rows: &[LimitRow], namespaces: bool) -> String {
+pub(crate) fn limit_table(rows: &[LimitRow], namespaces: bool) -> String {
     let has_rates = rows.iter().any(|row| row.rate.is_some());
     Columns::new(rows)
         .column_if(namespaces, "NAMESPACE", |row| row.namespace.as_str())
@@ -231,7 +231,7 @@ pub(in crate::cli) fn limit_table(rows: &[LimitRow], namespaces: bool) -> String
 impl LimitRow {
     /// Applies the controllers' health to the row. Without an active controller, the stored `Ready`
     /// condition is stale and is replaced.
-    pub(in crate::cli) fn with_health(mut self, health: &ControllerHealth) -> Self {
+    pub(crate) fn with_health(mut self, health: &ControllerHealth) -> Self {
         let reason = match health {
             ControllerHealth::Leader(..) | ControllerHealth::Unknown => return self,
             ControllerHealth::NoLeader(_) => Reason::NoController,
@@ -244,7 +244,7 @@ impl LimitRow {
     }
 
     /// Returns `3` for a limit, `3/worker` for a family, and `-` for a lock.
-    pub(in crate::cli) fn slots_text(&self) -> String {
+    pub(crate) fn slots_text(&self) -> String {
         match self.slots {
             Some(slots) if self.per_worker => format!("{slots}/worker"),
             Some(slots) => slots.to_string(),
@@ -253,7 +253,7 @@ impl LimitRow {
     }
 
     /// Returns `27`, or `27+18` if another 18 slots are used outside Sluice.
-    pub(in crate::cli) fn in_use_text(&self) -> String {
+    pub(crate) fn in_use_text(&self) -> String {
         match self.outside {
             Some(outside) if outside > 0 => format!("{}+{outside}", self.in_use),
             Some(_) | None => self.in_use.to_string(),
@@ -268,7 +268,7 @@ impl LimitRow {
 
     /// Returns `Drained` for a limit without slots, and `Full` for one without a free slot. A family
     /// is neither, because each worker has separate slots.
-    pub(in crate::cli) fn shortage(&self) -> Option<&'static str> {
+    pub(crate) fn shortage(&self) -> Option<&'static str> {
         if self.per_worker {
             return None;
         }
@@ -279,7 +279,7 @@ impl LimitRow {
     }
 
     /// Returns the tone of the usage cell, which highlights full and overcommitted limits.
-    pub(in crate::cli) fn load(&self) -> Tone {
+    pub(crate) fn load(&self) -> Tone {
         match self.slots {
             _ if self.per_worker => Tone::Plain,
             Some(slots) if self.in_use > slots => Tone::Bad,
@@ -290,7 +290,7 @@ impl LimitRow {
 
     /// Returns a short description of any unusual state, and its tone. The description is empty if
     /// there is none.
-    pub(in crate::cli) fn state(&self) -> (String, Tone) {
+    pub(crate) fn state(&self) -> (String, Tone) {
         let more = if self.per_worker {
             None
         } else {
@@ -333,7 +333,7 @@ fn ready_cell(ready: Option<bool>) -> Cell {
 }
 
 /// Builds one row per holder of a limit or lock, oldest first.
-pub(in crate::cli) fn holders(
+pub(crate) fn holders(
     limit: &LimitObject,
     holder_info: &HolderInfo,
     now: Micros,
@@ -389,7 +389,7 @@ fn renewal(holder: &RequestInfo, lease: &Lease) -> Option<(Micros, Micros)> {
 }
 
 /// Returns the name by which kubectl knows a limit or lock.
-pub(in crate::cli) fn limit_name(key: &LimitKey) -> ObjectName<'_> {
+pub(crate) fn limit_name(key: &LimitKey) -> ObjectName<'_> {
     ObjectName {
         kind: match key.kind {
             LimitKind::Limit => "concurrencylimit.sluice.dev",
@@ -401,7 +401,7 @@ pub(in crate::cli) fn limit_name(key: &LimitKey) -> ObjectName<'_> {
 }
 
 /// Returns the name by which kubectl knows a pod, claim or Job.
-pub(in crate::cli) fn request_name<'a>(
+pub(crate) fn request_name<'a>(
     kind: HolderKind,
     namespace: &'a Name,
     name: &'a Name,
@@ -418,7 +418,7 @@ pub(in crate::cli) fn request_name<'a>(
 }
 
 /// Pairs the rows of the holders of `limit` and its `workers` with their leases.
-pub(in crate::cli) fn with_leases<'a>(
+pub(crate) fn with_leases<'a>(
     limit: &'a LimitObject,
     workers: &'a [LimitObject],
     rows: &'a [HolderRow],
@@ -432,7 +432,7 @@ pub(in crate::cli) fn with_leases<'a>(
 
 /// Renders a table of holders. If it is wider than `width`, omits the columns in which every holder
 /// has the ordinary value, such as the current `namespace`.
-pub(in crate::cli) fn holder_table(
+pub(crate) fn holder_table(
     limit: &LimitObject,
     holders: &[(&HolderRow, &Lease)],
     namespace: &str,

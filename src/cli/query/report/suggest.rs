@@ -10,11 +10,7 @@ use crate::cli::query::read::snapshot::Snapshot;
 use crate::ledger::{HolderKind, LimitObject, Reason, Uid};
 
 /// Returns the command that resolves `reason`, if a single command does.
-pub(in crate::cli) fn command(
-    reason: Reason,
-    uid: &Uid,
-    snapshot: &Snapshot,
-) -> Option<CommandLine> {
+pub(crate) fn command(reason: Reason, uid: &Uid, snapshot: &Snapshot) -> Option<CommandLine> {
     let view = snapshot.requests.get(uid).map(|request| &request.view);
     if reason == Reason::NamespaceNotServed {
         let waits = view.filter(|view| !view.is_gate_open() && view.kind() != HolderKind::Claim)?;
@@ -51,7 +47,7 @@ pub(in crate::cli) fn command(
 }
 
 /// Returns the cost of the [`command`] for `reason`, if it has one.
-pub(in crate::cli) fn cost(reason: Reason) -> Option<&'static str> {
+pub(crate) fn cost(reason: Reason) -> Option<&'static str> {
     (reason == Reason::NamespaceNotServed)
         .then_some("the suggested command starts all its waiting pods without slots")
 }

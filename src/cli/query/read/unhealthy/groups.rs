@@ -11,15 +11,15 @@ use crate::cli::query::model::diagnosis::Diagnosis;
 const EXPLAINED_MAX: usize = 2;
 
 /// Holders of one limit that have the same owner, problem and remedy.
-pub(in crate::cli) struct Group<'a> {
+pub(crate) struct Group<'a> {
     /// The holder that the description names.
-    pub(in crate::cli) first: &'a Unhealthy,
-    pub(in crate::cli) others: Vec<&'a Unhealthy>,
+    pub(crate) first: &'a Unhealthy,
+    pub(crate) others: Vec<&'a Unhealthy>,
 }
 
 impl Group<'_> {
     /// Returns the problem, and the remedy if there is one.
-    pub(in crate::cli) fn diagnosis(&self) -> Diagnosis {
+    pub(crate) fn diagnosis(&self) -> Diagnosis {
         let remedy = self.first.remedy().map(|remedy| remedy.advice);
         Diagnosis {
             facts: vec![self.first.summary(self.others.len())],
@@ -33,7 +33,7 @@ impl Group<'_> {
 }
 
 /// Groups holders, in the order of each group's first one.
-pub(in crate::cli) fn groups(holders: &[Unhealthy]) -> Vec<Group<'_>> {
+pub(crate) fn groups(holders: &[Unhealthy]) -> Vec<Group<'_>> {
     let mut groups: Vec<Group<'_>> = Vec::new();
     let mut positions = BTreeMap::new();
     for holder in holders {
@@ -59,7 +59,7 @@ pub(in crate::cli) fn groups(holders: &[Unhealthy]) -> Vec<Group<'_>> {
 }
 
 /// Describes the first [`EXPLAINED_MAX`] groups, and counts the holders of the others.
-pub(in crate::cli) fn diagnose(holders: &[Unhealthy]) -> Diagnosis {
+pub(crate) fn diagnose(holders: &[Unhealthy]) -> Diagnosis {
     let groups = groups(holders);
     let mut diagnosis = Diagnosis::default();
     // The first group is the most urgent, so its link is retained.
@@ -74,7 +74,7 @@ pub(in crate::cli) fn diagnose(holders: &[Unhealthy]) -> Diagnosis {
 
 /// Returns a message for each of the first [`DESCRIBED_MAX`] groups, and one that counts the holders
 /// of the others.
-pub(in crate::cli) fn messages(holders: &[Unhealthy]) -> Vec<String> {
+pub(crate) fn messages(holders: &[Unhealthy]) -> Vec<String> {
     let groups = groups(holders);
     groups
         .iter()

@@ -12,19 +12,19 @@ use crate::ledger::{Reason, manual};
 
 /// Additions to an [`Explanation`].
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub(in crate::cli) struct Advice {
-    pub(in crate::cli) diagnosis: Diagnosis,
+pub(crate) struct Advice {
+    pub(crate) diagnosis: Diagnosis,
     /// The reason whose message `diagnosis` replaces, because it states the same facts.
     replaces: Option<Reason>,
     /// Whether the request's own workload is stuck because of it.
-    pub(in crate::cli) is_rollout_stuck: bool,
+    pub(crate) is_rollout_stuck: bool,
     /// A command that replaces the suggested one.
     command: Option<String>,
 }
 
 impl Advice {
     /// Reads the workload of a waiting request and the holders that block it.
-    pub(in crate::cli) async fn for_waiting(
+    pub(crate) async fn for_waiting(
         server: &Server,
         request: &RequestInfo,
         snapshot: &Snapshot,
@@ -90,7 +90,7 @@ impl Advice {
     }
 
     /// Adds the advice to an explanation.
-    pub(in crate::cli) fn add_to(&self, explanation: &mut Explanation) {
+    pub(crate) fn add_to(&self, explanation: &mut Explanation) {
         if self.replaces == Some(explanation.reason()) {
             explanation.replace_status(self.diagnosis.clone());
         } else {
@@ -101,7 +101,7 @@ impl Advice {
 }
 
 /// Returns the link for a request that does not fit beside long-running workloads.
-pub(in crate::cli) fn beside_services() -> Diagnosis {
+pub(crate) fn beside_services() -> Diagnosis {
     Diagnosis {
         link: Some(manual("queueing.md#long-running-workloads")),
         ..Diagnosis::default()

@@ -15,13 +15,13 @@ use crate::ledger::bounds::COUNTED_WITHIN;
 use crate::ledger::{Name, Span, Uid};
 
 /// The maximum number of workloads to inspect. Each costs one API request.
-pub(in crate::cli) const ROLLOUTS_MAX: usize = 20;
+pub(crate) const ROLLOUTS_MAX: usize = 20;
 /// The time after which a new pod is no longer expected to replace an old one. It is the default of
 /// `progressDeadlineSeconds`.
 const READY_WITHIN: Span = Span::seconds(600);
 
 /// The diagnosis of each stuck workload, by its newest waiting pod.
-pub(in crate::cli) type Deadlocks = BTreeMap<Uid, (StuckRollout, Diagnosis)>;
+pub(crate) type Deadlocks = BTreeMap<Uid, (StuckRollout, Diagnosis)>;
 
 /// The namespace and the owner of a pod.
 type Owner<'a> = (&'a Name, &'a Option<String>);
@@ -30,7 +30,7 @@ type Owner<'a> = (&'a Name, &'a Option<String>);
 type Stuck<'a> = (OwnWait<'a>, StuckRollout, Diagnosis);
 
 /// Returns the stuck workloads among the first [`ROLLOUTS_MAX`] candidates.
-pub(in crate::cli) async fn find(client: &Client, snapshot: &Snapshot) -> Deadlocks {
+pub(crate) async fn find(client: &Client, snapshot: &Snapshot) -> Deadlocks {
     let mut found = inspect(client, snapshot).await;
     let blocked = owners(&found);
     // Rollouts that share a spare slot take turns, and finish unaided.

@@ -41,7 +41,7 @@ pub(super) async fn blocking(
 
 /// Adds the problems of a pod that holds slots. For a workload, also adds the other holders of the same limits that need
 /// proof, because the pod that represents the workload may be a healthy one.
-pub(in crate::cli) async fn add_to_holder(
+pub(crate) async fn add_to_holder(
     explanation: &mut Explanation,
     server: &Server,
     pod: &RequestInfo,
@@ -88,7 +88,7 @@ pub(in crate::cli) async fn add_to_holder(
 }
 
 /// Describes the leases of a pod that no longer exists.
-pub(in crate::cli) async fn of_missing_pod(server: &Server, name: &str) -> Vec<String> {
+pub(crate) async fn of_missing_pod(server: &Server, name: &str) -> Vec<String> {
     let all = limits::list_visible(server).await;
     let Some(uid) = all
         .iter()

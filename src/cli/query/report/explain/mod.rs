@@ -1,15 +1,15 @@
 //! Explains the state of one pod, claim or Job. Shared by `sluice why` and the live views.
 
-pub(in crate::cli) mod advice;
+pub(crate) mod advice;
 mod classify;
-pub(in crate::cli) mod deadlocks;
+pub(crate) mod deadlocks;
 mod engine_run;
-pub(in crate::cli) mod holders;
+pub(crate) mod holders;
 mod occupancy;
 mod progress;
 mod rollout;
 mod state;
-pub(in crate::cli) mod template;
+pub(crate) mod template;
 
 use std::borrow::Cow;
 
@@ -28,40 +28,40 @@ use crate::cli::query::report::overtaking::{Overtakable, is_blocked_by_holders};
 use crate::cli::query::report::{named_slots, rows, suggest};
 use crate::ledger::{Amount, Ask, HolderKind, LimitKey, Micros, Reason};
 use classify::{classify, entries};
-pub(in crate::cli) use rollout::StuckRollout;
-pub(in crate::cli) use state::State;
+pub(crate) use rollout::StuckRollout;
+pub(crate) use state::State;
 
 /// The state of a pod, claim or Job, and the reason for it.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
-pub(in crate::cli) struct Explanation {
+pub(crate) struct Explanation {
     /// `Pod`, `SlotClaim` or `Job`.
-    pub(in crate::cli) kind: &'static str,
+    pub(crate) kind: &'static str,
     /// Namespace of the object.
-    pub(in crate::cli) namespace: String,
+    pub(crate) namespace: String,
     /// Name of the object.
-    pub(in crate::cli) name: String,
+    pub(crate) name: String,
     /// UID of the object.
     uid: String,
     /// `Waiting`, `Granting`, `Aborting`, `Held`, `Ended` or `NotOurs`.
     #[schemars(with = "String")]
-    pub(in crate::cli) state: State,
+    pub(crate) state: State,
     /// Machine-readable reason in CamelCase. Matches the event reason of a waiting request, and the
     /// status reason of a finished claim.
-    pub(in crate::cli) reason: Cow<'static, str>,
+    pub(crate) reason: Cow<'static, str>,
     /// Human-readable message.
-    pub(in crate::cli) message: String,
+    pub(crate) message: String,
     /// The parts of `message`. The first fact is the request's status.
     #[serde(skip)]
     diagnosis: Diagnosis,
     /// Command that fixes the problem, if a single command does.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(in crate::cli) command: Option<String>,
+    pub(crate) command: Option<String>,
     /// Phase of the pod or claim, as displayed by `sluice holders`.
     phase: String,
     /// Holder description (`spec.holder`), which for a hold is its reason. Only for a claim.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(in crate::cli) holder: Option<String>,
+    pub(crate) holder: Option<String>,
     /// Entries that pod rules requested for the pod, as `RULE=ENTRY` pairs. Absent if no rule
     /// applied.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -83,30 +83,30 @@ pub(in crate::cli) struct Explanation {
     #[serde(skip)]
     overtaking_rule: Option<String>,
     /// Limits and locks that the object requests or holds.
-    pub(in crate::cli) limits: Vec<LimitDetail>,
+    pub(crate) limits: Vec<LimitDetail>,
     /// Holds on the limit or lock that the request is waiting for, the first to end first. Absent
     /// if there are none that you have permission to read.
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub(in crate::cli) holds: Vec<Hold>,
+    pub(crate) holds: Vec<Hold>,
     /// The description of the object itself, if it is a hold.
     #[serde(skip)]
-    pub(in crate::cli) own_hold: Option<Hold>,
+    pub(crate) own_hold: Option<Hold>,
     /// The Job of a pod, if the Job requests slots as a whole and the pod requests nothing.
     #[serde(skip)]
     whole_job: Option<String>,
     /// Warnings, such as data that could not be read.
-    pub(in crate::cli) notes: Vec<String>,
+    pub(crate) notes: Vec<String>,
 }
 
 impl Explanation {
     /// Returns the `reason` field as an enum. Reasons that only an explanation can have, such as
     /// `NotManaged`, are [`Reason::Unknown`].
-    pub(in crate::cli) fn reason(&self) -> Reason {
+    pub(crate) fn reason(&self) -> Reason {
         Reason::parse(&self.reason)
     }
 
     /// Adds facts, options and a link to the message.
-    pub(in crate::cli) fn add(&mut self, more: Diagnosis) {
+    pub(crate) fn add(&mut self, more: Diagnosis) {
         self.diagnosis.merge(more);
         self.message = self.diagnosis.to_string();
     }
@@ -121,7 +121,7 @@ impl Explanation {
     }
 
     /// Returns the lines below the headline: the facts, the options, the command and the link.
-    pub(in crate::cli) fn lines(&self, now: Micros) -> Vec<String> {
+    pub(crate) fn lines(&self, now: Micros) -> Vec<String> {
         let mut diagnosis = self.diagnosis.clone();
         diagnosis.facts.extend(self.requester_and_holds(now));
         diagnosis.facts.extend(self.overtaking_rule.clone());
@@ -129,7 +129,7 @@ impl Explanation {
     }
 
     /// Returns the message with each of its parts on a separate line.
-    pub(in crate::cli) fn message_lines(&self) -> Vec<String> {
+    pub(crate) fn message_lines(&self) -> Vec<String> {
         self.diagnosis.lines(None)
     }
 
@@ -154,27 +154,27 @@ impl Explanation {
 /// The request's use of one limit or lock.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
-pub(in crate::cli) struct LimitDetail {
+pub(crate) struct LimitDetail {
     /// `limit` or `lock`.
-    pub(in crate::cli) kind: &'static str,
+    pub(crate) kind: &'static str,
     /// Namespace of the limit or lock.
-    pub(in crate::cli) namespace: String,
+    pub(crate) namespace: String,
     /// Key of the limit or lock.
-    pub(in crate::cli) key: String,
+    pub(crate) key: String,
     /// Name with which a lock was created on demand. Only if the key is its hash.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(in crate::cli) lock_name: Option<String>,
+    pub(crate) lock_name: Option<String>,
     /// Number of slots held or requested. Absent for a lock.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(in crate::cli) slots: Option<u32>,
+    pub(crate) slots: Option<u32>,
     /// Names of the slots held. Only for a named limit.
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub(in crate::cli) slot_names: Vec<String>,
+    pub(crate) slot_names: Vec<String>,
     /// `exclusive` or `shared`. Only for a lock.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(in crate::cli) mode: Option<String>,
+    pub(crate) mode: Option<String>,
     /// Whether the slots or the lock are held.
-    pub(in crate::cli) held: bool,
+    pub(crate) held: bool,
     /// Fencing token. Only if held.
     #[serde(skip_serializing_if = "Option::is_none")]
     token: Option<u64>,
@@ -184,20 +184,20 @@ pub(in crate::cli) struct LimitDetail {
     /// Total slots. Absent for a lock, and for a limit that does not exist or that you do not have
     /// permission to read.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(in crate::cli) of: Option<u64>,
+    pub(crate) of: Option<u64>,
     /// Number of slots held, or number of holders of a lock. For a rate limit, includes used slots
     /// that have not been refilled yet. Absent if you do not have permission to read the limit or
     /// lock.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(in crate::cli) in_use: Option<u64>,
+    pub(crate) in_use: Option<u64>,
     /// Queue position, starting at 1. Absent if the request cannot be granted even when slots are
     /// free, or if you do not have permission to read all waiting requests.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(in crate::cli) position: Option<usize>,
+    pub(crate) position: Option<usize>,
 }
 
 /// Builds the explanation for a pod, claim or Job.
-pub(in crate::cli) fn explain(pod: &RequestInfo, snapshot: &Snapshot) -> Explanation {
+pub(crate) fn explain(pod: &RequestInfo, snapshot: &Snapshot) -> Explanation {
     let (state, reason, status) = classify(pod, snapshot);
     let whole_job = whole_job(pod, state, snapshot);
     let mut diagnosis = match &whole_job {
@@ -363,7 +363,7 @@ fn limit_details(pod: &RequestInfo, snapshot: &Snapshot) -> Vec<LimitDetail> {
 }
 
 /// Returns the request's state as a predicate to follow its name, and the tone to display it in.
-pub(in crate::cli) fn describe_state(
+pub(crate) fn describe_state(
     explanation: &Explanation,
     now: Micros,
     pod: &RequestInfo,

@@ -18,19 +18,19 @@ use crate::ledger::{Amount, Cause, LimitKey, LimitSpec, WorkloadCapacity, manual
 
 /// An update or a scale-down that is waiting for its own pod.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(in crate::cli) struct StuckRollout {
+pub(crate) struct StuckRollout {
     /// Whether the workload's own pods leave too few slots. Otherwise it finishes once another
     /// workload releases slots, or outside usage falls.
-    pub(in crate::cli) is_deadlocked: bool,
+    pub(crate) is_deadlocked: bool,
     /// A phrase such as `the rollout of Deployment ns/web`.
     change: String,
     /// The limits and locks of which it cannot get enough.
-    pub(in crate::cli) limits: Vec<LimitKey>,
+    pub(crate) limits: Vec<LimitKey>,
 }
 
 impl StuckRollout {
     /// Returns `deadlocked` or `blocked`.
-    pub(in crate::cli) fn state(&self) -> &'static str {
+    pub(crate) fn state(&self) -> &'static str {
         if self.is_deadlocked {
             "deadlocked"
         } else {
@@ -39,7 +39,7 @@ impl StuckRollout {
     }
 
     /// Returns a clause such as `the rollout of Deployment ns/web is deadlocked`.
-    pub(in crate::cli) fn headline(&self) -> String {
+    pub(crate) fn headline(&self) -> String {
         format!("{} is {}", self.change, self.state())
     }
 }

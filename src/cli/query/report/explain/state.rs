@@ -7,7 +7,7 @@ use crate::ledger::RequestPhase;
 /// A [`RequestPhase`], or one of the states of an object that is not in the ledger. The variant
 /// names are part of the JSON output.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
-pub(in crate::cli) enum State {
+pub(crate) enum State {
     Waiting,
     Granting,
     Aborting,

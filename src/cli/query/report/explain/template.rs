@@ -305,7 +305,7 @@ fn without_rules<'a>(waiting: &DynamicObject, key: &str, value: Option<&'a str>)
 }
 
 /// Returns advice if a whole Job, or the workload of a pod, has an annotation without effect.
-pub(in crate::cli) async fn misplaced(server: &Server, request: &RequestInfo) -> Option<String> {
+pub(crate) async fn misplaced(server: &Server, request: &RequestInfo) -> Option<String> {
     let view = &request.view;
     let is_whole_job = view.kind() == HolderKind::Job;
     let workload = if is_whole_job {

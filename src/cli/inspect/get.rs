@@ -1,0 +1,281 @@
+//! `sluice get`: shows the settings and problems of one limit or lock.
+
+use std::fmt::Write as _;
+
+use schemars::JsonSchema;
+use serde::Serialize;
+use serde_json::Value;
+
+use crate::cli::args::{Scope, TargetArgs};
+use crate::cli::command_line::{CommandLine, changes, with_cluster_flags};
+use crate::cli::error::CliError;
+use crate::cli::output::format;
+use crate::cli::output::table::{Columns, Tone, printable, styled};
+use crate::cli::output::{self, Format, Output};
+use crate::cli::query::model::lock_names::LockNames;
+use crate::cli::query::read::loaded::LoadedLimit;
+use crate::cli::query::report::mode::Inactive;
+use crate::cli::query::report::named_slots;
+use crate::cli::query::report::rows::{self, LimitRow};
+use crate::ledger::bounds::STATUS_SCHEMA;
+use crate::ledger::{LimitKey, LimitObject, later_format};
+
+/// Arguments of `sluice get`.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Examples:
+  sluice get matlab
+  sluice get lock/production -n team
+  sluice get build:worker-1 -o yaml")]
+pub(crate) struct Arguments {
+    #[command(flatten)]
+    named: TargetArgs,
+    #[command(flatten)]
+    output: Output,
+    #[command(flatten)]
+    scope: Scope,
+}
+
+/// Details of one limit or lock.
+#[derive(Debug, Serialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct Details {
+    #[serde(flatten)]
+    row: LimitRow,
+    /// The object's spec, unmodified.
+    spec: Value,
+    /// Highest fencing token issued so far.
+    last_token: u64,
+    /// Used slots that have not been refilled yet. Only for a limit with `decay`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    coming_back: Option<f64>,
+    /// Reason for the quarantine. Absent if not quarantined.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    quarantine: Option<String>,
+    /// A warning that the status has a newer schema version than this binary supports.
+    #[serde(skip)]
+    later: Option<String>,
+    /// UIDs of holders that an administrator released. They are not counted again.
+    released: Vec<String>,
+    /// Status conditions.
+    conditions: Vec<ConditionRow>,
+    /// Per-worker limits, if this limit is a family.
+    workers: Vec<LimitRow>,
+    /// A message about the mode, unless it is `Active`.
+    #[serde(skip)]
+    inactive: Option<String>,
+    /// The rendered state of each slot name. Empty for an unnamed limit.
+    #[serde(skip)]
+    name_table: String,
+    /// Notes about unused names and ineffective pauses.
+    #[serde(skip)]
+    name_notes: Vec<String>,
+}
+
+/// A status condition.
+#[derive(Debug, Serialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+struct ConditionRow {
+    /// Condition type.
+    #[serde(rename = "type")]
+    kind: String,
+    /// Whether the condition's status is True.
+    holds: bool,
+    /// Machine-readable reason in CamelCase.
+    reason: String,
+    /// Human-readable message.
+    message: String,
+    /// Time of the last status transition.
+    since: String,
+}
+
+pub(crate) async fn run(arguments: Arguments) -> Result<(), CliError> {
+    let (server, target) = arguments.named.open(&arguments.scope).await?;
+    let loaded = LoadedLimit::read(&server, &target).await?;
+    let inactive = Inactive::read(&server, &loaded.limit).await;
+    let details = details(&loaded, inactive.as_ref());
+
+    if arguments.output.format == Format::Table {
+        output::print_notes(&server.warnings([target.namespace.as_str()]).await);
+        output::print_notes(&details.name_notes);
+    }
+    arguments.output.one(&details, || text(&details, &target))
+}
+
+/// Builds the details of a limit or lock.
+fn details(loaded: &LoadedLimit, inactive: Option<&Inactive>) -> Details {
+    let limit = &loaded.limit;
+    let spec = loaded.object.data["spec"].clone();
+    let names = LockNames::of(&limit.key, &loaded.object);
+    let status = limit.status.read();
+    let conditions = status
+        .into_iter()
+        .flat_map(|status| status.conditions.iter());
+
+    Details {
+        row: rows::named_limit(limit, &names),
+        spec,
+        last_token: status.map_or(0, |status| status.last_token.0),
+        coming_back: coming_back(limit),
+        quarantine: limit.set_aside.as_ref().map(ToString::to_string),
+        later: status
+            .filter(|status| status.schema > STATUS_SCHEMA)
+            .map(|status| later_format(status.schema)),
+        released: limit.released.iter().map(ToString::to_string).collect(),
+        conditions: conditions
+            .map(|(kind, condition)| ConditionRow {
+                kind: kind.to_string(),
+                holds: condition.holds,
+                reason: condition.reason.to_string(),
+                message: with_cluster_flags(&condition.message),
+                since: format::time(condition.since),
+            })
+            .collect(),
+        workers: loaded.workers.iter().map(rows::limit).collect(),
+        inactive: inactive.map(|inactive| inactive.message(&loaded.label())),
+        name_table: named_slots::state_table(limit),
+        name_notes: named_slots::spec_notes(limit),
+    }
+}
+
+/// Returns the fractional number of used slots that have not been refilled yet.
+fn coming_back(limit: &LimitObject) -> Option<f64> {
+    limit.spec.read()?.decay?;
+    let level = limit.status.read()?.level;
+    Some(level.map_or(0.0, |level| {
+        level.parts as f64 / level.parts_per_slot.max(1) as f64
+    }))
+}
+
+fn text(details: &Details, target: &LimitKey) -> String {
+    let row = &details.row;
+    let mut out = rows::limit_table(std::slice::from_ref(row), true);
+    // Writing to a String cannot fail.
+    let mut line = |text: String| {
+        let _ = writeln!(out, "{text}");
+    };
+
+    if row.ready != Some(true) {
+        line(styled(&printable(&row.message), Tone::Bad));
+    }
+    if let Some(message) = &details.inactive {
+        line(styled(&printable(message), Tone::Notable));
+    }
+    if let Some(used) = details.coming_back {
+        let decay = &details.spec["decay"];
+        line(format!(
+            "{used:.1} used slots are not refilled yet (refill rate: {} every {} s)",
+            decay["slots"], decay["perSeconds"]
+        ));
+    }
+    if let Some(why) = &details.later {
+        let message = format!("the status may be displayed incorrectly: {why}");
+        line(styled(&message, Tone::Notable));
+    }
+    if let Some(why) = &details.quarantine {
+        let message = format!(
+            "quarantined: {why}; run `{}` to end the quarantine",
+            changes::end_quarantine(target)
+        );
+        line(styled(&message, Tone::Notable));
+    }
+
+    for condition in &details.conditions {
+        let expected = matches!(condition.kind.as_str(), "Ready" | "Saturated" | "Inactive");
+        if condition.holds && !expected {
+            let message = format!("{}: {}", condition.kind, condition.message);
+            line(styled(&printable(&message), Tone::Notable));
+        }
+    }
+    if !details.released.is_empty() {
+        line(format!(
+            "released by an administrator and no longer counted: {}",
+            details.released.join(", ")
+        ));
+    }
+
+    let tables = settings_table(&details.spec) + &details.name_table;
+    line(format!("\n{}", tables.trim_end()));
+    if !details.workers.is_empty() {
+        line(format!(
+            "\n{}",
+            rows::limit_table(&details.workers, false).trim_end()
+        ));
+    }
+
+    // The row has the name that the user wrote, which can differ from the key.
+    let command = |verb| {
+        CommandLine::sluice(verb)
+            .arg(format::short(row.kind, &row.key))
+            .namespace(&target.namespace)
+    };
+    let hint = format!(
+        "\nrun `{}` to list the holders, or `{}` to list the queue",
+        command("holders"),
+        command("queue")
+    );
+    line(styled(&hint, Tone::Faint));
+    out
+}
+
+fn settings_table(spec: &Value) -> String {
+    let settings: Vec<_> = spec.as_object().into_iter().flatten().collect();
+    Columns::new(&settings)
+        .column("SETTING", |(name, _)| name.as_str())
+        .column("VALUE", |(_, value)| match value {
+            Value::String(text) => text.clone(),
+            other => other.to_string(),
+        })
+        .render()
+}
+
+#[cfg(test)]
+mod tests {
+    use kube::api::DynamicObject;
+    use serde_json::json;
+
+    use super::*;
+    use crate::cli::query::read::limits;
+    use crate::ledger::{LimitKind, Micros};
+
+    fn limit(status: Value) -> DynamicObject {
+        let written = json!([
+            {"manager": "sluice", "operation": "Update", "subresource": "status", "time": "2026-11-21T10:00:00Z"},
+            {"manager": "kubectl", "operation": "Update", "time": "2026-11-21T11:00:00Z"},
+        ]);
+        let object = json!({
+            "apiVersion": "sluice.dev/v1alpha1",
+            "kind": "ConcurrencyLimit",
+            "metadata": {"name": "api", "namespace": "ns", "uid": "u", "resourceVersion": "1", "generation": 1,
+                "managedFields": written},
+            "spec": {"slots": 10, "decay": {"slots": 2, "perSeconds": 60}},
+            "status": status,
+        });
+        serde_json::from_value(object).unwrap()
+    }
+
+    #[test]
+    fn rate_limit_shows_slots_awaiting_refill() {
+        let level = json!({"level": {"units": 150_000, "unitsPerSlot": 60_000}});
+        let ten = 1_795_255_200_u64;
+        for (status, seconds, in_use, expected) in [
+            (&level, 0, 3, "2.5 used slots"),
+            (&level, 30, 2, "1.5 used slots"),
+            (&level, 3_600, 0, "0.0 used slots"),
+            (&json!({}), 0, 0, "0.0 used slots"),
+        ] {
+            let now = Micros((ten + seconds) * 1_000_000);
+            let object = limit(status.clone());
+            let loaded = LoadedLimit {
+                limit: limits::read(LimitKind::Limit, object.clone(), now),
+                workers: Vec::new(),
+                object,
+            };
+            let details = details(&loaded, None);
+            assert_eq!(details.row.in_use, in_use);
+            let text = text(&details, &loaded.limit.key);
+            let line = format!("{expected} are not refilled yet (refill rate: 2 every 60 s)");
+            assert!(text.contains(&line), "{text}");
+        }
+    }
+}
