@@ -1,4 +1,4 @@
-"""Tests that `on_loss` and `if_unavailable` reach the SDK. `tests/workloads` tests their behaviour in outages."""
+"""Tests that `on_loss` and `if_unavailable` reach the SDK. `tests/sdk-sim` tests their behaviour in outages."""
 
 from __future__ import annotations
 

@@ -2,7 +2,7 @@
 //!
 //! The client raises a deadline for its own takes, and holds one claim of kind `BackOff` per limit
 //! until then. The ledger decides what that claim suspends (docs/internals/design.md 5.6). Tested
-//! by `tests/workloads` and `tests/sdk_shared/rates.rs`.
+//! by `tests/sdk-sim` and `tests/sdk_shared/rates.rs`.
 
 use std::time::Duration;
 

@@ -1,7 +1,7 @@
 //! `if_unavailable(Proceed)`: races an acquisition against the detection of an outage.
 //!
 //! The client's health monitor (`engine/health`) decides what an outage is, so a full limit is never
-//! mistaken for one. Tested by `tests/workloads/src/outage.rs`.
+//! mistaken for one. Tested by `tests/sdk-sim/src/outage.rs`.
 
 mod decision;
 

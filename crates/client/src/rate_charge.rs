@@ -3,7 +3,7 @@
 //!
 //! A take is counted at the moment of its grant. A caller that is polled much later, as in a
 //! blocked event loop, would start its call in a window that was never charged for it, together
-//! with all others granted in the meantime. Such a take is repeated. Tested by `tests/workloads`,
+//! with all others granted in the meantime. Such a take is repeated. Tested by `tests/sdk-sim`,
 //! `tests/sdk_shared/rates.rs` and `tests/embedded.rs`.
 
 mod debt;

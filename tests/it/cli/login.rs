@@ -1,4 +1,4 @@
-//! The commands with a credential plugin as a real process. `tests/workloads/tests/login` has the timing rules.
+//! The commands with a credential plugin as a real process. `tests/sdk-sim/tests/login` has the timing rules.
 
 use std::fs;
 use std::process::Command;

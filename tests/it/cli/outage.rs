@@ -1,5 +1,5 @@
 //! Tests commands whose API server or controller is unavailable: `--on-loss`, `--grace`,
-//! `--if-unavailable`, and releases. `tests/workloads` tests the SDK's timing.
+//! `--if-unavailable`, and releases. `tests/sdk-sim` tests the SDK's timing.
 
 use std::process::Command;
 use std::time::Duration;

@@ -1,7 +1,7 @@
 //! Runs the commands that acquire slots while the API server restarts. It first closes connections,
 //! and then denies requests until it has loaded its roles.
 //!
-//! `tests/workloads/tests/requests/restart.rs` checks the timing in virtual time.
+//! `tests/sdk-sim/tests/requests/restart.rs` checks the timing in virtual time.
 
 use std::time::Duration;
 

@@ -1,6 +1,6 @@
 //! Runs each command that acquires or releases with one failed request, and with slow writes.
 //!
-//! The commands and the lock manager use the real transport. `tests/workloads/src/sweep` covers all
+//! The commands and the lock manager use the real transport. `tests/sdk-sim/src/sweep` covers all
 //! operations of the SDK in virtual time.
 //!
 //! The sweep assumes that a late create arrives while its client is running, or while the lock is

@@ -152,7 +152,7 @@ fn every_reason_and_metric_is_documented() {
             ("docs/troubleshooting.md", "`"),
         ),
         (
-            "src/cli/change/release/record.rs",
+            "src/cli/commands/release/record.rs",
             "\"reason\":",
             1,
             ("docs/troubleshooting.md", "`"),

@@ -1,4 +1,4 @@
-//! Tests many threads and tasks in one process against a real control plane. `tests/workloads`
+//! Tests many threads and tasks in one process against a real control plane. `tests/sdk-sim`
 //! covers the same cases in virtual time.
 
 use std::time::{Duration, Instant};

@@ -31,7 +31,7 @@ mod pod;
 mod policy;
 mod proxy;
 #[expect(dead_code, unreachable_pub, reason = "shared with the workloads")]
-#[path = "../../workloads/src/proxy_response.rs"]
+#[path = "../../sdk-sim/src/proxy_response.rs"]
 mod proxy_response;
 mod random_load;
 mod shell;

@@ -32,7 +32,7 @@ const EXCLUDED: [(&str, &str, &str); 6] = [
     (
         "SlotClaim",
         "session user copies",
-        "takeovers and pools are the SDK's protocol, which tests/workloads checks",
+        "takeovers and pools are the SDK's protocol, which tests/sdk-sim checks",
     ),
     (
         "SlotClaim",

@@ -2,7 +2,7 @@
 //!
 //! After a network stall, the grants of many seconds arrive together. `rate_charge.rs` repeats those
 //! takes, like the ones that a blocked event loop delayed. A grant that arrives alone is used: a slow
-//! server delays all grants alike, which causes no burst. Tested by `tests/workloads`.
+//! server delays all grants alike, which causes no burst. Tested by `tests/sdk-sim`.
 
 use std::time::Duration;
 

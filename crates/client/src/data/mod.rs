@@ -11,7 +11,7 @@
 //! | `advice`, `denial` | the typed cause of an error, and its fix |
 //! | `clock`, `backoff`, `random`, `host_name` | time, retry delays, unique names and the host's name |
 //! | `login` | how long a credential plugin may take |
-//! | `seeded_bug` | the names of the deliberate bugs for `tests/workloads` |
+//! | `seeded_bug` | the names of the deliberate bugs for `tests/sdk-sim` |
 
 #[cfg(feature = "cluster")]
 mod access_error;

@@ -1,4 +1,4 @@
-//! The names of the bugs that `tests/workloads` enables, to prove that its checks can fail.
+//! The names of the bugs that `tests/sdk-sim` enables, to prove that its checks can fail.
 //!
 //! The bugs themselves are in `tests/seeded-bugs/client.patch`, which `.ci/seeded-bugs` applies to a copy.
 

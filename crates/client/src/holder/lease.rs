@@ -4,7 +4,7 @@
 //! The holder measures the lease from when the create, or the last acknowledged renewal, was
 //! *sent*, and subtracts a safety margin. The controller measures from when it observes the same
 //! write, and adds a margin. So regardless of clock offset, the holder gives up first
-//! (tests/models/README.md, "What claims rely on").
+//! (tests/protocol-models/README.md, "What claims rely on").
 //!
 //! - A claim that waited a long time, or was taken over while pending, is renewed first. Its lease
 //!   is valid only once that renewal is acknowledged.

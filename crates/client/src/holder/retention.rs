@@ -2,7 +2,7 @@
 //!
 //! The controller may not have freed the slots of an expired lease, for example after an outage of
 //! the API server. Renewing that claim keeps the next holder out while the work may be running. The
-//! guard reports the loss regardless. Tested by `tests/workloads/tests/requests/losses.rs`.
+//! guard reports the loss regardless. Tested by `tests/sdk-sim/tests/requests/losses.rs`.
 
 use std::sync::{Arc, Weak};
 

@@ -7,7 +7,7 @@
 //!
 //! No process knows whether it is the last, so none releases the claim when it exits. The creator's
 //! release at exit is conditional on its own last renewal, and fails once another process has
-//! renewed. `tests/models/src/holders.rs` models this.
+//! renewed. `tests/protocol-models/src/holders.rs` models this.
 
 use std::sync::Arc;
 use std::time::Duration;

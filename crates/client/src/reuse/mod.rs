@@ -19,7 +19,7 @@
 //! | this file | lends claims, orders more, and releases idle ones |
 //!
 //! Pooling is never used with an in-process store, which already decides in memory. Tested by
-//! `tests/workloads` and `tests/it/sdk/reuse.rs`.
+//! `tests/sdk-sim` and `tests/it/sdk/reuse.rs`.
 
 mod allotments;
 mod bucket;

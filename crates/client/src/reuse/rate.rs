@@ -3,7 +3,7 @@
 //!
 //! An allotment's claim is renewed and released like any other. The controller recalls it when
 //! other clients would wait too long, or when the limit changes. `allotments` decides how much may
-//! be taken, and `take_queue` in which order. Tested by `tests/workloads` and
+//! be taken, and `take_queue` in which order. Tested by `tests/sdk-sim` and
 //! `tests/it/sdk/reuse_rate.rs`.
 
 use std::sync::{Arc, Mutex, MutexGuard};

@@ -11,7 +11,7 @@
 //! - The holder of a permit must not wait for another.
 //!
 //! The watch, the list of pending claims, the health probe and the query of the user name take no
-//! permit, because a client has only one of each. Tested by `tests/workloads/tests/many_waiters`.
+//! permit, because a client has only one of each. Tested by `tests/sdk-sim/tests/many_waiters`.
 
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;

@@ -1,7 +1,7 @@
 //! Retries for the requests that no claim's state machine sends. Shared by the SDK and the CLI.
 //!
 //! A retried write must be safe to repeat after a lost response: it has a fixed name or a
-//! precondition. `tests/workloads/src/sweep` fails each request of each operation once.
+//! precondition. `tests/sdk-sim/src/sweep` fails each request of each operation once.
 //!
 //! A starting API server denies requests until it has loaded its roles. A denial is therefore
 //! retried briefly after a request that did not reach the server, and is otherwise final.

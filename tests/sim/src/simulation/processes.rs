@@ -2,7 +2,7 @@
 //!
 //! [`Processes`] is the ground truth for claims, as [`super::nodes::Nodes`] is for pods: it tracks
 //! which processes are working under a slot, regardless of API objects. The holder rules
-//! (docs/internals/design.md 5.5; tests/models/README.md, "What claims rely on") are implemented
+//! (docs/internals/design.md 5.5; tests/protocol-models/README.md, "What claims rely on") are implemented
 //! here independently of the SDK. Messaging and randomness are in [`super::holders`].
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,4 +1,4 @@
-//! The real store and its login in virtual time, for `tests/workloads`. Only the network and the plugin's
+//! The real store and its login in virtual time, for `tests/sdk-sim`. Only the network and the plugin's
 //! process are replaced.
 
 use std::io;
