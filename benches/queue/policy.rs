@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
-use sluice::ledger::Units;
+use sluice::ledger::SlotCount;
 use sluice::ledger::testing::replay::{Job, Workload};
 
 /// A baseline for the ledger.
@@ -21,7 +21,7 @@ pub(super) enum Policy {
 struct State<'a> {
     jobs: &'a [Job],
     now: u64,
-    free: Vec<Units>,
+    free: Vec<SlotCount>,
     waiting: BTreeSet<(Reverse<i32>, usize)>,
     /// The running jobs, by the time at which they finish.
     running: BTreeSet<(u64, usize)>,

@@ -5,7 +5,7 @@ use sluice::ledger::testing::replay::{Job, Workload};
 use sluice::ledger::testing::rng::Rng;
 use sluice::ledger::testing::server::limit;
 use sluice::ledger::testing::{limit_spec, lock};
-use sluice::ledger::{Amount, LOCK_UNITS, Order, Sharing, Span};
+use sluice::ledger::{Amount, LOCK_SLOTS, Order, Sharing, Span};
 
 use super::trace::Row;
 
@@ -90,7 +90,7 @@ fn shared_lock(rows: &[Row]) -> Scenario {
     let mut rng = Rng::new(1);
     scenario
         .workload
-        .add_limit(lock("a"), limit_spec(LOCK_UNITS));
+        .add_limit(lock("a"), limit_spec(LOCK_SLOTS));
     for row in rows {
         if rng.one_in(25) {
             scenario.add(row, &[(0, Amount::Exclusive)], true)
@@ -153,7 +153,7 @@ impl Scenario {
         for job in jobs.iter() {
             for (limit, amount) in &job.demand {
                 let is_exclusive = *amount == Amount::Exclusive;
-                work[*limit] += job.duration * if is_exclusive { 1 } else { amount.units() };
+                work[*limit] += job.duration * if is_exclusive { 1 } else { amount.slots() };
             }
         }
         let span = work.into_iter().max().unwrap_or(0) as f64 / slots as f64 / LOAD;

@@ -247,8 +247,8 @@ impl Reconciler {
             && pass.is_multiple_of(AUDIT_INTERVAL_PASSES)
             && self.ledger.requests_len() < AUDIT_REQUESTS_MAX
         {
-            let findings = crate::ledger::audit::audit(&self.ledger);
-            debug_assert!(findings.is_empty(), "audit: {findings:?}");
+            let violations = crate::ledger::audit::audit(&self.ledger);
+            debug_assert!(violations.is_empty(), "audit: {violations:?}");
         }
     }
 }

@@ -321,8 +321,8 @@ async fn derived_limit_create_and_delete_are_conditional(backend: &impl Backend)
         name: "fam".into(),
         uid: parent.uid.clone(),
         generation: parent.generation,
-        units: 2,
-        manual_units: None,
+        slots: 2,
+        manual_slots: None,
         is_overridden: false,
     };
     let spec = parent.spec.read().unwrap().clone();

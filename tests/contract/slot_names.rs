@@ -102,8 +102,8 @@ pub(crate) async fn worker_limit_stores_and_validates_names(backend: &impl Backe
         name: "fam".into(),
         uid: parent.uid.clone(),
         generation: parent.generation,
-        units: 2,
-        manual_units: None,
+        slots: 2,
+        manual_slots: None,
         is_overridden: false,
     };
     let spec = |capacity, paused| {

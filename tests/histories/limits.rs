@@ -36,10 +36,10 @@ pub(crate) fn limit(object: &LimitObject) -> objects::Limit {
             .filter(|it| it.family.is_none() && it.decay.is_none() && it.names.is_none())
             .and(
                 object
-                    .outside
+                    .external_usage
                     .filter(|_| object.key.kind == LimitKind::Limit),
             )
-            .map_or(0, |it| number(it.units)),
+            .map_or(0, |it| number(it.slots)),
         namespace_max: spec.and_then(|it| it.namespace_max).map(number),
         is_fair: spec.is_some_and(|it| it.sharing == Sharing::Fair),
         mode: match spec.map(|it| it.mode) {
@@ -112,7 +112,7 @@ fn entry(lease: &Lease) -> objects::Entry {
         attempt: attempt(lease.attempt),
         rate: matches!(lease.amount, Amount::Rate(_)),
         linger_seconds: lease.linger.map(|it| number(it.0.div_ceil(1_000))),
-        comes_back: lease.comes_back.map(decay),
+        comes_back: lease.refills.map(decay),
         slot_names: slot_names(lease.slot_names.as_deref()),
     }
 }

@@ -2,8 +2,8 @@
 
 use sluice_checker::{Kind, ObjectRef, Write, objects};
 use sluice_core::{
-    Amount, Ask, ClaimPhase, ClaimView, Containers, Granted, GrantedLease, HolderKind, Name,
-    PodPhase, RequestView,
+    Amount, ClaimPhase, ClaimView, Containers, Granted, GrantedLease, HolderKind, InvalidRequest,
+    Name, PodPhase, RequestView,
 };
 
 use crate::limits::{self, amount, attempt, number};
@@ -110,9 +110,9 @@ fn claim(view: &RequestView, claim: &ClaimView) -> objects::Claim {
 
 /// Returns the slots that a request holds or, with `for_rate`, takes from rate limits.
 fn mentions(view: &RequestView, for_rate: bool) -> Result<Vec<objects::Mention>, String> {
-    let wants = match &view.ask {
-        Ask::Wants(wants) => wants,
-        Ask::Bad(message) => return Err(message.to_string()),
+    let wants = match &view.parsed {
+        Ok(wants) => wants,
+        Err(InvalidRequest(message)) => return Err(message.to_string()),
     };
     let mentions = wants.mentions.iter();
     let mentions = mentions.filter(|it| matches!(it.amount, Amount::Rate(_)) == for_rate);
@@ -122,11 +122,11 @@ fn mentions(view: &RequestView, for_rate: bool) -> Result<Vec<objects::Mention>,
 }
 
 fn ignores_missing(view: &RequestView) -> bool {
-    matches!(&view.ask, Ask::Wants(wants) if wants.ignore_missing)
+    matches!(&view.parsed, Ok(wants) if wants.ignore_missing)
 }
 
 fn has_timeout(view: &RequestView) -> bool {
-    matches!(&view.ask, Ask::Wants(it) if it.timeout.is_some() || it.only_latest.is_some())
+    matches!(&view.parsed, Ok(it) if it.timeout.is_some() || it.only_latest.is_some())
 }
 
 fn record(granted: &Granted) -> objects::Record {

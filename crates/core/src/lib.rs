@@ -109,16 +109,16 @@ pub mod testing;
 #[doc(hidden)]
 pub use data::LedgerBug;
 pub use data::{
-    About, Admits, Amount, Ask, Attempt, Batch, ChildOutcome, ChildWrite, ClaimAction,
-    ClaimDeletion, ClaimOptions, ClaimPhase, ClaimView, Command, Condition, Containers, Decay,
-    Effect, End, Epoch, Event, ExternalUsage, Extra, FamilyRef, FamilySpec, Found, Gates, Granted,
-    GrantedLease, Guard, HolderKind, JobPodList, JobPods, JobView, LOCK_UNITS, Labels, Lease,
+    About, Admits, Amount, Attempt, Batch, ChildOutcome, ChildWrite, ClaimAction, ClaimDeletion,
+    ClaimOptions, ClaimPhase, ClaimView, Command, Condition, Containers, Decay, Effect, End, Epoch,
+    Event, ExternalUsage, Extra, FamilyRef, FamilySpec, Found, Gates, Granted, GrantedLease, Guard,
+    HolderKind, InvalidRequest, JobPodList, JobPods, JobView, LOCK_SLOTS, Labels, Lease,
     LeaseSlotNames, LeaseTerms, Level, LimitConditions, LimitKey, LimitKeyParts, LimitKind,
     LimitObject, LimitSpec, LimitState, MemoryBounds, Mention, Micros, Mode, NAMES_SCHEMA, Name,
     NamedSlot, NamedSlots, NamespaceAccess, Now, OpenGate, Operator, Options, Order, Owner, Parsed,
     ParsedRequest, PatchKind, PatchOutcome, PodPhase, Progress, ReleasePolicy, RequestAction,
     RequestPatch, RequestText, RequestView, Requirement, Reuse, ReusePurpose, RevokeReason,
-    SEGMENT_SEPARATOR, Sharing, Span, Stats, StatusWrite, Tick, Token, Uid, Units, Version,
+    SEGMENT_SEPARATOR, Sharing, SlotCount, Span, Stats, StatusWrite, Tick, Token, Uid, Version,
     WorkerLabels, Workload, WriteOutcome, is_misspelt, later_format,
 };
 pub use data::{HistoryEntry, ReleaseCause, Stall, Transition, TransitionKind, Via};

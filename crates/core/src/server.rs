@@ -25,8 +25,8 @@ pub fn created(key: LimitKey, uid: Uid, version: Version, spec: LimitSpec) -> Li
         status: Parsed::Read(Arc::default()),
         owner: None,
         released: Default::default(),
-        set_aside: None,
-        outside: None,
+        quarantine: None,
+        external_usage: None,
         unmatched_setting: None,
     }
 }
@@ -71,8 +71,8 @@ pub fn write_child(
     let owner = |family: FamilyRef| Owner {
         uid: family.uid,
         generation: family.generation,
-        units: Some(family.units),
-        manual_units: family.manual_units,
+        slots: Some(family.slots),
+        manual_slots: family.manual_slots,
         is_overridden: Some(family.is_overridden),
     };
 
@@ -199,7 +199,7 @@ pub fn patch_claim(view: &mut RequestView, action: ClaimAction) -> bool {
             attempt,
             leases,
             terms,
-            comes_back,
+            refills,
             copies,
             is_hold,
             ..
@@ -207,7 +207,7 @@ pub fn patch_claim(view: &mut RequestView, action: ClaimAction) -> bool {
             claim.explained |= is_hold;
             claim.phase = ClaimPhase::Granted;
             if let Some(reuse) = &mut claim.reuse {
-                reuse.comes_back = comes_back;
+                reuse.refills = refills;
                 reuse.copies = copies;
             }
             claim.terms = Some(terms);

@@ -132,7 +132,7 @@ async fn set_mode(target_args: &TargetArgs, scope: &Scope, mode: &str) -> Result
     };
     output::print_line(&text)?;
 
-    if mode == "Active" && limit.set_aside.is_some() {
+    if mode == "Active" && limit.quarantine.is_some() {
         output::print_notes(&[format!(
             "{label} is also quarantined and grants nothing; to lift the quarantine, run `{}`",
             changes::end_quarantine(&target)

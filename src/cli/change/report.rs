@@ -18,7 +18,7 @@ use crate::cli::error::CliError;
 use crate::cli::output;
 use crate::cli::query::read::{family, limits};
 use crate::controller::translate;
-use crate::ledger::{LimitKey, LimitKind, Units};
+use crate::ledger::{LimitKey, LimitKind, SlotCount};
 
 mod holders;
 mod host;
@@ -73,8 +73,8 @@ pub(crate) struct Arguments {
 /// The result of one count.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 struct Count {
-    outside: Units,
-    by_holders: Units,
+    outside: SlotCount,
+    by_holders: SlotCount,
     /// The number of holders whose uses cannot be recognized, and so may be part of `outside`.
     unidentified: usize,
 }
@@ -171,7 +171,7 @@ async fn report(
     let all = uses
         .iter()
         .map(|usage| usage.number)
-        .fold(0, Units::saturating_add);
+        .fold(0, SlotCount::saturating_add);
     let by_holders = uses::used_by_holders(&uses, &holders);
     let outside = all.saturating_sub(by_holders);
 
@@ -207,7 +207,7 @@ fn ensure_reportable(target: &LimitKey, object: &DynamicObject) -> Result<(), Cl
 
 /// Returns `true` if the annotation is missing, stale or has a different count. Commands such as
 /// `kubectl replace` drop the annotation.
-fn is_due(object: &DynamicObject, outside: Units, now: Timestamp) -> bool {
+fn is_due(object: &DynamicObject, outside: SlotCount, now: Timestamp) -> bool {
     let current = object
         .metadata
         .annotations
@@ -226,7 +226,7 @@ async fn write(
     server: &Server,
     target: &LimitKey,
     object: &DynamicObject,
-    outside: Units,
+    outside: SlotCount,
     counted_at: Timestamp,
 ) -> Result<(), CliError> {
     let counted_at = counted_at.round(Unit::Second).unwrap_or(counted_at);

@@ -246,7 +246,7 @@ fn describe_change(loaded: &LoadedLimit, before: Option<i64>, slots: i32) -> Str
         let is_scaled = worker
             .owner
             .as_ref()
-            .is_some_and(|owner| owner.manual_units.is_some());
+            .is_some_and(|owner| owner.manual_slots.is_some());
         let held = leases::held(worker);
         if !is_overridden && !is_scaled && exceeds(held, slots) {
             exceeding.push(format!(

@@ -7,7 +7,7 @@ use std::collections::HashMap;
 use std::collections::hash_map::Entry;
 
 use super::coverage::{Coverage, Mark, Position};
-use super::record::{Change, Event, Lease, Record, Transition};
+use super::record::{Change, Event, LoggedLease, Record, Transition};
 use super::selection::Selection;
 use super::usage::{Delta, Sample, Usage};
 use crate::ledger::{LimitKey, Micros};
@@ -33,7 +33,7 @@ struct LimitLog {
 
 /// The merged lines of one lease.
 struct LeaseLog {
-    lease: Lease,
+    lease: LoggedLease,
     /// The first `granted` line.
     granted: Option<(Micros, Option<Position>)>,
     /// The last `adopted` or `held` line.
@@ -62,7 +62,7 @@ pub(super) struct LimitHistory {
 /// The period for which a lease was held.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Interval {
-    pub(super) lease: Lease,
+    pub(super) lease: LoggedLease,
     pub(super) from: Micros,
     pub(super) end: End,
 }
@@ -222,7 +222,7 @@ impl LimitLog {
 
 /// Combines two descriptions of one lease. An adoption resets `granted_at` and omits the wait, and
 /// a holder that has vanished has no user or description.
-fn merge(known: &mut Lease, other: Lease) {
+fn merge(known: &mut LoggedLease, other: LoggedLease) {
     known.granted_at = known.granted_at.min(other.granted_at);
     known.waited_seconds = known.waited_seconds.max(other.waited_seconds);
     known.slots = known.slots.max(other.slots);

@@ -37,7 +37,7 @@ pub(super) enum Event {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Transition {
     pub(super) change: Change,
-    pub(super) lease: Lease,
+    pub(super) lease: LoggedLease,
     pub(super) capacity: Option<Capacity>,
     /// The leased slots of the limit after the change.
     pub(super) in_use: Option<u64>,
@@ -57,7 +57,7 @@ pub(super) enum Change {
 
 /// A lease as a line describes it. All strings are untrusted.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) struct Lease {
+pub(super) struct LoggedLease {
     /// `KIND NAMESPACE/NAME`.
     pub(super) holder: String,
     pub(super) uid: String,
@@ -137,7 +137,7 @@ impl Fields<'_> {
     fn transition(&self, change: Change) -> Option<Transition> {
         Some(Transition {
             change,
-            lease: Lease {
+            lease: LoggedLease {
                 holder: self.holder.owned()?,
                 uid: self.uid.owned()?,
                 token: self.token.number()?,

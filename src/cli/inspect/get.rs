@@ -117,7 +117,7 @@ fn details(loaded: &LoadedLimit, inactive: Option<&Inactive>) -> Details {
         spec,
         last_token: status.map_or(0, |status| status.last_token.0),
         coming_back: coming_back(limit),
-        quarantine: limit.set_aside.as_ref().map(ToString::to_string),
+        quarantine: limit.quarantine.as_ref().map(ToString::to_string),
         later: status
             .filter(|status| status.schema > STATUS_SCHEMA)
             .map(|status| later_format(status.schema)),
@@ -125,7 +125,7 @@ fn details(loaded: &LoadedLimit, inactive: Option<&Inactive>) -> Details {
         conditions: conditions
             .map(|(kind, condition)| ConditionRow {
                 kind: kind.to_string(),
-                holds: condition.holds,
+                holds: condition.is_true,
                 reason: condition.reason.to_string(),
                 message: with_cluster_flags(&condition.message),
                 since: format::time(condition.since),

@@ -84,7 +84,10 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), CliError> {
     }
 
     let now = Micros(server.clock.micros());
-    if let Some(outside) = limit.counted_outside().filter(|outside| outside.units > 0) {
+    if let Some(outside) = limit
+        .counted_external_usage()
+        .filter(|usage| usage.slots > 0)
+    {
         notes.push(format!("{target} has {}", outside.describe(now)));
     }
     notes.extend(problems(&server, &all, now).await);

@@ -201,7 +201,7 @@ fn empty_message(snapshot: &Snapshot, key: &LimitKey, label: &str) -> String {
 
 /// Returns a note if the limit or lock grants nothing even when slots are free.
 fn halted_note(snapshot: &Snapshot, key: &LimitKey, label: &str) -> Option<String> {
-    if snapshot.limits.get(key)?.set_aside.is_some() {
+    if snapshot.limits.get(key)?.quarantine.is_some() {
         return Some(format!("{label} is quarantined; nothing is being granted"));
     }
     let inactive = Inactive::in_snapshot(snapshot, key)?;

@@ -236,7 +236,7 @@ fn services(snapshot: &LiveSnapshot, is_selected: &dyn Fn(&Name) -> bool) -> Vec
 fn limit(snapshot: &LiveSnapshot, object: &LimitObject) -> Option<ProblemRow> {
     let key = &object.key;
     if let Some(quarantined) = condition(object, "Quarantined") {
-        let command = match object.set_aside {
+        let command = match object.quarantine {
             Some(_) => changes::end_quarantine(key),
             None => CommandLine::sluice("get").target(key),
         };
@@ -314,7 +314,7 @@ fn unguarded(object: &LimitObject) -> Option<ProblemRow> {
 /// Returns the condition of type `kind`, if its status is true.
 fn condition<'a>(limit: &'a LimitObject, kind: &str) -> Option<&'a Condition> {
     let conditions = &limit.status.read()?.conditions;
-    conditions.get(kind).filter(|condition| condition.holds)
+    conditions.get(kind).filter(|condition| condition.is_true)
 }
 
 fn of_limit(

@@ -8,7 +8,9 @@ use crate::ledger::{GrantedLease, LimitObject, Micros};
 
 /// Returns the number of unavailable slots: those in use, plus external usage.
 pub(crate) fn unavailable(limit: &LimitObject) -> u64 {
-    let outside = limit.counted_outside().map_or(0, |outside| outside.units);
+    let outside = limit
+        .counted_external_usage()
+        .map_or(0, |usage| usage.slots);
     leases::used(limit).saturating_add(outside)
 }
 

@@ -118,7 +118,7 @@ fn shortfall(
         format!("{}/{name}", key.namespace)
     };
 
-    let mut brief = vec![match (key.kind, amount.units()) {
+    let mut brief = vec![match (key.kind, amount.slots()) {
         (LimitKind::Lock, _) => format!("waiting for lock {name}"),
         (LimitKind::Limit, 1) => format!("waiting for 1 slot of {name}"),
         (LimitKind::Limit, slots) => format!("waiting for {slots} slots of {name}"),

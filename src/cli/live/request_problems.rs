@@ -12,7 +12,7 @@ use crate::cli::query::report::request_status::request_status;
 use crate::ledger::{BlockedRequests, Cause, LimitKey, Name, Reason, Uid};
 
 /// The reason of a request, and the limits that it concerns.
-type Problem = (Reason, Vec<LimitKey>);
+type GroupKey = (Reason, Vec<LimitKey>);
 
 /// Returns the blocked requests of the selected namespaces, grouped by namespace, reason and limit. The
 /// longest wait comes first. A computed pause of a whole limit is omitted, because it is listed by limit.
@@ -20,7 +20,7 @@ pub(super) fn groups(
     cluster: &Snapshot,
     is_selected: &dyn Fn(&Name) -> bool,
 ) -> Vec<BlockedRequests> {
-    let mut groups: BTreeMap<(&Name, Problem), BlockedRequests> = BTreeMap::new();
+    let mut groups: BTreeMap<(&Name, GroupKey), BlockedRequests> = BTreeMap::new();
     let waiting = cluster
         .requests
         .values()
@@ -43,7 +43,7 @@ pub(super) fn groups(
     groups
 }
 
-fn problem(cluster: &Snapshot, uid: &Uid) -> Option<Problem> {
+fn problem(cluster: &Snapshot, uid: &Uid) -> Option<GroupKey> {
     match cluster.basis(uid) {
         Basis::Computed => computed(cluster, uid),
         Basis::Reported(statement) => reported(cluster, uid, Reason::parse(statement.reason)),
@@ -52,7 +52,7 @@ fn problem(cluster: &Snapshot, uid: &Uid) -> Option<Problem> {
     }
 }
 
-fn computed(cluster: &Snapshot, uid: &Uid) -> Option<Problem> {
+fn computed(cluster: &Snapshot, uid: &Uid) -> Option<GroupKey> {
     match cluster.cause(uid) {
         Some(cause) if cause.code() != Reason::LimitPending => {
             let is_problem = cause.needs_attention() || is_blocked_by_paused_name(cluster, &cause);
@@ -70,7 +70,7 @@ fn computed(cluster: &Snapshot, uid: &Uid) -> Option<Problem> {
 }
 
 /// A timeout is listed only because its cause, which may be a problem, has no event.
-fn reported(cluster: &Snapshot, uid: &Uid, reason: Reason) -> Option<Problem> {
+fn reported(cluster: &Snapshot, uid: &Uid, reason: Reason) -> Option<GroupKey> {
     if REJECTION_REASONS.contains(&reason) {
         return Some((reason, Vec::new()));
     }

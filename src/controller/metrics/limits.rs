@@ -14,8 +14,8 @@ use prometheus_client::metrics::MetricType;
 use prometheus_client::metrics::gauge::ConstGauge;
 
 use crate::ledger::{
-    Ledger, LimitGroup, LimitKey, LimitKind, LimitSummary, Mode, ModeSummary, Name, Stall,
-    StuckHolders, Units, Wait,
+    Ledger, LimitGroup, LimitKey, LimitKind, LimitSummary, Mode, ModeSummary, Name, SlotCount,
+    Stall, StuckHolders, Wait,
 };
 
 /// Maximum number of per-namespace series for each limit and each reason.
@@ -36,23 +36,23 @@ pub(super) struct GaugeSnapshot {
     /// The requests blocked on each limit.
     waits: BTreeMap<LimitKey, Wait>,
     /// The additional slots that would start those requests.
-    missing: BTreeMap<LimitKey, Units>,
+    missing: BTreeMap<LimitKey, SlotCount>,
     modes: Vec<ModeSummary>,
     /// Requests that need user action, by reason and namespace.
-    stuck: BTreeMap<&'static str, Vec<(Name, Units)>>,
+    stuck: BTreeMap<&'static str, Vec<(Name, SlotCount)>>,
     /// Holders that make no progress, by limit and cause.
     stuck_holders: BTreeMap<(LimitKey, Stall), StuckHolders>,
     /// Slots held per namespace, for limits that serve several namespaces.
-    held: BTreeMap<LimitKey, Vec<(Name, Units)>>,
+    held: BTreeMap<LimitKey, Vec<(Name, SlotCount)>>,
 }
 
 impl GaugeSnapshot {
     pub(super) fn from_ledger(ledger: &Ledger) -> Self {
-        let mut stuck: BTreeMap<&'static str, BTreeMap<Name, Units>> = BTreeMap::new();
-        for group in ledger.troubles() {
+        let mut stuck: BTreeMap<&'static str, BTreeMap<Name, SlotCount>> = BTreeMap::new();
+        for group in ledger.requests_needing_action() {
             let namespaces = stuck.entry(group.reason).or_default();
             let count = namespaces.entry(group.namespace).or_default();
-            let more = Units::try_from(group.requests).unwrap_or(Units::MAX);
+            let more = SlotCount::try_from(group.requests).unwrap_or(SlotCount::MAX);
             *count = count.saturating_add(more);
         }
 
@@ -103,8 +103,8 @@ impl GaugeSnapshot {
         use crate::ledger::{ExternalUsage, Micros};
         let name = || Name::from("");
         let key = LimitKey::new(LimitKind::Limit, name(), name());
-        let outside = ExternalUsage {
-            units: 0,
+        let external_usage = ExternalUsage {
+            slots: 0,
             counted_at: Micros::default(),
         };
         let limit = LimitSummary {
@@ -112,7 +112,7 @@ impl GaugeSnapshot {
             capacity: 0,
             per_worker: false,
             in_use: 0,
-            outside: Some(outside),
+            external_usage: Some(external_usage),
             kept: 0,
             oldest_grant: Some(Micros::default()),
             waiting: 0,
@@ -147,13 +147,13 @@ impl GaugeSnapshot {
 }
 
 /// Returns the top [`NAMESPACES_MAX`] namespaces by value, plus the sum of the rest.
-fn top_namespaces(numbers: BTreeMap<Name, Units>) -> Vec<(Name, Units)> {
-    let mut largest: Vec<(Name, Units)> = numbers.into_iter().collect();
+fn top_namespaces(numbers: BTreeMap<Name, SlotCount>) -> Vec<(Name, SlotCount)> {
+    let mut largest: Vec<(Name, SlotCount)> = numbers.into_iter().collect();
     if largest.len() > NAMESPACES_MAX {
         largest.sort_by_key(|(_, number)| std::cmp::Reverse(*number));
         let others = largest.split_off(NAMESPACES_MAX);
         let sum = others.iter().map(|(_, number)| *number);
-        largest.push((OTHERS.into(), sum.fold(0, Units::saturating_add)));
+        largest.push((OTHERS.into(), sum.fold(0, SlotCount::saturating_add)));
     }
     largest
 }
@@ -192,12 +192,12 @@ impl Collector for LimitCollector {
         scrape.gauge(
             "slots_outside",
             "Slots in use outside Sluice, as last reported",
-            |limit| limit.outside.map(|outside| number(outside.units)),
+            |limit| limit.external_usage.map(|usage| number(usage.slots)),
         )?;
         scrape.gauge(
             "outside_reported_timestamp_seconds",
             "Time at which usage outside Sluice was last counted",
-            |limit| Some(number(limit.outside?.counted_at.0 / 1_000_000)),
+            |limit| Some(number(limit.external_usage?.counted_at.0 / 1_000_000)),
         )?;
         scrape.gauge(
             "slots_kept",
@@ -265,9 +265,9 @@ impl Scrape<'_, '_> {
 
         let held = snapshot.held.iter().flat_map(|(key, namespaces)| {
             let [kind, of, name] = limit_labels(key);
-            namespaces.iter().map(move |(namespace, units)| {
+            namespaces.iter().map(move |(namespace, slots)| {
                 let labels = [kind, of, name, ("holder_namespace", namespace.as_str())];
-                (labels, number(*units))
+                (labels, number(*slots))
             })
         });
         self.series(
@@ -399,7 +399,7 @@ mod tests {
             capacity,
             per_worker: false,
             in_use,
-            outside: None,
+            external_usage: None,
             kept: 1,
             oldest_grant: (in_use > 0).then_some(Micros(7_500_000)),
             waiting: 2,
@@ -411,7 +411,7 @@ mod tests {
     #[test]
     fn many_namespaces_share_a_series() {
         let name = |at: usize| Name::from(format!("ns-{at:03}"));
-        let many = (0..NAMESPACES_MAX + 3).map(|at| (name(at), 1 + at as Units));
+        let many = (0..NAMESPACES_MAX + 3).map(|at| (name(at), 1 + at as SlotCount));
         let output = top_namespaces(many.collect());
         assert_eq!(output.len(), NAMESPACES_MAX + 1);
         assert_eq!(output.first(), Some(&(name(NAMESPACES_MAX + 2), 53)));

@@ -120,7 +120,7 @@ const STAT_COUNTERS: [StatCounter; 15] = [
     stat_counter(
         "patches_refused",
         "Rejected pod patches, usually caused by another admission policy",
-        |stats| stats.reveals_refused,
+        |stats| stats.patches_rejected,
     ),
     stat_counter(
         "events_held_back",
@@ -135,7 +135,7 @@ const STAT_COUNTERS: [StatCounter; 15] = [
     stat_counter(
         "tokens_disbelieved",
         "Fencing tokens that were ignored as implausible",
-        |stats| stats.tokens_disbelieved,
+        |stats| stats.tokens_ignored,
     ),
     stat_counter(
         "recounts",
@@ -145,7 +145,7 @@ const STAT_COUNTERS: [StatCounter; 15] = [
     stat_counter(
         "pasts_restored",
         "Objects that reverted to an older version on the API server, which indicates a restored backup",
-        |stats| stats.pasts_restored,
+        |stats| stats.restored_from_backup,
     ),
     stat_counter(
         "gone_while_held",
@@ -298,17 +298,17 @@ impl Metrics {
             counter.inc_by(read(&stats).saturating_sub(read(&last)));
         };
         let seconds = |span: &Span| Duration::from_millis(span.0).as_secs_f64();
-        for wait in &stats.waits {
+        for wait in &stats.wait_times {
             inner.wait_seconds.observe(seconds(wait));
         }
 
-        for object in &stats.endless {
+        for object in &stats.suspended {
             inner.reconcile_loops.inc();
             error!(%object, "reconcile loop detected; suspending this object for one minute \
                  (others are unaffected). This is a bug in Sluice; please report it with this \
                  log");
         }
-        for hold in &stats.holds {
+        for hold in &stats.hold_times {
             inner.hold_seconds.observe(seconds(hold));
         }
         for (counter, stat) in inner.stat_counters.iter().zip(&STAT_COUNTERS) {

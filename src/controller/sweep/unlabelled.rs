@@ -10,7 +10,7 @@ use tracing::debug;
 use crate::backoff::Backoff;
 use crate::controller::kube_transport::SharedTransport;
 use crate::controller::transport::{Address, ByteCount, Failure, Object, PodMetadata};
-use crate::ledger::{Ask, End, HolderKind, Name, RequestView};
+use crate::ledger::{End, HolderKind, Name, RequestView};
 
 /// How long a failing request is retried.
 const RETRY_FOR: Duration = Duration::from_secs(90);
@@ -56,7 +56,7 @@ impl Target {
         };
 
         let needs_slots = if self.kind == HolderKind::Job {
-            let has_request = matches!(&view.ask, Ask::Wants(wants) if !wants.mentions.is_empty());
+            let has_request = matches!(&view.parsed, Ok(wants) if !wants.mentions.is_empty());
             has_request && view.is_gate_open() && view.end() == End::Live
         } else {
             view.end() != End::Confirmed

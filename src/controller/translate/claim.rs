@@ -22,7 +22,7 @@ use crate::convert::{
     api_decay, claim_grant, claim_view, claim_wants, extend_view, limit_reference,
 };
 use crate::ledger::{
-    Amount, Ask, Attempt, ClaimAction, ClaimView, Granted, GrantedLease, Ledger, Name,
+    Amount, Attempt, ClaimAction, ClaimView, Granted, GrantedLease, InvalidRequest, Ledger, Name,
     RequestAction, RequestPatch, RequestView, Span,
 };
 
@@ -62,12 +62,9 @@ pub fn claim(object: DynamicObject, priority_max: Option<i32>) -> RequestView {
         ),
     };
 
-    let ask = match status_broken.or(spec_broken) {
-        Some(why) => Ask::Bad(why.into()),
-        None => match claim_wants(&spec, &namespace) {
-            Ok(wants) => Ask::Wants(wants),
-            Err(why) => Ask::Bad(why.into()),
-        },
+    let parsed = match status_broken.or(spec_broken) {
+        Some(why) => Err(InvalidRequest(why.into())),
+        None => claim_wants(&spec, &namespace).map_err(|why| InvalidRequest(why.into())),
     };
     let non_empty = |text: &str| (!text.is_empty()).then(|| Name::from(text));
     let claim = ClaimView {
@@ -79,7 +76,7 @@ pub fn claim(object: DynamicObject, priority_max: Option<i32>) -> RequestView {
 
     let uid = meta.uid.unwrap_or_default().into();
     let name = meta.name.unwrap_or_default().into();
-    let mut view = RequestView::for_claim(uid, namespace, name, ask, claim);
+    let mut view = RequestView::for_claim(uid, namespace, name, parsed, claim);
     extend_view(&mut view, &spec, &extension);
     RequestView {
         version: version(meta.resource_version.as_deref().unwrap_or_default()),
@@ -153,7 +150,7 @@ pub(super) fn claim_operations(action: &ClaimAction) -> Vec<PatchOperation> {
             at,
             uses,
             copies,
-            comes_back,
+            refills,
             is_hold,
         } => {
             let mut operations = still_pending(*attempt);
@@ -176,7 +173,7 @@ pub(super) fn claim_operations(action: &ClaimAction) -> Vec<PatchOperation> {
                 "expiresAt": terms.map(|terms| time(at.after(terms.lease))),
                 "uses": Some(uses).filter(|uses| **uses > 1),
                 "copies": Some(copies).filter(|copies| **copies > 1),
-                "comesBack": comes_back.map(api_decay),
+                "comesBack": refills.map(api_decay),
             });
             operations.push(add("/status", without_nulls(status)));
             operations
@@ -305,7 +302,7 @@ mod tests {
                 .unwrap()
                 .extend(more.as_object().cloned().unwrap());
             let view = read(manifest(spec, Value::Null));
-            (view.claim.unwrap().until, matches!(view.ask, Ask::Wants(_)))
+            (view.claim.unwrap().until, view.parsed.is_ok())
         };
         let (valid, end) = ("1970-01-01T01:00:02+01:00", Some(Micros(2_000_000)));
         assert_eq!(until(valid, json!({})), (end, true));
@@ -334,8 +331,8 @@ mod tests {
         ));
         assert!(!view.is_gate_open());
         assert_eq!(view.attempt, Some(Attempt::Number(1)));
-        let Ask::Wants(wants) = &view.ask else {
-            panic!("{:?}", view.ask)
+        let Ok(wants) = &view.parsed else {
+            panic!("{:?}", view.parsed)
         };
         let names: Vec<String> = wants
             .mentions
@@ -375,7 +372,7 @@ mod tests {
             at: Micros(1_700_000_000_000_000),
             uses: 1,
             copies: 2,
-            comes_back: None,
+            refills: None,
             is_hold: false,
         });
         let Some(PatchOperation::Add { value, .. }) = operations.last() else {
@@ -398,12 +395,12 @@ mod tests {
     fn unparsable_claim_becomes_an_invalid_request() {
         let bad = read(manifest(json!({"slots": [{"limit": "GPU"}]}), Value::Null));
         assert!(
-            matches!(&bad.ask, Ask::Bad(why) if why.contains("\"GPU\"")),
+            matches!(&bad.parsed, Err(InvalidRequest(why)) if why.contains("\"GPU\"")),
             "{:?}",
-            bad.ask
+            bad.parsed
         );
         let broken = read(manifest(json!({"slots": 7}), json!({"phase": "Lost"})));
-        assert!(matches!(broken.ask, Ask::Bad(_)) && broken.is_gate_open());
+        assert!(broken.parsed.is_err() && broken.is_gate_open());
     }
 
     #[test]
@@ -412,7 +409,7 @@ mod tests {
         let spec = json!({"slots": 7, "renew": {"seq": 3, "time": 5}, "release": true, "maxHoldSeconds": 9,
                           "podRef": {"name": "p", "uid": "u"}, "priority": "high"});
         let view = read(manifest(spec, status));
-        assert!(matches!(&view.ask, Ask::Bad(why) if why.starts_with("spec: ")));
+        assert!(matches!(&view.parsed, Err(InvalidRequest(why)) if why.starts_with("spec: ")));
         let claim = view.claim.unwrap();
         assert_eq!((claim.seq, claim.release), (3, true));
         assert_eq!(claim.hold_max, Some(Span::seconds(9)));

@@ -278,7 +278,7 @@ fn limit_without_its_names_grants_nothing() {
         let newcomer = claim(read(&newcomer), None);
         ledger.handle(now(2), Command::RequestSeen(Box::new(newcomer)));
         reconcile(&mut ledger);
-        let status = ledger.told(&"new".into(), |_| true).unwrap();
+        let status = ledger.request_status(&"new".into(), |_| true).unwrap();
         assert_eq!(status.reason(), Reason::NamesMissing);
     }
 }

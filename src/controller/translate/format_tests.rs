@@ -96,7 +96,7 @@ pub(super) fn lease(amount: Amount) -> Lease {
         amount,
         token: Token(1),
         uses: 1,
-        comes_back: None,
+        refills: None,
         attempt: Attempt::Number(0),
         granted_at: Micros(0),
         linger: None,
@@ -111,7 +111,7 @@ fn full(amount: Amount) -> Lease {
         kind: HolderKind::Claim,
         namespace: "other".into(),
         uses: 100,
-        comes_back: Some(Decay {
+        refills: Some(Decay {
             slots: 2,
             period: Span::seconds(1),
         }),
@@ -124,7 +124,7 @@ fn full(amount: Amount) -> Lease {
 /// Lists every field explicitly, so that adding a field is a compile error here.
 fn state(kind: LimitKind, leases: Vec<Lease>) -> LimitState {
     let condition = Condition {
-        holds: true,
+        is_true: true,
         reason: "Granting".into(),
         message: "m".into(),
         generation: 1,
@@ -267,7 +267,7 @@ fn previous_version_reads_claims() {
 /// Returns one action of each kind.
 fn actions() -> Vec<ClaimAction> {
     let attempt = Attempt::Number(0);
-    let grant = |amount, copies, comes_back| ClaimAction::Grant {
+    let grant = |amount, copies, refills| ClaimAction::Grant {
         attempt,
         leases: vec![GrantedLease {
             limit: LimitKey::new(LimitKind::Limit, "ns".into(), "gpu--w".into()),
@@ -284,7 +284,7 @@ fn actions() -> Vec<ClaimAction> {
         at: Micros(0),
         uses: 100,
         copies,
-        comes_back,
+        refills,
         is_hold: false,
     };
     let decay = Decay {

@@ -19,8 +19,8 @@ use super::pod_stall::parse_time;
 use crate::api::names;
 use crate::controller::transport::PatchOperation;
 use crate::ledger::{
-    Ask, Attempt, Containers, Gates, JobView, Labels, Micros, OpenGate, ParsedRequest, PodPhase,
-    Progress, RequestAction, RequestView, Span, Stall,
+    Attempt, Containers, Gates, InvalidRequest, JobView, Labels, Micros, OpenGate, ParsedRequest,
+    PodPhase, Progress, RequestAction, RequestView, Span, Stall,
 };
 
 /// How long after its start a Job may have no pod before it counts as stuck.
@@ -219,12 +219,12 @@ pub fn job(wire: JobWire, own_priority: i32, priority_max: Option<i32>) -> Reque
     let failing =
         !suspended && view.attempt == Some(Attempt::TimedOut) && wire.spec.parallelism == Some(0);
     let is_gated = !is_left_alone && !has_grant_record && (is_waiting || failing);
-    let ask = if is_left_alone {
-        Ask::Wants(ParsedRequest::default())
+    let parsed = if is_left_alone {
+        Ok(ParsedRequest::default())
     } else if wire.spec.manual_selector {
-        Ask::Bad(MANUAL_SELECTOR.into())
+        Err(InvalidRequest(MANUAL_SELECTOR.into()))
     } else {
-        view.ask
+        view.parsed
     };
 
     let progress = if wire.is_finished() {
@@ -245,7 +245,7 @@ pub fn job(wire: JobWire, own_priority: i32, priority_max: Option<i32>) -> Reque
         }
     };
     RequestView {
-        ask,
+        parsed,
         gates: Gates {
             ours: is_gated.then_some(0),
             others: false,
@@ -434,8 +434,8 @@ mod tests {
             job["spec"]["template"]["metadata"]["annotations"] = request;
         });
         assert!(view.is_gate_open() && !view.job.unwrap().suspended);
-        let Ask::Wants(wants) = view.ask else {
-            panic!("{:?}", view.ask)
+        let Ok(wants) = view.parsed else {
+            panic!("{:?}", view.parsed)
         };
         assert!(wants.mentions.is_empty());
     }

@@ -61,8 +61,8 @@ pub(crate) fn limit_of(kind: LimitKind, wire: LimitWire) -> LimitObject {
     let spec = wire.spec.as_ref().map_or("null", |raw| raw.get());
     let status = wire.status.as_ref().map_or("null", |raw| raw.get());
     let namespace: Name = meta.namespace.as_str().into();
-    let (outside, usage_error) = match outside(&meta) {
-        Ok(outside) => (outside, None),
+    let (external_usage, usage_error) = match external_usage(&meta) {
+        Ok(external_usage) => (external_usage, None),
         Err(why) => (None, Some(why)),
     };
     let readable = |spec| usage_error.map_or(spec, |why| Parsed::Broken(why.into()));
@@ -82,8 +82,8 @@ pub(crate) fn limit_of(kind: LimitKind, wire: LimitWire) -> LimitObject {
         status: to_parsed(status::read(kind, status, &namespace).map(Arc::new)),
         owner: owner(&meta),
         released: released(&meta),
-        set_aside: quarantine_reason(&meta),
-        outside,
+        quarantine: quarantine_reason(&meta),
+        external_usage,
         unmatched_setting,
     }
 }
@@ -134,9 +134,9 @@ fn owner(meta: &MetaWire) -> Option<Owner> {
     Some(Owner {
         uid: uid.into(),
         generation,
-        units: annotation(names::PARENT_SLOTS).and_then(|text| text.parse().ok()),
+        slots: annotation(names::PARENT_SLOTS).and_then(|text| text.parse().ok()),
         is_overridden: annotation(names::PARENT_OVERRIDE).and_then(|text| text.parse().ok()),
-        manual_units: annotation(names::MANUAL_SLOTS).and_then(|text| text.parse().ok()),
+        manual_slots: annotation(names::MANUAL_SLOTS).and_then(|text| text.parse().ok()),
     })
 }
 
@@ -152,14 +152,14 @@ fn quarantine_reason(meta: &MetaWire) -> Option<Arc<str>> {
 }
 
 /// Parses the reported usage outside Sluice. An invalid value is an error, and must not count as 0.
-fn outside(meta: &MetaWire) -> Result<Option<ExternalUsage>, String> {
+fn external_usage(meta: &MetaWire) -> Result<Option<ExternalUsage>, String> {
     let Some(text) = meta.annotations.get(names::OUTSIDE) else {
         return Ok(None);
     };
-    let read = text.split_once(' ').and_then(|(units, counted_at)| {
+    let read = text.split_once(' ').and_then(|(slots, counted_at)| {
         let counted_at: Timestamp = counted_at.trim().parse().ok()?;
         Some(ExternalUsage {
-            units: units.parse::<u32>().ok()?.into(),
+            slots: slots.parse::<u32>().ok()?.into(),
             counted_at: Micros(u64::try_from(counted_at.as_microsecond()).ok()?),
         })
     });
@@ -224,7 +224,7 @@ mod tests {
         assert!(why.contains("many"), "{why}");
         assert_eq!(object.status, Parsed::Read(Default::default()));
         assert_eq!(object.released, ["a".into(), "b".into()].into());
-        let reason = object.set_aside.unwrap();
+        let reason = object.quarantine.unwrap();
         assert_eq!(reason.chars().count(), QUARANTINE_CHARS_MAX);
     }
 
@@ -242,8 +242,8 @@ mod tests {
             name: "gpu".into(),
             uid: "u".into(),
             generation: 3,
-            units: 2,
-            manual_units: None,
+            slots: 2,
+            manual_slots: None,
             is_overridden: true,
         };
         let key = LimitKey::new(LimitKind::Limit, "ns".into(), "gpu--w".into());
@@ -255,8 +255,8 @@ mod tests {
             Some(Owner {
                 uid: "u".into(),
                 generation: 3,
-                units: Some(2),
-                manual_units: None,
+                slots: Some(2),
+                manual_slots: None,
                 is_overridden: Some(true),
             })
         );

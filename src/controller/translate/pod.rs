@@ -17,9 +17,9 @@ use crate::api::worker;
 use crate::api::{names, request};
 use crate::convert::slot_names;
 use crate::ledger::{
-    Amount, Ask, Attempt, Gates, Granted, GrantedLease, Labels, LimitKey, LimitKind, Mention,
-    Micros, Name, ParsedRequest, Progress, RequestText, RequestView, Span, Token, Version, Via,
-    WorkerLabels,
+    Amount, Attempt, Gates, Granted, GrantedLease, InvalidRequest, Labels, LimitKey, LimitKind,
+    Mention, Micros, Name, ParsedRequest, Progress, RequestText, RequestView, Span, Token, Version,
+    Via, WorkerLabels,
 };
 
 /// Converts a pod to a request. `priority_max` is the highest priority that an annotation can
@@ -68,14 +68,14 @@ pub(super) fn from_metadata(
     };
     let spec = request::parse(annotations);
     let requested = spec.as_ref().ok().and_then(|spec| spec.as_ref()?.priority);
-    let ask = match spec {
-        Ok(Some(spec)) => Ask::Wants(wants(&spec, &namespace)),
-        Ok(None) => Ask::Bad(
+    let parsed = match spec {
+        Ok(Some(spec)) => Ok(wants(&spec, &namespace)),
+        Ok(None) => Err(InvalidRequest(
             "the object has Sluice's gate or label, but none of the annotations \
              sluice.dev/slots, sluice.dev/locks and sluice.dev/rate-limits"
                 .into(),
-        ),
-        Err(bad) => Ask::Bad(bad.to_string().into()),
+        )),
+        Err(bad) => Err(InvalidRequest(bad.to_string().into())),
     };
 
     let labels = labels(meta);
@@ -86,7 +86,7 @@ pub(super) fn from_metadata(
         version: version(&meta.resource_version),
         arrival: arrival(meta.creation_timestamp.as_ref()),
         priority: effective_priority(own_priority, requested, priority_max),
-        ask,
+        parsed,
         worker_labels: worker_labels(&labels, BTreeSet::new()),
         labels: Arc::new(labels),
         managed: is_managed(&meta.labels),
@@ -306,8 +306,8 @@ mod tests {
         );
         assert!(view.managed && !view.is_gate_open());
         assert_eq!(view.version, Version(12));
-        let Ask::Wants(wants) = view.ask else {
-            panic!("{:?}", view.ask)
+        let Ok(wants) = view.parsed else {
+            panic!("{:?}", view.parsed)
         };
         let names: Vec<String> = wants
             .mentions
@@ -341,6 +341,6 @@ mod tests {
             "spec": {"containers": []},
         }));
         assert_eq!((view.attempt, view.granted), (None, None));
-        assert!(matches!(view.ask, Ask::Bad(_)));
+        assert!(view.parsed.is_err());
     }
 }

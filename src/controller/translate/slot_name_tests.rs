@@ -94,8 +94,8 @@ fn worker_spec(family: &Value, worker: &str) -> Value {
         name: "gpu".into(),
         uid: "u".into(),
         generation: 1,
-        units: 4,
-        manual_units: None,
+        slots: 4,
+        manual_slots: None,
         is_overridden: false,
     };
     let manifest = child_manifest(&key(&format!("gpu--{worker}")), &owner, &spec);
@@ -189,7 +189,7 @@ fn claim_has_its_names_until_they_are_pruned() {
         at: Micros(0),
         uses: 1,
         copies: 1,
-        comes_back: None,
+        refills: None,
         is_hold: false,
     });
     let Some(PatchOperation::Add { value: status, .. }) = operations.last() else {

@@ -171,7 +171,7 @@ fn lease<A: AmountWire>(lease: ApiLease<A>, namespace: &Name) -> Result<Lease, S
         amount,
         token: token(lease.token)?,
         uses: u32::try_from(lease.uses).unwrap_or(1),
-        comes_back: refill,
+        refills: refill,
         attempt,
         granted_at: micros(&lease.granted_at),
         linger: lease.linger_seconds.map(crate::convert::seconds),
@@ -251,7 +251,7 @@ fn api_extra(extra: &Extra) -> ApiExtra {
 
 fn condition(condition: ApiCondition) -> (Arc<str>, Condition) {
     let read = Condition {
-        holds: condition.status == "True",
+        is_true: condition.status == "True",
         reason: condition.reason.into(),
         message: condition.message.into(),
         generation: condition.observed_generation.unwrap_or(0),
@@ -302,7 +302,7 @@ fn api<A: AmountWire>(status: &LimitState, namespace: &Name) -> LedgerStatus<A> 
         },
         namespace: (lease.namespace != *namespace).then(|| lease.namespace.to_string()),
         name: lease.name.to_string(),
-        amount: A::write(lease.amount, lease.comes_back),
+        amount: A::write(lease.amount, lease.refills),
         slot_names: api_slot_names(lease.slot_names.as_deref()),
         token: i64::try_from(lease.token.0).unwrap_or(i64::MAX),
         uses: i32::try_from(lease.uses).unwrap_or(i32::MAX),
@@ -339,7 +339,7 @@ fn text(part: Option<&impl ToString>) -> String {
 fn conditions(conditions: &BTreeMap<Arc<str>, Condition>) -> Vec<ApiCondition> {
     let write = |(kind, condition): (&Arc<str>, &Condition)| ApiCondition {
         type_: kind.to_string(),
-        status: if condition.holds { "True" } else { "False" }.to_owned(),
+        status: if condition.is_true { "True" } else { "False" }.to_owned(),
         reason: condition.reason.to_string(),
         message: condition.message.to_string(),
         observed_generation: Some(condition.generation),

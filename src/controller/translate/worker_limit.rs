@@ -18,7 +18,7 @@ pub fn child_manifest(limit: &LimitKey, family: &FamilyRef, spec: &LimitSpec) ->
         "namespace": limit.namespace.as_str(),
         "annotations": {
             names::PARENT_GENERATION: family.generation.to_string(),
-            names::PARENT_SLOTS: family.units.to_string(),
+            names::PARENT_SLOTS: family.slots.to_string(),
             names::PARENT_OVERRIDE: family.is_overridden.to_string(),
         },
         "ownerReferences": owners(family),
@@ -76,7 +76,7 @@ pub fn child_patch(
         ),
         add(
             &annotation_path(names::PARENT_SLOTS),
-            json!(family.units.to_string()),
+            json!(family.slots.to_string()),
         ),
         add(
             &annotation_path(names::PARENT_OVERRIDE),
@@ -87,9 +87,9 @@ pub fn child_patch(
 
     // `remove` fails if the annotation is absent, so it is always added first.
     let manual = annotation_path(names::MANUAL_SLOTS);
-    let units = family.manual_units.unwrap_or_default();
-    operations.push(add(&manual, json!(units.to_string())));
-    if family.manual_units.is_none() {
+    let slots = family.manual_slots.unwrap_or_default();
+    operations.push(add(&manual, json!(slots.to_string())));
+    if family.manual_slots.is_none() {
         operations.push(remove(&manual));
     }
     if is_lost {

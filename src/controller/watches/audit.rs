@@ -14,7 +14,7 @@ type Versions = BTreeMap<Uid, Version>;
 
 /// The result of comparing a list with a watch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Finding {
+pub(super) enum Comparison {
     /// The events account for the list.
     Consistent,
     /// The list has a version that the watch did not deliver.
@@ -74,13 +74,13 @@ impl WatchAudit {
     }
 
     /// Compares the complete list with the events.
-    pub(super) fn finding(&self) -> Finding {
+    pub(super) fn compare(&self) -> Comparison {
         if !self.precedes(&self.before_list, &self.listed) {
-            Finding::RolledBack
+            Comparison::RolledBack
         } else if !self.precedes(&self.listed, &self.delivered) {
-            Finding::LostEvent
+            Comparison::LostEvent
         } else {
-            Finding::Consistent
+            Comparison::Consistent
         }
     }
 
@@ -94,7 +94,7 @@ impl WatchAudit {
 
 #[cfg(test)]
 mod tests {
-    use super::Finding::{Consistent, LostEvent, RolledBack};
+    use super::Comparison::{Consistent, LostEvent, RolledBack};
     use super::*;
     use crate::ledger::server::created;
     use crate::ledger::testing::{limit_spec, server::limit};
@@ -112,7 +112,7 @@ mod tests {
     fn only_lost_events_and_restores_are_mismatches() {
         let seen = |uid, version| vec![Watched::Seen(object(uid, version))];
         let gone = vec![Watched::Gone(object("a", 6))];
-        for (case, listed, events, finding) in [
+        for (case, listed, events, expected) in [
             ("unchanged", vec![("a", 5)], vec![], Consistent),
             (
                 "updated before the list",
@@ -145,7 +145,7 @@ mod tests {
             events.iter().for_each(|event| audit.record(event));
             let listed = listed.into_iter();
             audit.listed = listed.map(|(uid, it)| (uid.into(), Version(it))).collect();
-            assert_eq!(audit.finding(), finding, "{case}");
+            assert_eq!(audit.compare(), expected, "{case}");
         }
     }
 }

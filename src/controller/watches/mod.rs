@@ -19,7 +19,7 @@ use futures::{StreamExt as _, stream};
 use tokio::sync::{Notify, oneshot};
 use tracing::warn;
 
-use self::audit::{Finding, WatchAudit};
+use self::audit::{Comparison, WatchAudit};
 use self::context::{ReconcilerMessage, Scope, WatchContext};
 use self::relist::Relist;
 use super::transport::{Kind, Object, Watched};
@@ -156,13 +156,13 @@ impl Watcher<'_> {
 
     /// Returns `false` if the periodic list differs from this watch of limits or locks.
     fn passes_audit(&self) -> bool {
-        let finding = self.audit.finding();
-        if finding == Finding::Consistent {
+        let finding = self.audit.compare();
+        if finding == Comparison::Consistent {
             return true;
         }
 
         warn!(kind = ?self.kind, ?finding, "watch differs from a list; restarting it");
-        if finding == Finding::RolledBack {
+        if finding == Comparison::RolledBack {
             self.context.rollback.notify_waiters();
         }
         false

@@ -51,7 +51,7 @@ pub(crate) fn lease(name: &str, slots: u32, token: u64) -> Lease {
         amount: Amount::Slots(slots),
         token: Token(token),
         uses: 1,
-        comes_back: None,
+        refills: None,
         attempt: Attempt::Number(0),
         granted_at: Micros(1_767_225_600_000_000),
         linger: None,

@@ -113,7 +113,7 @@ pub(crate) async fn claim_grant_revoke_and_delete_are_conditional(backend: &impl
         at: Micros(1_767_225_600_000_000),
         uses: 1,
         copies: 1,
-        comes_back: None,
+        refills: None,
         is_hold: false,
     };
     let raise = ClaimAction::RaiseAttempt {

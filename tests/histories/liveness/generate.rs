@@ -4,7 +4,7 @@ use sluice_core::testing::replay::{DAY, HOUR, Job, JobKind, MINUTE, Workload, ra
 use sluice_core::testing::rng::Rng;
 use sluice_core::testing::server::limit;
 use sluice_core::testing::{limit_spec, lock};
-use sluice_core::{Amount, Decay, FamilySpec, LOCK_UNITS, LimitSpec, Sharing, Span};
+use sluice_core::{Amount, Decay, FamilySpec, LOCK_SLOTS, LimitSpec, Sharing, Span};
 
 /// The number of namespaces that submit the background jobs.
 pub(super) const NAMESPACES: u64 = 4;
@@ -156,7 +156,7 @@ impl Generator {
     }
 
     fn lock(&mut self) -> usize {
-        let spec = limit_spec(LOCK_UNITS);
+        let spec = limit_spec(LOCK_SLOTS);
         self.workload.add_limit(lock("lock"), spec)
     }
 

@@ -7,9 +7,9 @@ use serde_json::Value;
 use sluice_core::testing::server::limit;
 use sluice_core::testing::{claim, lock, pod};
 use sluice_core::{
-    Admits, Amount, Ask, Decay, FamilySpec, JobView, LOCK_UNITS, Labels, LimitKey, LimitSpec,
-    Mention, Micros, Mode, Name, NamedSlots, Operator, Order, ParsedRequest, ReleasePolicy,
-    RequestView, Requirement, Sharing, Span,
+    Admits, Amount, Decay, FamilySpec, JobView, LOCK_SLOTS, Labels, LimitKey, LimitSpec, Mention,
+    Micros, Mode, Name, NamedSlots, Operator, Order, ParsedRequest, ReleasePolicy, RequestView,
+    Requirement, Sharing, Span,
 };
 use sluice_reference_model::{self as manual, IfMissing, Kind, Namespace, Request};
 
@@ -47,7 +47,7 @@ fn fields(object: &Value) -> impl Iterator<Item = (Name, &Value)> {
 }
 
 pub(super) fn spec(json: &Value) -> LimitSpec {
-    let mut spec = LimitSpec::new(json["slots"].as_u64().unwrap_or(LOCK_UNITS));
+    let mut spec = LimitSpec::new(json["slots"].as_u64().unwrap_or(LOCK_SLOTS));
     spec.mode = mode(json["mode"].as_str().unwrap_or_default());
     if json["order"] == "Strict" {
         spec.order = Order::Strict;
@@ -141,7 +141,7 @@ pub(super) fn request(request: &Request, start: Micros) -> RequestView {
     }
 
     view.labels = Arc::new(labels(&request.labels));
-    view.ask = Ask::Wants(ParsedRequest {
+    view.parsed = Ok(ParsedRequest {
         mentions: request.entries.iter().map(mention).collect(),
         ignore_missing: request.if_missing == IfMissing::Ignore,
         deny_missing: request.if_missing == IfMissing::Deny,

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use sluice::ledger::{
-    Admits, Decay, FamilySpec, LOCK_UNITS, LimitKey, LimitKind, LimitSpec, Mode, Name, NamedSlots,
+    Admits, Decay, FamilySpec, LOCK_SLOTS, LimitKey, LimitKind, LimitSpec, Mode, Name, NamedSlots,
     Order, Sharing, Span,
 };
 use sluice_sim::server::Server;
@@ -84,7 +84,7 @@ fn set_paused(spec: &mut LimitSpec, name: u32, is_paused: bool) {
 
 fn plain(limit: Limit) -> (LimitKind, LimitSpec) {
     match limit {
-        Limit::Lock => (LimitKind::Lock, LimitSpec::new(LOCK_UNITS)),
+        Limit::Lock => (LimitKind::Lock, LimitSpec::new(LOCK_SLOTS)),
         Limit::Slots {
             slots,
             lock_delay,

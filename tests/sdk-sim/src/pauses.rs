@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use serde_json::json;
 use sluice::api::names;
-use sluice::ledger::{FamilySpec, LOCK_UNITS, LimitKey, LimitKind, LimitSpec, Span, Uid};
+use sluice::ledger::{FamilySpec, LOCK_SLOTS, LimitKey, LimitKind, LimitSpec, Span, Uid};
 use sluice_client::{OnLoss, random};
 use sluice_sim::rng::Rng;
 use sluice_sim::server::{Pod, Server, Writer};
@@ -234,7 +234,7 @@ impl Timer {
             Self::Startup => spec.startup_timeout = Some(timeout),
             Self::Terminating => spec.terminating_timeout = Some(timeout),
             Self::IdleLock => {
-                spec.capacity = LOCK_UNITS;
+                spec.capacity = LOCK_SLOTS;
                 spec.idle = Some(timeout);
             }
             Self::IdleWorker => {

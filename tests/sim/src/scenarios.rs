@@ -135,7 +135,7 @@ fn execute(sim: &mut Simulation, words: &[&str], ended: &mut BTreeSet<Uid>) -> u
         ] => {
             server.edit_spec(&limit(name), |spec| change(spec, verb, to));
         }
-        ["report", name, units] => server.report(&limit(name), units.parse().ok()),
+        ["report", name, slots] => server.report(&limit(name), slots.parse().ok()),
         ["quarantine", name] => server.set_quarantine(&limit(name), true),
         ["end-quarantine", name] => server.set_quarantine(&limit(name), false),
         ["release", name, holder] => {

@@ -7,8 +7,8 @@ use sluice_api::claim::{ClaimPhase as ApiPhase, ClaimSpecExtension, SlotClaimSta
 use sluice_api::granted::GrantedKind;
 use sluice_api::key::{Key, QualifiedKey};
 use sluice_api::status::LockMode;
+use sluice_core::RequestView;
 use sluice_core::{Amount, GrantedLease, LimitKey, LimitKind, Mention, Name, ParsedRequest, Span};
-use sluice_core::{Ask, RequestView};
 use sluice_core::{ClaimPhase, ClaimView, LeaseTerms, Micros, Reuse, ReusePurpose, RevokeReason};
 
 /// Converts the fields that are specific to claims. Omits the description, the user and the
@@ -59,14 +59,14 @@ pub fn claim_view(spec: &SlotClaimSpec, status: &SlotClaimStatus, namespace: &Na
                 Some(copies) => u32::try_from(copies).unwrap_or(0),
                 None => u32::MAX,
             },
-            comes_back: status.comes_back.and_then(|decay| super::decay(decay).ok()),
+            refills: status.comes_back.and_then(|decay| super::decay(decay).ok()),
         }),
     }
 }
 
 /// Adds the extension of a claim's spec to the view that was converted from `spec`.
 pub fn extend_view(view: &mut RequestView, spec: &SlotClaimSpec, extension: &ClaimSpecExtension) {
-    let (Some(claim), Ask::Wants(wants)) = (&mut view.claim, &mut view.ask) else {
+    let (Some(claim), Ok(wants)) = (&mut view.claim, &mut view.parsed) else {
         return;
     };
 

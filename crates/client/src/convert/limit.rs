@@ -11,7 +11,7 @@ use sluice_api::slot_names::split_paused_key;
 use sluice_api::spec::{self as api, AllowedNamespaces, FromNamespaces};
 use sluice_api::{ConcurrencyLimitSpec, Decay as ApiDecay, LockSpec, Startup};
 use sluice_core::{
-    Admits, Decay, FamilySpec, LOCK_UNITS, LimitSpec, Mode, Name, NamedSlots, Operator, Order,
+    Admits, Decay, FamilySpec, LOCK_SLOTS, LimitSpec, Mode, Name, NamedSlots, Operator, Order,
     ReleasePolicy, Requirement, Sharing, Span,
 };
 
@@ -65,7 +65,7 @@ pub fn limit_spec(spec: ConcurrencyLimitSpec) -> Result<LimitSpec, String> {
 /// Validates the spec of a lock and converts it to the ledger's spec.
 pub fn lock_spec(spec: LockSpec) -> Result<LimitSpec, String> {
     Ok(LimitSpec {
-        capacity: LOCK_UNITS,
+        capacity: LOCK_SLOTS,
         mode: mode(spec.mode),
         order: order(spec.order, sluice_core::bounds::LOCK_RESERVE_AFTER),
         sharing: Sharing::FirstCome,

@@ -8,7 +8,7 @@ use crate::convert::{claim_grant, claim_view, timestamp};
 use crate::store::{ClaimVersion, Holder};
 use sluice_api::claim::{ClaimPhase as ApiPhase, LAST_ATTEMPT, SlotClaimSpec, SlotClaimStatus};
 use sluice_core::{
-    Ask, Attempt, ClaimAction, ClaimPhase, ClaimView, GrantedLease, Micros, Name, ParsedRequest,
+    Attempt, ClaimAction, ClaimPhase, ClaimView, GrantedLease, Micros, Name, ParsedRequest,
     RequestView, Span, Uid, server,
 };
 
@@ -46,7 +46,7 @@ impl StoredClaim {
         let view = RequestView {
             arrival,
             priority: spec.priority.unwrap_or(0),
-            ..RequestView::for_claim(uid, namespace, name, Ask::Wants(wants), claim)
+            ..RequestView::for_claim(uid, namespace, name, Ok(wants), claim)
         };
 
         Self {

@@ -8,12 +8,12 @@ use super::time::Span;
 
 /// Returns the delay before attempt `failures + 1` after a rejection. Doubles from [`BACKOFF_MIN`]
 /// to [`BACKOFF_MAX`].
-pub(crate) fn back_off(failures: u32, name: &str) -> Span {
+pub(crate) fn retry_delay(failures: u32, name: &str) -> Span {
     doubled(failures, name, BACKOFF_MAX)
 }
 
 /// Returns the delay after a timeout. Doubles from [`BACKOFF_MIN`] to [`TIMEOUT_BACKOFF_MAX`].
-pub(crate) fn back_off_after_timeout(failures: u32, name: &str) -> Span {
+pub(crate) fn retry_delay_after_timeout(failures: u32, name: &str) -> Span {
     doubled(failures, name, TIMEOUT_BACKOFF_MAX)
 }
 
@@ -37,10 +37,10 @@ mod tests {
 
     #[test]
     fn doubles_up_to_the_bound() {
-        assert!(back_off(0, "a") < Span(BACKOFF_MIN.0 * 2));
-        assert!(back_off(3, "a") >= Span(BACKOFF_MIN.0 * 8));
-        assert!(back_off(u32::MAX, "a").0 <= BACKOFF_MAX.0 / 4 * 5);
-        assert_ne!(back_off(9, "a"), back_off(9, "b"));
-        assert!(back_off_after_timeout(u32::MAX, "a").0 <= TIMEOUT_BACKOFF_MAX.0 / 4 * 5);
+        assert!(retry_delay(0, "a") < Span(BACKOFF_MIN.0 * 2));
+        assert!(retry_delay(3, "a") >= Span(BACKOFF_MIN.0 * 8));
+        assert!(retry_delay(u32::MAX, "a").0 <= BACKOFF_MAX.0 / 4 * 5);
+        assert_ne!(retry_delay(9, "a"), retry_delay(9, "b"));
+        assert!(retry_delay_after_timeout(u32::MAX, "a").0 <= TIMEOUT_BACKOFF_MAX.0 / 4 * 5);
     }
 }

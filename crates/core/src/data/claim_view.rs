@@ -164,7 +164,7 @@ pub struct Reuse {
     /// The number of copies that the client may retain after a recall.
     pub allowed: u32,
     /// For a granted rate allotment, its refill rate.
-    pub comes_back: Option<Decay>,
+    pub refills: Option<Decay>,
 }
 
 impl Reuse {
@@ -175,7 +175,7 @@ impl Reuse {
             purpose,
             copies: 1,
             allowed: u32::MAX,
-            comes_back: None,
+            refills: None,
         }
     }
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use super::claim_view::{ClaimPhase, LeaseTerms, RevokeReason};
 use super::command::PatchKind;
-use super::ids::{Attempt, Batch, HolderKind, Name, Uid, Units, Version};
+use super::ids::{Attempt, Batch, HolderKind, Name, SlotCount, Uid, Version};
 use super::limit_key::LimitKey;
 use super::limit_object::{Condition, Decay, LimitSpec, LimitState};
 use super::request_view::{GrantedLease, RequestText};
@@ -228,7 +228,7 @@ pub enum ClaimAction {
         /// The number of acquisitions that may use the claim concurrently.
         copies: u32,
         /// For a rate allotment, its refill rate.
-        comes_back: Option<Decay>,
+        refills: Option<Decay>,
         /// Whether the claim is a hold. The status tells the holder that its end time is enforced.
         is_hold: bool,
     },
@@ -364,12 +364,12 @@ pub struct FamilyRef {
     pub uid: Uid,
     /// The family generation that the derived spec was computed from.
     pub generation: i64,
-    /// The units that the family assigns to this worker. The spec differs if a user has overridden
+    /// The slots that the family assigns to this worker. The spec differs if a user has overridden
     /// them.
-    pub units: Units,
-    /// The units that a user has set on this worker's limit.
-    pub manual_units: Option<Units>,
-    /// Whether `units` comes from an override.
+    pub slots: SlotCount,
+    /// The slots that a user has set on this worker's limit.
+    pub manual_slots: Option<SlotCount>,
+    /// Whether `slots` comes from an override.
     pub is_overridden: bool,
 }
 

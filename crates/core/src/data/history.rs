@@ -1,6 +1,6 @@
 //! The entries of the history log. No decision depends on them.
 
-use super::ids::{Name, Units};
+use super::ids::{Name, SlotCount};
 use super::limit_key::LimitKey;
 use super::limit_object::Lease;
 use super::time::{Micros, Span};
@@ -43,16 +43,16 @@ pub struct Transition {
     /// lease is known.
     pub waited: Option<Span>,
     /// The limit's slots, or 1 for a lock.
-    pub capacity: Units,
+    pub capacity: SlotCount,
     /// The slots that have no holder, but cannot be granted because their names are paused.
-    pub paused: Units,
+    pub paused: SlotCount,
     /// The slots held after this transition, or the number of holders for a lock.
-    pub in_use: Units,
+    pub in_use: SlotCount,
 }
 
 impl Transition {
     /// Returns the holder's slots, or 1 for a lock.
-    pub fn slots(&self) -> Units {
+    pub fn slots(&self) -> SlotCount {
         self.lease.amount.slots_held()
     }
 }

@@ -1,7 +1,7 @@
 //! Newtypes for identifiers, amounts and monotonic counters.
 //!
-//! Each prevents a mix-up that would otherwise compile: a UID with a name, a token with an attempt,
-//! or units with slots.
+//! Each prevents a mix-up that would otherwise compile: a UID with a name, or a token with an
+//! attempt.
 
 use std::borrow::Borrow;
 use std::cmp::Ordering;
@@ -148,25 +148,25 @@ pub enum Amount {
     Exclusive,
 }
 
-/// The unit of capacity. For a limit, one unit is one slot. For a lock, a shared holder takes one
-/// unit and an exclusive holder takes [`LOCK_UNITS`], so the same capacity check works for both.
-pub type Units = u64;
+/// A number of slots. A lock is counted in slots too: a shared holder takes one and an exclusive
+/// holder takes [`LOCK_SLOTS`], so the same capacity check works for both.
+pub type SlotCount = u64;
 
 /// The capacity of a lock. Larger than the number of shared holders that fit in a status.
-pub const LOCK_UNITS: Units = 1_000_000;
+pub const LOCK_SLOTS: SlotCount = 1_000_000;
 
-/// Returns the saturating sum of `units`.
-pub(crate) fn sum(units: impl Iterator<Item = Units>) -> Units {
-    units.fold(0, Units::saturating_add)
+/// Returns the saturating sum of `slots`.
+pub(crate) fn sum(slots: impl Iterator<Item = SlotCount>) -> SlotCount {
+    slots.fold(0, SlotCount::saturating_add)
 }
 
 impl Amount {
     /// Returns the capacity that this amount takes.
-    pub const fn units(self) -> Units {
+    pub const fn slots(self) -> SlotCount {
         match self {
-            Self::Slots(slots) | Self::Rate(slots) => slots as Units,
+            Self::Slots(slots) | Self::Rate(slots) => slots as SlotCount,
             Self::Shared => 1,
-            Self::Exclusive => LOCK_UNITS,
+            Self::Exclusive => LOCK_SLOTS,
         }
     }
 
@@ -176,12 +176,12 @@ impl Amount {
     }
 
     /// Returns the capacity that a holder of this amount occupies, which is 0 for a rate.
-    pub(crate) const fn held(self) -> Units {
-        if self.is_rate() { 0 } else { self.units() }
+    pub(crate) const fn held(self) -> SlotCount {
+        if self.is_rate() { 0 } else { self.slots() }
     }
 
     /// Returns the held slots as users count them: a holder of a lock counts as 1.
-    pub(crate) const fn slots_held(self) -> Units {
+    pub(crate) const fn slots_held(self) -> SlotCount {
         match self {
             Self::Slots(_) | Self::Rate(_) => self.held(),
             Self::Shared | Self::Exclusive => 1,

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use super::bounds::REPORT_OLD_AFTER;
 use super::ids::{
-    Amount, Attempt, Batch, Epoch, HolderKind, Name, Token, Uid, Units, Version, sum,
+    Amount, Attempt, Batch, Epoch, HolderKind, Name, SlotCount, Token, Uid, Version, sum,
 };
 use super::limit_key::{LimitKey, LimitKind};
 use super::named_slots::{LeaseSlotNames, NamedSlot, NamedSlots};
@@ -57,9 +57,9 @@ pub struct LimitObject {
     pub released: BTreeSet<Uid>,
     /// The administrator's reason, if the limit is quarantined by annotation. A quarantined limit
     /// grants nothing, and recounts its running holders afterwards.
-    pub set_aside: Option<Arc<str>>,
+    pub quarantine: Option<Arc<str>>,
     /// The reported usage outside Sluice, if any.
-    pub outside: Option<ExternalUsage>,
+    pub external_usage: Option<ExternalUsage>,
     /// For a family, a warning about an override or pod label that matches no pod.
     pub unmatched_setting: Option<Arc<str>>,
 }
@@ -68,13 +68,13 @@ impl LimitObject {
     /// Returns the external usage if it counts against this limit. It does not for a family, which
     /// has no slots itself, for a rate limit or lock, which cannot be used externally, or for a
     /// named limit, because a report does not say which names are in use.
-    pub fn counted_outside(&self) -> Option<ExternalUsage> {
+    pub fn counted_external_usage(&self) -> Option<ExternalUsage> {
         let spec = self.spec.read()?;
         let counts = self.key.kind == LimitKind::Limit
             && spec.family.is_none()
             && spec.decay.is_none()
             && spec.names.is_none();
-        if counts { self.outside } else { None }
+        if counts { self.external_usage } else { None }
     }
 
     /// Returns when a controller first observed the current mode, by the server's clock.
@@ -99,8 +99,8 @@ impl LimitObject {
 /// The most recently reported usage of a limit outside Sluice.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct ExternalUsage {
-    /// The number of units in use.
-    pub units: Units,
+    /// The number of slots in use.
+    pub slots: SlotCount,
     /// The time of the measurement, by the reporter's clock.
     pub counted_at: Micros,
 }
@@ -108,7 +108,7 @@ pub struct ExternalUsage {
 impl ExternalUsage {
     /// Formats the usage for a message, including its age if the report is stale.
     pub fn describe(&self, now: Micros) -> String {
-        let usage = format!("{} used outside Sluice", self.units);
+        let usage = format!("{} used outside Sluice", self.slots);
         let age = Span(now.0.saturating_sub(self.counted_at.0) / 1000);
         if age < REPORT_OLD_AFTER {
             return usage;
@@ -124,11 +124,11 @@ pub struct Owner {
     pub uid: Uid,
     /// The family generation that the derived spec was computed from.
     pub generation: i64,
-    /// The units that the family assigned to this worker in that generation, if known.
-    pub units: Option<Units>,
-    /// The units that a user has set, as last recorded by a controller.
-    pub manual_units: Option<Units>,
-    /// Whether `units` came from an override, if that was recorded.
+    /// The slots that the family assigned to this worker in that generation, if known.
+    pub slots: Option<SlotCount>,
+    /// The slots that a user has set, as last recorded by a controller.
+    pub manual_slots: Option<SlotCount>,
+    /// Whether `slots` came from an override, if that was recorded.
     pub is_overridden: Option<bool>,
 }
 
@@ -200,8 +200,8 @@ pub enum ReleasePolicy {
 /// The spec of a limit or lock.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct LimitSpec {
-    /// The capacity in units ([`super::ids::LOCK_UNITS`] for a lock).
-    pub capacity: Units,
+    /// The capacity in slots ([`super::ids::LOCK_SLOTS`] for a lock).
+    pub capacity: SlotCount,
     /// The operating mode.
     pub mode: Mode,
     /// The policy for overtaking a blocked request.
@@ -220,8 +220,8 @@ pub struct LimitSpec {
     pub family: Option<FamilySpec>,
     /// The refill rate, if this is a limit with decay.
     pub decay: Option<Decay>,
-    /// The maximum number of units that one namespace may hold.
-    pub namespace_max: Option<Units>,
+    /// The maximum number of slots that one namespace may hold.
+    pub namespace_max: Option<SlotCount>,
     /// The maximum lease duration for claims, and the default for claims that specify none.
     pub lease: Option<Span>,
     /// How long slots remain occupied after a claim's lease expires.
@@ -235,7 +235,7 @@ pub struct LimitSpec {
 
 impl LimitSpec {
     /// Creates a spec with the given capacity and the API's defaults.
-    pub const fn new(capacity: Units) -> Self {
+    pub const fn new(capacity: SlotCount) -> Self {
         Self {
             capacity,
             mode: Mode::Active,
@@ -278,7 +278,7 @@ impl LimitSpec {
             .and_then(|overrides| overrides.get(worker));
         let names = self.names.as_ref().map(|names| names.for_worker(worker));
         Self {
-            capacity: slots.map_or(self.capacity, |slots| Units::from(*slots)),
+            capacity: slots.map_or(self.capacity, |slots| SlotCount::from(*slots)),
             family: None,
             names: names.map(Arc::new),
             ..self.clone()
@@ -287,13 +287,13 @@ impl LimitSpec {
 
     /// Returns the number of names that are listed but not in service. For a family, these are the
     /// names that no override puts in service either.
-    pub fn unused_names(&self) -> Units {
+    pub fn unused_names(&self) -> SlotCount {
         let used = self
             .family
             .iter()
             .flat_map(|family| family.overrides.values())
-            .map(|slots| Units::from(*slots))
-            .fold(self.capacity, Units::max);
+            .map(|slots| SlotCount::from(*slots))
+            .fold(self.capacity, SlotCount::max);
         let listed = self.names.as_ref().map_or(0, |names| names.count());
         listed.saturating_sub(used)
     }
@@ -388,11 +388,11 @@ pub struct LimitState {
     /// The ID of the preceding write.
     pub previous_batch: Option<Batch>,
     /// The limit's slot count at the time of the write, for autoscalers. `None` for a lock.
-    pub slots: Option<Units>,
+    pub slots: Option<SlotCount>,
     /// The number of slots in use, or of leases for a lock. Informational.
     pub in_use: i64,
     /// `in_use`, plus the slots not yet refilled if the limit has decay. `None` for a lock.
-    pub taken: Option<Units>,
+    pub taken: Option<SlotCount>,
     /// The number of waiting requests. Informational.
     pub waiting: i64,
     /// For a family, the workers whose limits may exist.
@@ -437,7 +437,7 @@ pub struct Lease {
     /// the last.
     pub uses: u32,
     /// The holder's own refill rate, if it has an allotment of the limit's rate.
-    pub comes_back: Option<Decay>,
+    pub refills: Option<Decay>,
     /// The attempt that the lease was granted for.
     pub attempt: Attempt,
     /// The time of the grant. Informational.
@@ -459,7 +459,7 @@ impl Lease {
 
     /// Returns `true` if the lease has a name for each of its slots.
     pub(crate) fn is_named(&self) -> bool {
-        Units::try_from(self.names().len()) == Ok(self.amount.units())
+        SlotCount::try_from(self.names().len()) == Ok(self.amount.slots())
     }
 }
 
@@ -467,36 +467,36 @@ impl Lease {
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Condition {
     /// Whether the condition is true.
-    pub holds: bool,
+    pub is_true: bool,
     /// A machine-readable CamelCase reason.
     pub reason: Arc<str>,
     /// A human-readable message.
     pub message: Arc<str>,
     /// The spec generation that the condition was computed for.
     pub generation: i64,
-    /// When `holds` last changed.
+    /// When `is_true` last changed.
     pub since: Micros,
 }
 
 impl LimitState {
-    /// Returns the total units of `leases` and `adopted`.
-    pub fn units(&self) -> Units {
-        sum(self.entries().map(|lease| lease.amount.units()))
+    /// Returns the total slots of `leases` and `adopted`.
+    pub fn slots(&self) -> SlotCount {
+        sum(self.entries().map(|lease| lease.amount.slots()))
     }
 
-    /// Returns the units of pooled claims and rate allotments. `is_reused` reports whether a
+    /// Returns the slots of pooled claims and rate allotments. `is_reused` reports whether a
     /// claim's client may reuse it.
-    pub(crate) fn pooled(&self, is_reused: impl Fn(&Uid) -> bool) -> Units {
-        let is_pooled = |lease: &&Lease| lease.uses > 1 || lease.comes_back.is_some();
+    pub(crate) fn pooled(&self, is_reused: impl Fn(&Uid) -> bool) -> SlotCount {
+        let is_pooled = |lease: &&Lease| lease.uses > 1 || lease.refills.is_some();
         sum(self
             .entries()
             .filter(is_pooled)
             .filter(|lease| is_reused(&lease.uid))
-            .map(|lease| lease.amount.units()))
+            .map(|lease| lease.amount.slots()))
     }
 
-    /// Returns the units that are held, excluding those consumed for a rate.
-    pub fn held(&self) -> Units {
+    /// Returns the slots that are held, excluding those consumed for a rate.
+    pub fn held(&self) -> SlotCount {
         sum(self.entries().map(|lease| lease.amount.held()))
     }
 

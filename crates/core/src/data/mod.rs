@@ -36,7 +36,7 @@ pub use effect::{
 pub use history::{HistoryEntry, ReleaseCause, Transition, TransitionKind};
 pub(crate) use ids::sum;
 pub use ids::{
-    Amount, Attempt, Batch, Epoch, HolderKind, LOCK_UNITS, Name, Token, Uid, Units, Version,
+    Amount, Attempt, Batch, Epoch, HolderKind, LOCK_SLOTS, Name, SlotCount, Token, Uid, Version,
 };
 pub use job_view::{JobPodList, JobPods, JobView};
 pub use labels::Labels;
@@ -50,8 +50,8 @@ pub use misspelt::is_misspelt;
 pub use named_slots::{LeaseSlotNames, NamedSlot, NamedSlots};
 pub use options::{ClaimOptions, MemoryBounds, Options};
 pub use request_view::{
-    Ask, Containers, End, Gates, Granted, GrantedLease, Mention, ParsedRequest, PodPhase, Progress,
-    RequestText, RequestView, Via, WorkerLabels, Workload,
+    Containers, End, Gates, Granted, GrantedLease, InvalidRequest, Mention, ParsedRequest,
+    PodPhase, Progress, RequestText, RequestView, Via, WorkerLabels, Workload,
 };
 pub use schema_version::{NAMES_SCHEMA, later_format};
 pub use seeded_bug::LedgerBug;

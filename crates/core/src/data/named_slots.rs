@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::ids::{Name, Uid, Units};
+use super::ids::{Name, SlotCount, Uid};
 
 /// The names of the slots in one lease, in the order of the limit's list at grant time.
 pub type LeaseSlotNames = Arc<[Name]>;
@@ -63,8 +63,8 @@ impl NamedSlots {
     }
 
     /// Returns the number of names, which is the highest valid capacity.
-    pub(crate) fn count(&self) -> Units {
-        Units::try_from(self.list.len()).unwrap_or(Units::MAX)
+    pub(crate) fn count(&self) -> SlotCount {
+        SlotCount::try_from(self.list.len()).unwrap_or(SlotCount::MAX)
     }
 
     /// Returns the index of a name in the list.
@@ -73,13 +73,13 @@ impl NamedSlots {
     }
 
     /// Returns the names that are in service in a limit with this capacity.
-    pub fn in_service(&self, capacity: Units) -> &[Name] {
+    pub fn in_service(&self, capacity: SlotCount) -> &[Name] {
         let end = usize::try_from(capacity).unwrap_or(usize::MAX);
         self.list.get(..end).unwrap_or(&self.list)
     }
 
     /// Returns `true` if the name is in service in a limit with this capacity.
-    pub fn is_in_service(&self, name: &Name, capacity: Units) -> bool {
+    pub fn is_in_service(&self, name: &Name, capacity: SlotCount) -> bool {
         let in_service = self.in_service(capacity).len();
         self.position(name).is_some_and(|at| at < in_service)
     }

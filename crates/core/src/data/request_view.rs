@@ -32,7 +32,7 @@ pub struct RequestView {
     /// The priority. Higher values are served first.
     pub priority: i32,
     /// The requested slots and locks.
-    pub ask: Ask,
+    pub parsed: Result<ParsedRequest, InvalidRequest>,
     /// The raw annotations.
     pub text: Arc<RequestText>,
     /// All labels, because a family may use any of them as its worker label.
@@ -100,14 +100,9 @@ pub struct RequestText {
     pub attempt: Option<Name>,
 }
 
-/// The result of parsing a request.
+/// A request that cannot be parsed. The message identifies the invalid entry.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
-pub enum Ask {
-    /// A valid request.
-    Wants(ParsedRequest),
-    /// An invalid request. The message identifies the invalid entry.
-    Bad(Arc<str>),
-}
+pub struct InvalidRequest(pub Arc<str>);
 
 /// A valid, parsed request.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
@@ -199,10 +194,10 @@ impl GrantedLease {
     /// counts as unnamed.
     pub(crate) fn valid_names(&self) -> Option<&LeaseSlotNames> {
         self.slot_names.as_ref().filter(|names| {
-            let units = self.amount.units();
-            units <= REQUEST_NAMES_MAX
-                && u64::try_from(names.len()) == Ok(units)
-                && (units == 1 || names.iter().collect::<BTreeSet<_>>().len() == names.len())
+            let slots = self.amount.slots();
+            slots <= REQUEST_NAMES_MAX
+                && u64::try_from(names.len()) == Ok(slots)
+                && (slots == 1 || names.iter().collect::<BTreeSet<_>>().len() == names.len())
         })
     }
 }
@@ -270,7 +265,13 @@ impl RequestView {
     /// The gate and `deleting` are derived from `claim`. The version, arrival time and priority are
     /// zero. The fields that only pods and Jobs use are empty and shared, so a call does not
     /// allocate once they are initialized.
-    pub fn for_claim(uid: Uid, namespace: Name, name: Name, ask: Ask, claim: ClaimView) -> Self {
+    pub fn for_claim(
+        uid: Uid,
+        namespace: Name,
+        name: Name,
+        parsed: Result<ParsedRequest, InvalidRequest>,
+        claim: ClaimView,
+    ) -> Self {
         static TEXT: LazyLock<Arc<RequestText>> = LazyLock::new(Arc::default);
         static LABELS: LazyLock<Arc<Labels>> = LazyLock::new(Arc::default);
         static FINALIZERS: LazyLock<Arc<[Name]>> = LazyLock::new(Arc::default);
@@ -282,7 +283,7 @@ impl RequestView {
             version: Version(0),
             arrival: Micros(0),
             priority: 0,
-            ask,
+            parsed,
             text: Arc::clone(&TEXT),
             labels: Arc::clone(&LABELS),
             worker_labels: None,
@@ -315,7 +316,7 @@ impl RequestView {
 
     /// Discards the request's contents to save memory, and marks it invalid with `message`.
     pub(crate) fn discard_contents(&mut self, message: String) {
-        self.ask = Ask::Bad(message.into());
+        self.parsed = Err(InvalidRequest(message.into()));
         self.labels = Arc::default();
         self.worker_labels = None;
         if let Some(claim) = &mut self.claim {
@@ -421,8 +422,8 @@ mod tests {
             release,
             ..ClaimView::default()
         };
-        let ask = Ask::Wants(ParsedRequest::default());
-        RequestView::for_claim("uid".into(), "ns".into(), "c".into(), ask, claim)
+        let parsed = Ok(ParsedRequest::default());
+        RequestView::for_claim("uid".into(), "ns".into(), "c".into(), parsed, claim)
     }
 
     #[test]

@@ -34,7 +34,7 @@ pub struct Stats {
     /// Writes whose outcome was unknown.
     pub unknown: u64,
     /// Rejected patches that would have opened a gate or raised an attempt.
-    pub reveals_refused: u64,
+    pub patches_rejected: u64,
     /// Events suppressed by the token bucket.
     pub events_held_back: u64,
     /// Requests left waiting because they exceeded the memory quota.
@@ -42,21 +42,21 @@ pub struct Stats {
     /// Completed recounts, of new limits and of limits leaving quarantine.
     pub recounts: u64,
     /// Limits, locks and requests rolled back to an older version by a restore from backup.
-    pub pasts_restored: u64,
+    pub restored_from_backup: u64,
     /// Limits and locks that were deleted while they had holders.
     pub gone_while_held: u64,
     /// Tokens on running pods that were ignored as implausibly high.
-    pub tokens_disbelieved: u64,
+    pub tokens_ignored: u64,
     /// Claims granted a shorter lease than requested because of a limit's maximum.
     pub leases_shortened: u64,
     /// Attempts to revoke a claim.
     pub claims_revoked: u64,
     /// The hold time, as observed by this process, of each holder released since the stats were
     /// last taken.
-    pub holds: Vec<Span>,
+    pub hold_times: Vec<Span>,
     /// Requests, limits and locks that the loop guard suspended since the stats were last taken.
     /// Each indicates a bug in the ledger.
-    pub endless: Vec<Arc<str>>,
+    pub suspended: Vec<Arc<str>>,
     /// The wait time of each request granted since the stats were last taken.
-    pub waits: Vec<Span>,
+    pub wait_times: Vec<Span>,
 }

@@ -14,7 +14,7 @@ use crate::request::PhaseKind;
 
 /// An invariant violation.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Finding {
+pub struct InvariantViolation {
     /// The number of the invariant in docs/internals/design.md, section 5.2, or 0 for internal
     /// bookkeeping.
     pub invariant: u8,
@@ -23,7 +23,7 @@ pub struct Finding {
 }
 
 /// Returns all invariant violations in `ledger`.
-pub fn audit(ledger: &Ledger) -> Vec<Finding> {
+pub fn audit(ledger: &Ledger) -> Vec<InvariantViolation> {
     let mut violations: Vec<Violation> = ledger
         .context
         .limits
@@ -56,8 +56,8 @@ pub fn audit(ledger: &Ledger) -> Vec<Finding> {
     audit_indexes(ledger, &mut violations);
     audit_inheritance(ledger, &mut violations);
     audit_history(ledger, &mut violations);
-    let finding = |(invariant, what)| Finding { invariant, what };
-    violations.into_iter().map(finding).collect()
+    let violation = |(invariant, what)| InvariantViolation { invariant, what };
+    violations.into_iter().map(violation).collect()
 }
 
 /// Checks that every change of a family has reached its workers.

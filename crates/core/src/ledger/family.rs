@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 
 use super::Ledger;
 use super::timers::Timer;
-use crate::data::{Effect, LimitKey, LimitState, Name, Span, Units, Version, sum};
+use crate::data::{Effect, LimitKey, LimitState, Name, SlotCount, Span, Version, sum};
 use crate::limit::{FamilyTotals, Limit, StaleReason, Standing, WorkerAction};
 use crate::messages::EventMessage;
 
@@ -73,7 +73,7 @@ impl Ledger {
     }
 
     /// Returns the slots that appear in several of a family's statuses, but were granted once.
-    fn slots_counted_twice(&self, family: &LimitKey, statuses: &[&LimitState]) -> Units {
+    fn slots_counted_twice(&self, family: &LimitKey, statuses: &[&LimitState]) -> SlotCount {
         let mut holding_several = BTreeMap::new();
         for lease in statuses.iter().flat_map(|status| status.entries()) {
             if let Some(holder) = self.requests.get(&lease.uid)

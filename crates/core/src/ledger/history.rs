@@ -7,10 +7,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::Ledger;
-use super::history_index::{Capacity, GrantedLease, HistoryIndex};
+use super::history_index::{Capacity, HistoryIndex, IndexedLease};
 use crate::data::{
-    HistoryEntry, Lease, LimitKey, LimitKind, ReleaseCause, RequestView, Span, Token, Transition,
-    TransitionKind, Uid, Units,
+    HistoryEntry, Lease, LimitKey, LimitKind, ReleaseCause, RequestView, SlotCount, Span, Token,
+    Transition, TransitionKind, Uid,
 };
 use crate::limit::Limit;
 use crate::request::{PhaseKind, Release, ReleaseReason};
@@ -27,7 +27,7 @@ pub(super) struct History {
 
 impl History {
     /// Returns the granted slots of a limit, or `None` while changes are outstanding.
-    pub(super) fn in_use(&self, key: &LimitKey) -> Option<Units> {
+    pub(super) fn in_use(&self, key: &LimitKey) -> Option<SlotCount> {
         self.changed.is_empty().then(|| self.index.in_use(key))
     }
 }
@@ -50,7 +50,7 @@ impl Ledger {
 
         let mut entries = std::mem::take(&mut history.entries);
         // The index has the final usage, and the transitions give the earlier values.
-        let mut usage: BTreeMap<LimitKey, Units> = BTreeMap::new();
+        let mut usage: BTreeMap<LimitKey, SlotCount> = BTreeMap::new();
         for entry in entries.iter_mut().rev() {
             let HistoryEntry::Lease(transition) = entry else {
                 continue;
@@ -106,7 +106,7 @@ impl Ledger {
     }
 
     /// Returns a request's leases, without grants in progress, pending releases and takes.
-    fn granted_leases(&self, uid: &Uid) -> Vec<GrantedLease> {
+    fn granted_leases(&self, uid: &Uid) -> Vec<IndexedLease> {
         let granted = self
             .requests
             .get(uid)
@@ -114,7 +114,7 @@ impl Ledger {
         let keys = granted.into_iter().flat_map(|request| request.held());
         let leases = keys.filter_map(|key| {
             let limit = self.context.limits.get(key)?;
-            Some(GrantedLease {
+            Some(IndexedLease {
                 limit: key.clone(),
                 slots: limit.retained_amount(uid)?.slots_held(),
                 capacity: capacity(key, limit),

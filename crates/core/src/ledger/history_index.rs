@@ -7,29 +7,29 @@ use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::data::bounds::{HELD_LINE_EVERY, HELD_LINES_PER_SECOND};
-use crate::data::{LimitKey, Span, Tick, Uid, Units};
+use crate::data::{LimitKey, SlotCount, Span, Tick, Uid};
 
 /// The granted slots and the latest capacity of a limit.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 struct LimitUsage {
-    slots: Units,
+    slots: SlotCount,
     capacity: Capacity,
 }
 
 /// A holder's granted lease on one limit.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) struct GrantedLease {
+pub(super) struct IndexedLease {
     pub(super) limit: LimitKey,
-    pub(super) slots: Units,
+    pub(super) slots: SlotCount,
     pub(super) capacity: Capacity,
 }
 
 /// The size of a limit, as a history line reports it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Capacity {
-    pub(super) slots: Units,
+    pub(super) slots: SlotCount,
     /// Slots that have no holder, but cannot be granted because their names are paused.
-    pub(super) paused: Units,
+    pub(super) paused: SlotCount,
 }
 
 /// The granted leases, by holder and by limit.
@@ -48,13 +48,13 @@ pub(super) struct HistoryIndex {
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 struct Holder {
-    leases: Vec<(LimitKey, Units)>,
+    leases: Vec<(LimitKey, SlotCount)>,
     due: Tick,
 }
 
 impl HistoryIndex {
     /// Returns the granted slots of a limit, or the number of holders of a lock.
-    pub(super) fn in_use(&self, key: &LimitKey) -> Units {
+    pub(super) fn in_use(&self, key: &LimitKey) -> SlotCount {
         self.limits.get(key).map_or(0, |usage| usage.slots)
     }
 
@@ -70,7 +70,7 @@ impl HistoryIndex {
     pub(super) fn update(
         &mut self,
         uid: &Uid,
-        leases: &[GrantedLease],
+        leases: &[IndexedLease],
         is_logged: bool,
         now: Tick,
     ) {
@@ -105,12 +105,12 @@ impl HistoryIndex {
     }
 
     /// Returns `true` if the index has exactly these leases for the holder, with their capacities.
-    fn is_current(&self, uid: &Uid, leases: &[GrantedLease]) -> bool {
+    fn is_current(&self, uid: &Uid, leases: &[IndexedLease]) -> bool {
         let indexed = self
             .holders
             .get(uid)
             .map_or(&[][..], |holder| &holder.leases);
-        let is_same = |((key, slots), lease): (&(LimitKey, Units), &GrantedLease)| {
+        let is_same = |((key, slots), lease): (&(LimitKey, SlotCount), &IndexedLease)| {
             let capacity = self.limits.get(key).map(|usage| usage.capacity);
             *key == lease.limit && *slots == lease.slots && capacity == Some(lease.capacity)
         };

@@ -72,7 +72,7 @@ impl Ledger {
             let lasts = !amount.is_rate() && !limit.is_startup_limit();
             Some(Holding {
                 limit: key.clone(),
-                units: amount.units(),
+                slots: amount.slots(),
                 is_long_running: lasts && long_running_owner(view).is_some(),
             })
         };

@@ -11,7 +11,7 @@
 
 use super::Ledger;
 use crate::data::bounds::EPOCH_AHEAD_MAX;
-use crate::data::{Ask, Epoch, LimitKey, LimitState, Name, Now, Tick, Uid};
+use crate::data::{Epoch, LimitKey, LimitState, Name, Now, Tick, Uid};
 
 /// This process's leadership term, and the terms observed from other leaders.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -161,7 +161,7 @@ impl Ledger {
         let Some(view) = self.requests.get(uid).map(|request| request.view()) else {
             return;
         };
-        let Ask::Wants(wants) = &view.ask else {
+        let Ok(wants) = &view.parsed else {
             return;
         };
 

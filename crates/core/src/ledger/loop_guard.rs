@@ -100,7 +100,7 @@ impl Ledger {
                 key.to_string().into()
             }
         };
-        self.stats.endless.push(name);
+        self.stats.suspended.push(name);
         self.loop_guard.suspended.insert(object, until);
     }
 

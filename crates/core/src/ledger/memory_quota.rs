@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::Ledger;
 use crate::data::bounds::{REQUEST_KB, TYPICAL_REQUEST_BYTES};
-use crate::data::{About, Ask, LimitKey, MemoryBounds, Name, RequestView, Uid};
+use crate::data::{About, LimitKey, MemoryBounds, Name, RequestView, Uid};
 use crate::messages::{Cause, EventMessage};
 use crate::request::{Footprint, PhaseKind, Request};
 
@@ -114,12 +114,12 @@ fn subtract<K: Ord>(sums: &mut BTreeMap<K, usize>, key: &K, amount: usize) {
 
 /// Returns `true` if the request mentions one of these limits.
 fn mentions_any(view: &RequestView, keys: &BTreeSet<LimitKey>) -> bool {
-    match &view.ask {
-        Ask::Wants(wants) => wants
+    match &view.parsed {
+        Ok(wants) => wants
             .mentions
             .iter()
             .any(|mention| keys.contains(&mention.limit)),
-        Ask::Bad(_) => false,
+        Err(_) => false,
     }
 }
 

@@ -12,8 +12,8 @@ use std::collections::BTreeMap;
 
 use super::Ledger;
 use crate::data::{
-    Admits, Amount, Ask, End, LimitKey, LimitState, Micros, Name, NamedSlot, RequestPatch,
-    RequestView, Uid, Units,
+    Admits, Amount, End, LimitKey, LimitState, Micros, Name, NamedSlot, RequestPatch, RequestView,
+    SlotCount, Uid,
 };
 use crate::messages::{Cause, Overtaking, Protection, Reason, RequestStatus, request_name};
 use crate::queue::{QueueState, ShapeId, SortKey};
@@ -44,7 +44,7 @@ impl Ledger {
                 capacity: limit.capacity(),
                 per_worker: limit.spec().is_some_and(|spec| spec.family.is_some()),
                 in_use: limit.in_use(self.context.now.tick),
-                outside: limit.outside(),
+                external_usage: limit.external_usage(),
                 kept: status.map_or(0, |status| status.pooled(is_reused)),
                 oldest_grant: status
                     .and_then(|status| status.entries().map(|lease| lease.granted_at).min()),
@@ -128,8 +128,8 @@ impl Ledger {
 
     /// Returns the requests that cannot start until a user or administrator acts, grouped by namespace
     /// and cause.
-    pub fn troubles(&self) -> Vec<BlockedRequests> {
-        let mut troubles: BTreeMap<(&Name, &'static str, Option<LimitKey>), BlockedRequests> =
+    pub fn requests_needing_action(&self) -> Vec<BlockedRequests> {
+        let mut groups: BTreeMap<(&Name, &'static str, Option<LimitKey>), BlockedRequests> =
             BTreeMap::new();
         for (request, cause) in self.causes().filter(|(_, cause)| cause.needs_attention()) {
             let view = request.view();
@@ -140,12 +140,12 @@ impl Ledger {
                     cause.reason()
                 };
             let limit = cause.limit().cloned();
-            troubles
+            groups
                 .entry((&view.namespace, reason, limit.clone()))
                 .or_insert_with(|| BlockedRequests::of(view, reason, limit))
                 .add(view);
         }
-        troubles.into_values().collect()
+        groups.into_values().collect()
     }
 
     /// Returns a summary of the requests blocked by each limit or lock.
@@ -155,7 +155,7 @@ impl Ledger {
     /// are excluded.
     pub fn waits(&self) -> BTreeMap<LimitKey, Wait> {
         let mut waits: BTreeMap<LimitKey, Wait> = BTreeMap::new();
-        let mut add = |key: LimitKey, requests: usize, since: Micros, slots: Units| {
+        let mut add = |key: LimitKey, requests: usize, since: Micros, slots: SlotCount| {
             let wait = waits.entry(key).or_insert(Wait {
                 requests: 0,
                 since,
@@ -183,11 +183,12 @@ impl Ledger {
             );
             let each = match shape.demand.get(key) {
                 Some(amount @ (Amount::Slots(_) | Amount::Rate(_))) if is_capacity => {
-                    amount.units()
+                    amount.slots()
                 }
                 _ => 0,
             };
-            let slots = each.saturating_mul(Units::try_from(requests).unwrap_or(Units::MAX));
+            let slots =
+                each.saturating_mul(SlotCount::try_from(requests).unwrap_or(SlotCount::MAX));
             let limits = &self.context.limits;
             let key = match limits.parent_family(key) {
                 Some((family, _)) if limits.existing(key).is_none() => family,
@@ -200,7 +201,7 @@ impl Ledger {
 
     /// Returns how many slots a limit would need in addition to its capacity to grant the requests
     /// in `wait` immediately. This is 0 if none of them is blocked by capacity.
-    pub fn missing_slots(&self, key: &LimitKey, wait: &Wait) -> Units {
+    pub fn missing_slots(&self, key: &LimitKey, wait: &Wait) -> SlotCount {
         match self.context.limits.get(key) {
             Some(limit) if wait.slots > 0 => limit.missing(wait.slots, self.context.now.tick),
             Some(_) | None => 0,
@@ -224,21 +225,21 @@ impl Ledger {
 
     /// Returns the usage per namespace of each limit or lock that admits several namespaces: slots
     /// for a limit, holders for a lock.
-    pub fn held_by_namespace(&self) -> BTreeMap<LimitKey, BTreeMap<Name, Units>> {
+    pub fn held_by_namespace(&self) -> BTreeMap<LimitKey, BTreeMap<Name, SlotCount>> {
         let shared = self
             .context
             .limits
             .iter()
             .filter(|(_, limit)| limit.spec().is_some_and(|spec| spec.admits != Admits::Same));
         let held = shared.map(|(key, limit)| {
-            let mut by_namespace: BTreeMap<Name, Units> = BTreeMap::new();
+            let mut by_namespace: BTreeMap<Name, SlotCount> = BTreeMap::new();
             for lease in limit.status().into_iter().flat_map(LimitState::entries) {
-                let units = match lease.amount {
-                    Amount::Slots(_) | Amount::Rate(_) => lease.amount.units(),
+                let slots = match lease.amount {
+                    Amount::Slots(_) | Amount::Rate(_) => lease.amount.slots(),
                     Amount::Shared | Amount::Exclusive => 1,
                 };
                 let sum = by_namespace.entry(lease.namespace.clone()).or_default();
-                *sum = sum.saturating_add(units);
+                *sum = sum.saturating_add(slots);
             }
             (key.clone(), by_namespace)
         });
@@ -357,8 +358,8 @@ impl Ledger {
 
     /// Returns the limits and locks that a request names, before resolution.
     pub fn names(&self, uid: &Uid) -> Vec<LimitKey> {
-        let ask = self.requests.get(uid).map(|request| &request.view().ask);
-        let Some(Ask::Wants(wants)) = ask else {
+        let parsed = self.requests.get(uid).map(|request| &request.view().parsed);
+        let Some(Ok(wants)) = parsed else {
             return Vec::new();
         };
         wants
@@ -373,7 +374,11 @@ impl Ledger {
     ///
     /// `knows_all` returns whether this ledger tracks all requests for a limit. The message
     /// includes the queue position only if it does.
-    pub fn told(&self, uid: &Uid, knows_all: impl Fn(&LimitKey) -> bool) -> Option<RequestStatus> {
+    pub fn request_status(
+        &self,
+        uid: &Uid,
+        knows_all: impl Fn(&LimitKey) -> bool,
+    ) -> Option<RequestStatus> {
         self.status_reader().status(uid, knows_all)
     }
 
@@ -483,7 +488,7 @@ impl Ledger {
         if let Some((key, amount)) = resolved {
             return (key, Some(amount));
         }
-        let Ask::Wants(wants) = &request.view().ask else {
+        let Ok(wants) = &request.view().parsed else {
             return (named.clone(), None);
         };
         let amount = wants

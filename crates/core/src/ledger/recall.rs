@@ -18,34 +18,34 @@ use super::timers::Timer;
 use crate::data::bounds::{
     ALLOTMENT_RECALL_DELAY, RECALL_TIMEOUT, RECALLS_PER_PASS_MAX, REUSE_QUANTUM,
 };
-use crate::data::{Amount, ClaimPhase, LimitKey, Name, ReusePurpose, Tick, Uid, Units, sum};
+use crate::data::{Amount, ClaimPhase, LimitKey, Name, ReusePurpose, SlotCount, Tick, Uid, sum};
 use crate::limit::Limit;
 use crate::queue::{Blocked, FairShare, PooledClaim, RecallChoice, RecallRequester, Shortfall};
 
 /// What blocked requests need, per limit or per namespace share of a limit.
 type ShortfallTotals = BTreeMap<(LimitKey, Option<Name>), Need>;
 
-/// The units that the blocked requests up to one queue position need.
+/// The slots that the blocked requests up to one queue position need.
 #[derive(Clone, Copy, Default)]
 struct Need {
-    total: Units,
+    total: SlotCount,
     /// The part that will be held.
-    held: Units,
+    held: SlotCount,
     /// The largest take from a rate, or 0.
-    largest_take: Units,
+    largest_take: SlotCount,
     /// The largest amount of any kind.
-    largest: Units,
+    largest: SlotCount,
 }
 
 impl Need {
     /// Adds `count` requests for this amount.
-    fn add(&mut self, amount: Amount, count: Units) {
-        let add = |to: Units, units: Units| to.saturating_add(units.saturating_mul(count));
-        self.total = add(self.total, amount.units());
+    fn add(&mut self, amount: Amount, count: SlotCount) {
+        let add = |to: SlotCount, slots: SlotCount| to.saturating_add(slots.saturating_mul(count));
+        self.total = add(self.total, amount.slots());
         self.held = add(self.held, amount.held());
-        self.largest = self.largest.max(amount.units());
+        self.largest = self.largest.max(amount.slots());
         if amount.is_rate() {
-            self.largest_take = self.largest_take.max(amount.units());
+            self.largest_take = self.largest_take.max(amount.slots());
         }
     }
 }
@@ -91,16 +91,16 @@ impl Ledger {
             let granted_lease = granted
                 .clone()
                 .find(|granted_lease| granted_lease.limit == *key);
-            let units = granted_lease
+            let slots = granted_lease
                 .map_or(lease.amount, |granted_lease| granted_lease.amount)
-                .units();
-            let each = units.checked_div(Units::from(reuse.copies));
+                .slots();
+            let each = slots.checked_div(SlotCount::from(reuse.copies));
             let claim = PooledClaim {
                 client: reuse.program.clone(),
                 namespace: view.namespace.clone(),
                 priority: view.priority,
                 is_allotment: reuse.purpose == ReusePurpose::Rate,
-                units_per_copy: each.unwrap_or(units),
+                slots_per_copy: each.unwrap_or(slots),
                 copies: reuse.copies,
                 allowed: reuse.allowed,
                 acknowledged: reuse.allowed,
@@ -145,7 +145,7 @@ impl Ledger {
                     within: None,
                     fair_share: None,
                 };
-                self.recall_units(key, excess, limit_itself);
+                self.recall_slots(key, excess, limit_itself);
             }
         }
 
@@ -257,7 +257,7 @@ impl Ledger {
 
         // If any limit would stay full, slots recalled from the others would sit idle.
         let fits_after_recall = requesters.iter().all(|(key, requester)| {
-            let requested = shape.demand.get(*key).map_or(0, |amount| amount.units());
+            let requested = shape.demand.get(*key).map_or(0, |amount| amount.slots());
             self.free_after_recall(key, *requester) >= requested
         });
         // A client cannot recall its own claims. If fair sharing puts its order first, the requests
@@ -276,7 +276,7 @@ impl Ledger {
             Some(_) => 1,
             None => queues.length(head.shape).min(RECALLS_PER_PASS_MAX),
         };
-        let count = Units::try_from(count).unwrap_or(1);
+        let count = SlotCount::try_from(count).unwrap_or(1);
 
         for (key, requester) in requesters {
             let need = needed
@@ -286,15 +286,15 @@ impl Ledger {
                 need.add(*amount, count);
             }
             if fits_after_recall {
-                self.recall_units(key, *need, requester);
+                self.recall_slots(key, *need, requester);
                 self.recall_yielding(key, requester);
             }
         }
     }
 
-    /// Returns the units that the requester could get by recalling every claim that it may.
-    fn free_after_recall(&self, key: &LimitKey, requester: RecallRequester<'_>) -> Units {
-        let recallable = self.context.pooled.recallable_units(key, requester);
+    /// Returns the slots that the requester could get by recalling every claim that it may.
+    fn free_after_recall(&self, key: &LimitKey, requester: RecallRequester<'_>) -> SlotCount {
+        let recallable = self.context.pooled.recallable_slots(key, requester);
         // Allotments may leave the limit no rate at which its level could drain.
         let unrefilled = match self.context.limits.get(key) {
             Some(limit) if requester.within.is_none() => limit.unrefilled(self.context.now.tick),
@@ -303,18 +303,18 @@ impl Ledger {
         sum([self.soon_free(key, requester), recallable, unrefilled].into_iter())
     }
 
-    /// Returns the units that are free for the requester or are about to be released.
-    fn soon_free(&self, key: &LimitKey, requester: RecallRequester<'_>) -> Units {
+    /// Returns the slots that are free for the requester or are about to be released.
+    fn soon_free(&self, key: &LimitKey, requester: RecallRequester<'_>) -> SlotCount {
         let now = self.context.now.tick;
         let free = match (self.context.limits.get(key), requester.within) {
             (Some(limit), Some(namespace)) => limit.share_left(namespace),
             (Some(limit), None) => limit.free(now),
             (None, _) => 0,
         };
-        free.saturating_add(self.context.pooled.pending_units(key, requester, now))
+        free.saturating_add(self.context.pooled.pending_slots(key, requester, now))
     }
 
-    /// Returns whether the needed units are free, about to be released, or refilled soon.
+    /// Returns whether the needed slots are free, about to be released, or refilled soon.
     ///
     /// On a limit with decay, slots that a client releases must be refilled anyway. Takes can use
     /// the same slots in turn, whereas each further recall wastes refill until the slots are
@@ -333,17 +333,17 @@ impl Ledger {
         let refills_all = limit
             .free_at(need.total)
             .is_some_and(|at| at <= now.after(delay));
-        let releasing = self.context.pooled.pending_units(key, requester, now);
+        let releasing = self.context.pooled.pending_slots(key, requester, now);
         let concurrent = need.held.saturating_add(need.largest_take);
         refills_all || limit.refills_in_turn(concurrent, need.total, releasing, delay, now)
     }
 
-    /// Recalls claims until the needed units of a limit are free or about to be released.
-    fn recall_units(&mut self, key: &LimitKey, need: Need, requester: RecallRequester<'_>) {
+    /// Recalls claims until the needed slots of a limit are free or about to be released.
+    fn recall_slots(&mut self, key: &LimitKey, need: Need, requester: RecallRequester<'_>) {
         let now = self.context.now.tick;
         while !self.is_soon_free(key, need, requester) {
             let pooled = &self.context.pooled;
-            let releasing = pooled.pending_units(key, requester, now);
+            let releasing = pooled.pending_slots(key, requester, now);
             let shared = self
                 .context
                 .limits

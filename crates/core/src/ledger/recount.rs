@@ -31,7 +31,7 @@ use crate::data::bounds::{
     CHANGED_LIMITS_MAX, GONE_CLAIMS_MAX, RAISES_PER_SECOND, RECOUNT_POLL_INTERVAL,
     RECOUNT_RAISES_IN_FLIGHT,
 };
-use crate::data::{Ask, Attempt, LimitKey, Name, ParsedRequest, RequestView, Span, Tick, Uid};
+use crate::data::{Attempt, LimitKey, Name, ParsedRequest, RequestView, Span, Tick, Uid};
 use crate::limit::{Limit, RecountPhase, WritePurpose};
 use crate::request::Request;
 
@@ -233,7 +233,7 @@ impl Ledger {
             let Some(attempt) = view.attempt else {
                 continue;
             };
-            let Ask::Wants(wants) = &view.ask else {
+            let Ok(wants) = &view.parsed else {
                 continue;
             };
 

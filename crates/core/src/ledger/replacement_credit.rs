@@ -12,7 +12,7 @@ impl Ledger {
             return;
         };
         for key in request.held() {
-            let units = self
+            let slots = self
                 .context
                 .limits
                 .get(key)
@@ -20,7 +20,7 @@ impl Ledger {
                 .map_or(0, |lease| lease.amount.held());
             self.context
                 .replacement_credits
-                .debit(key, request.view(), units);
+                .debit(key, request.view(), slots);
         }
     }
 

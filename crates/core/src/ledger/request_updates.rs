@@ -253,7 +253,7 @@ impl Ledger {
     fn on_request_restored(&mut self, view: Box<RequestView>) {
         let uid = view.uid.clone();
         self.recounts.invalidate_list();
-        self.stats.pasts_restored = self.stats.pasts_restored.saturating_add(1);
+        self.stats.restored_from_backup = self.stats.restored_from_backup.saturating_add(1);
         self.with_request(&uid, |request, _, actions| request.cancel_queued(actions));
         self.set_queue_state_and_enqueue(&uid, QueueState::NotWaiting);
         self.unblock_recounts(&uid);
@@ -274,7 +274,7 @@ impl Ledger {
             let stats = &mut self.stats;
             match outcome {
                 PatchOutcome::Refused(_) => {
-                    stats.reveals_refused = stats.reveals_refused.saturating_add(1);
+                    stats.patches_rejected = stats.patches_rejected.saturating_add(1);
                 }
                 PatchOutcome::Unknown => stats.unknown = stats.unknown.saturating_add(1),
                 PatchOutcome::Applied(_) | PatchOutcome::Gone | PatchOutcome::Busy => {}

@@ -206,7 +206,7 @@ impl Ledger {
         let amount = shape.and_then(|shape| shape.demand.get(key));
         let limit = self.context.limits.requestable(key);
         amount.zip(limit).is_some_and(|(amount, limit)| {
-            !limit.is_disabled() && limit.free(self.context.now.tick) < amount.units()
+            !limit.is_disabled() && limit.free(self.context.now.tick) < amount.slots()
         })
     }
 

@@ -11,7 +11,7 @@ use super::Limit;
 use super::name_usage::NameUsage;
 use super::values::NewLease;
 use crate::data::bounds::LEASES_MAX;
-use crate::data::{Amount, Lease, Name, Uid, Units};
+use crate::data::{Amount, Lease, Name, SlotCount, Uid};
 
 /// A full or partial release of a lease that is not yet durable.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -44,24 +44,24 @@ impl PendingRelease {
         applies
     }
 
-    /// Returns the number of units being released.
-    pub(super) fn units(&self) -> Units {
-        let retained = self.retained.map_or(0, Amount::units);
-        self.lease.amount.units().saturating_sub(retained)
+    /// Returns the number of slots being released.
+    pub(super) fn slots(&self) -> SlotCount {
+        let retained = self.retained.map_or(0, Amount::slots);
+        self.lease.amount.slots().saturating_sub(retained)
     }
 }
 
 /// Totals over the durable, queued and in-flight leases.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) struct Usage {
-    /// Units of all holders, minus pending releases.
-    pub(super) units: Units,
+    /// Slots of all holders, minus pending releases.
+    pub(super) slots: SlotCount,
     /// The number of holders, excluding those being removed.
     pub(super) holders: usize,
-    /// Units that are being released and will then await refill.
-    pub(super) draining: Units,
-    /// Units held per namespace, excluding takes from a rate limit.
-    pub(super) by_namespace: BTreeMap<Name, Units>,
+    /// Slots that are being released and will then await refill.
+    pub(super) draining: SlotCount,
+    /// Slots held per namespace, excluding takes from a rate limit.
+    pub(super) by_namespace: BTreeMap<Name, SlotCount>,
     /// The names in use, if this is a named limit.
     pub(super) names: Option<Box<NameUsage>>,
 }
@@ -69,7 +69,7 @@ pub(super) struct Usage {
 impl Usage {
     fn add(&mut self, namespace: &Name, amount: Amount) {
         self.holders = self.holders.saturating_add(1);
-        self.units = self.units.saturating_add(amount.units());
+        self.slots = self.slots.saturating_add(amount.slots());
         if let Some(sum) = self.by_namespace.get_mut(namespace) {
             *sum = sum.saturating_add(amount.held());
         } else {
@@ -79,7 +79,7 @@ impl Usage {
 
     fn remove(&mut self, namespace: &Name, amount: Amount) {
         self.holders = self.holders.saturating_sub(1);
-        self.units = self.units.saturating_sub(amount.units());
+        self.slots = self.slots.saturating_sub(amount.slots());
         if let Some(sum) = self.by_namespace.get_mut(namespace) {
             *sum = sum.saturating_sub(amount.held());
             if *sum == 0 {
@@ -90,9 +90,9 @@ impl Usage {
 }
 
 impl Limit {
-    /// Returns the units that are held or about to be held.
-    pub(crate) fn taken(&self) -> Units {
-        self.usage.units
+    /// Returns the slots that are held or about to be held.
+    pub(crate) fn taken(&self) -> SlotCount {
+        self.usage.slots
     }
 
     /// Returns how many more leases fit in the status.
@@ -162,7 +162,7 @@ impl Limit {
             .flat_map(|in_flight| &in_flight.removes);
         for (uid, release) in self.removes.iter().chain(sent) {
             if release.used && self.held.get(uid) == Some(&release.lease) {
-                usage.draining = usage.draining.saturating_add(release.units());
+                usage.draining = usage.draining.saturating_add(release.slots());
             }
         }
         self.usage = usage;
@@ -251,8 +251,8 @@ impl Limit {
                 names.remove(&lease);
             }
             if used {
-                let units = lease.amount.units();
-                self.usage.draining = self.usage.draining.saturating_add(units);
+                let slots = lease.amount.slots();
+                self.usage.draining = self.usage.draining.saturating_add(slots);
             }
         }
 
@@ -289,7 +289,7 @@ impl Limit {
             .is_some_and(|in_flight| in_flight.removes.contains_key(uid));
         let is_less = self
             .retained_amount(uid)
-            .is_some_and(|current| retained.units() < current.units());
+            .is_some_and(|current| retained.slots() < current.slots());
         if is_sent || !is_less || self.adds.contains_key(uid) || self.has_lease_in_flight(uid) {
             return false;
         }

@@ -5,13 +5,13 @@ use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::Limit;
-use crate::data::{Amount, LOCK_UNITS, Lease, LimitKind, Name, Uid};
+use crate::data::{Amount, LOCK_SLOTS, Lease, LimitKind, Name, Uid};
 
 fn size(amount: Amount) -> u128 {
     match amount {
         Amount::Slots(slots) | Amount::Rate(slots) => u128::from(slots),
         Amount::Shared => 1,
-        Amount::Exclusive => u128::from(LOCK_UNITS),
+        Amount::Exclusive => u128::from(LOCK_SLOTS),
     }
 }
 
@@ -69,10 +69,10 @@ impl Limit {
         }
 
         let mut sums: BTreeMap<&Name, u128> = BTreeMap::new();
-        for (uid, units) in &holders {
+        for (uid, slots) in &holders {
             if let Some((namespace, false)) = namespaces.get(uid) {
                 let sum = sums.entry(namespace).or_default();
-                *sum = sum.saturating_add(*units);
+                *sum = sum.saturating_add(*slots);
             }
         }
 
@@ -89,7 +89,7 @@ impl Limit {
 
         let total: u128 = holders.values().sum();
         let usage = &self.usage;
-        if total != u128::from(usage.units) || holders.len() != usage.holders {
+        if total != u128::from(usage.slots) || holders.len() != usage.holders {
             let count = holders.len();
             violations.push((
                 0,
@@ -159,12 +159,12 @@ impl Limit {
         let decays = spec.is_some_and(|spec| spec.decay.is_some());
         let level = if decays { written.level } else { None };
         let unrefilled = level.map_or(0, |level| level.parts.div_ceil(level.parts_per_slot));
-        let outside = cached
-            .counted_outside()
-            .map_or(0, |outside| u128::from(outside.units));
+        let external_usage = cached
+            .counted_external_usage()
+            .map_or(0, |usage| u128::from(usage.slots));
         let written = held
             .saturating_add(u128::from(unrefilled))
-            .saturating_add(outside);
+            .saturating_add(external_usage);
         let capacity = spec.map_or(0, |spec| u128::from(spec.capacity));
         if written > capacity {
             let key = &self.key;
@@ -225,7 +225,7 @@ impl Limit {
             .map(|_| 1)
             .sum::<u128>()
             .saturating_sub(granting.values().sum());
-        let taken = self.usage.units.saturating_add(self.blocked_by_names());
+        let taken = self.usage.slots.saturating_add(self.blocked_by_names());
         let offered = self.capacity().saturating_sub(taken);
         let has_unnamed = holders.iter().any(|lease| !lease.is_named());
         let is_blocked = self

@@ -33,7 +33,7 @@ use std::sync::Arc;
 use crate::data::bounds::LEASES_MAX;
 use crate::data::{
     Batch, ExternalUsage, HolderKind, Lease, LimitKey, LimitObject, LimitSpec, LimitState, Mode,
-    Name, Span, Tick, Token, Uid, Units, Version,
+    Name, SlotCount, Span, Tick, Token, Uid, Version,
 };
 use crate::messages::Conditions;
 
@@ -197,8 +197,8 @@ impl Limit {
         self.spec().map(|spec| spec.mode)
     }
 
-    /// Returns the capacity in units.
-    pub(crate) fn capacity(&self) -> Units {
+    /// Returns the capacity in slots.
+    pub(crate) fn capacity(&self) -> SlotCount {
         self.spec().map_or(0, |spec| spec.capacity)
     }
 
@@ -326,39 +326,39 @@ impl Limit {
     }
 
     /// Returns the reported usage outside Sluice, if any.
-    pub(crate) fn outside(&self) -> Option<ExternalUsage> {
-        self.object()?.counted_outside()
+    pub(crate) fn external_usage(&self) -> Option<ExternalUsage> {
+        self.object()?.counted_external_usage()
     }
 
     /// Returns the capacity minus the usage outside Sluice.
-    fn usable_capacity(&self) -> Units {
-        let outside = self.outside().map_or(0, |outside| outside.units);
-        self.capacity().saturating_sub(outside)
+    fn usable_capacity(&self) -> SlotCount {
+        let external_usage = self.external_usage().map_or(0, |usage| usage.slots);
+        self.capacity().saturating_sub(external_usage)
     }
 
-    /// Returns the units that are free now: not held, about to be held, used outside Sluice,
+    /// Returns the slots that are free now: not held, about to be held, used outside Sluice,
     /// waiting to be refilled or paused.
-    pub(crate) fn free(&self, now: Tick) -> Units {
+    pub(crate) fn free(&self, now: Tick) -> SlotCount {
         self.usable_capacity().saturating_sub(self.unavailable(now))
     }
 
-    /// Returns the capacity that would have to be added to grant `requested` more units now.
-    pub(crate) fn missing(&self, requested: Units, now: Tick) -> Units {
-        let outside = self.outside().map_or(0, |outside| outside.units);
-        let used = self.unavailable(now).saturating_add(outside);
+    /// Returns the capacity that would have to be added to grant `requested` more slots now.
+    pub(crate) fn missing(&self, requested: SlotCount, now: Tick) -> SlotCount {
+        let external_usage = self.external_usage().map_or(0, |usage| usage.slots);
+        let used = self.unavailable(now).saturating_add(external_usage);
         used.saturating_add(requested)
             .saturating_sub(self.capacity())
     }
 
-    /// Returns the units that are held, about to be held, waiting to be refilled or paused.
-    fn unavailable(&self, now: Tick) -> Units {
-        let usage = self.usage.units.saturating_add(self.unrefilled(now));
+    /// Returns the slots that are held, about to be held, waiting to be refilled or paused.
+    fn unavailable(&self, now: Tick) -> SlotCount {
+        let usage = self.usage.slots.saturating_add(self.unrefilled(now));
         usage.saturating_add(self.blocked_by_names())
     }
 
-    /// Returns the units held in excess of the usable capacity.
-    pub(crate) fn excess(&self) -> Units {
-        self.usage.units.saturating_sub(self.usable_capacity())
+    /// Returns the slots held in excess of the usable capacity.
+    pub(crate) fn excess(&self) -> SlotCount {
+        self.usage.slots.saturating_sub(self.usable_capacity())
     }
 
     /// Returns the UID and generation of the object, which change with every edit of its spec.

@@ -1,32 +1,32 @@
 //! Reference counts for the slot names of a named limit, across durable leases and pending
 //! adoptions.
 //!
-//! `accounting.rs` updates them in the same step as the units. A pending grant has no names yet, so
-//! it appears only in the units. `audit.rs` recomputes the totals independently.
+//! `accounting.rs` updates them in the same step as the usage. A pending grant has no names yet, so
+//! it appears only in the usage. `audit.rs` recomputes the totals independently.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::sync::Arc;
 
 use super::Limit;
-use crate::data::{Lease, Name, NamedSlots, Units};
+use crate::data::{Lease, Name, NamedSlots, SlotCount};
 
 /// The names in use, and the totals that the queue needs in constant time.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct NameUsage {
     names: Arc<NamedSlots>,
-    capacity: Units,
+    capacity: SlotCount,
     /// The number of holders of each name that has any.
     holders: BTreeMap<Name, usize>,
     /// The number of holders whose names are unknown.
     unnamed: usize,
     /// The number of names that are in service and not paused.
-    unpaused: Units,
+    unpaused: SlotCount,
     /// The number of paused names in service that have a holder.
-    paused_held: Units,
-    /// Slots of pending adoptions that are missing from the limit's units, because their holders
+    paused_held: SlotCount,
+    /// Slots of pending adoptions that are missing from the limit's usage, because their holders
     /// are already counted under other names.
-    renamed: Units,
+    renamed: SlotCount,
 }
 
 impl NameUsage {
@@ -52,7 +52,7 @@ impl NameUsage {
             *holders.get_mut() = holders.get().saturating_sub(1);
             if *holders.get() == 0 {
                 holders.remove();
-                let paused = Units::from(self.is_paused(name));
+                let paused = SlotCount::from(self.is_paused(name));
                 self.paused_held = self.paused_held.saturating_sub(paused);
             }
         }
@@ -73,16 +73,16 @@ impl NameUsage {
     }
 
     /// Returns the number of names that are in service and not paused.
-    pub(super) fn unpaused(&self) -> Units {
+    pub(super) fn unpaused(&self) -> SlotCount {
         self.unpaused
     }
 
-    /// Returns the slots that cannot be granted although the limit's units do not include them.
-    pub(super) fn blocked(&self) -> Units {
+    /// Returns the slots that cannot be granted although the limit's usage do not include them.
+    pub(super) fn blocked(&self) -> SlotCount {
         self.paused_idle().saturating_add(self.renamed)
     }
 
-    fn paused_idle(&self) -> Units {
+    fn paused_idle(&self) -> SlotCount {
         let paused = self.capacity.saturating_sub(self.unpaused);
         paused.saturating_sub(self.paused_held)
     }
@@ -90,7 +90,7 @@ impl NameUsage {
 
 impl Limit {
     /// Returns the slots that have no holder, but whose names are paused.
-    pub(crate) fn paused_slots(&self) -> Units {
+    pub(crate) fn paused_slots(&self) -> SlotCount {
         self.usage
             .names
             .as_ref()
@@ -102,7 +102,7 @@ impl Limit {
     pub(super) fn count_names(&self) -> Option<Box<NameUsage>> {
         let spec = self.spec()?;
         let names = Arc::clone(spec.names.as_ref()?);
-        let paused = Units::try_from(spec.paused_names().count()).unwrap_or(Units::MAX);
+        let paused = SlotCount::try_from(spec.paused_names().count()).unwrap_or(SlotCount::MAX);
         let mut usage = NameUsage {
             unpaused: spec.capacity.min(names.count()).saturating_sub(paused),
             names,
@@ -136,7 +136,7 @@ impl Limit {
             }
             usage.add(&new.lease);
             if counted.is_some() || is_also_sent {
-                usage.renamed = usage.renamed.saturating_add(new.lease.amount.units());
+                usage.renamed = usage.renamed.saturating_add(new.lease.amount.slots());
             }
         }
         Some(Box::new(usage))

@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use super::Limit;
 use crate::data::{
     Amount, Lease, LeaseSlotNames, LimitObject, LimitSpec, LimitState, NAMES_SCHEMA, Name,
-    NamedSlots, Uid, Units,
+    NamedSlots, SlotCount, Uid,
 };
 use crate::messages::{Cause, NameConflict};
 
@@ -28,13 +28,13 @@ pub(super) struct FreeNames<'a> {
 impl FreeNames<'_> {
     /// Returns `true` if there is a name for each slot of `amount`.
     pub(super) fn covers(&self, amount: Amount) -> bool {
-        usize::try_from(amount.units()).is_ok_and(|count| count <= self.free.len())
+        usize::try_from(amount.slots()).is_ok_and(|count| count <= self.free.len())
     }
 
     /// Takes the next names for `amount`, and advances the cursor in `next`. Returns them in list
     /// order.
     pub(super) fn take(&mut self, amount: Amount, next: &mut LimitState) -> LeaseSlotNames {
-        let count = usize::try_from(amount.units()).unwrap_or(usize::MAX);
+        let count = usize::try_from(amount.slots()).unwrap_or(usize::MAX);
         let mut taken: Vec<usize> = self.free.drain(..count.min(self.free.len())).collect();
         let after = taken.last().map(|last| last.saturating_add(1));
         next.next_name = after
@@ -80,7 +80,7 @@ impl Limit {
             return Some(Cause::NamesMissing(self.key.clone()));
         }
         let usage = self.usage.names.as_ref()?;
-        if !has_lease && amount.units() > usage.unpaused() {
+        if !has_lease && amount.slots() > usage.unpaused() {
             return Some(Cause::NamesPaused(self.key.clone()));
         }
         let key = || self.key.clone();
@@ -88,7 +88,7 @@ impl Limit {
     }
 
     /// Returns the slots that are not held but cannot be granted, because of their names.
-    pub(crate) fn blocked_by_names(&self) -> Units {
+    pub(crate) fn blocked_by_names(&self) -> SlotCount {
         self.usage.names.as_ref().map_or(0, |usage| usage.blocked())
     }
 

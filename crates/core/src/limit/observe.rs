@@ -14,7 +14,7 @@ use super::{
     Verdict,
 };
 use crate::data::{
-    Admits, Epoch, FamilySpec, Lease, LimitObject, LimitState, Mode, Name, Tick, Uid, Units,
+    Admits, Epoch, FamilySpec, Lease, LimitObject, LimitState, Mode, Name, SlotCount, Tick, Uid,
 };
 
 impl Limit {
@@ -65,8 +65,8 @@ impl Limit {
                 cached.deleting != object.deleting
                     || cached.released != object.released
                     || cached.spec != object.spec
-                    || cached.set_aside != object.set_aside
-                    || units_outside(cached) != units_outside(object)
+                    || cached.quarantine != object.quarantine
+                    || external_slots(cached) != external_slots(object)
             });
 
         let was_quarantined = self.quarantine().is_some();
@@ -178,7 +178,7 @@ impl Limit {
                     delta.removed.push(uid);
                 }
                 Some(current) if *current != previous => {
-                    if current.amount.units() < previous.amount.units() {
+                    if current.amount.slots() < previous.amount.slots() {
                         delta.shrunk.push(uid.clone());
                     }
                     delta.changed.push(uid);
@@ -267,8 +267,8 @@ fn recorded_mode_of(object: &LimitObject) -> Option<Mode> {
     object.recorded_mode().map(|(mode, _)| mode)
 }
 
-fn units_outside(object: &LimitObject) -> Option<Units> {
-    object.outside.map(|outside| outside.units)
+fn external_slots(object: &LimitObject) -> Option<SlotCount> {
+    object.external_usage.map(|usage| usage.slots)
 }
 
 fn family_of(object: &LimitObject) -> Option<&Option<FamilySpec>> {

@@ -22,7 +22,7 @@ impl Limit {
         let cached = self.object()?;
         if let Some(reason) = self.manual_quarantine() {
             let own = &cached.key;
-            let family = if cached.set_aside.is_none() {
+            let family = if cached.quarantine.is_none() {
                 own.parent()
             } else {
                 None
@@ -53,7 +53,7 @@ impl Limit {
 
     /// Returns the reason an administrator gave for quarantining this limit or its family.
     pub(crate) fn manual_quarantine(&self) -> Option<Arc<str>> {
-        let own = self.object().and_then(|cached| cached.set_aside.clone());
+        let own = self.object().and_then(|cached| cached.quarantine.clone());
         own.or_else(|| self.inherited.quarantine.clone())
     }
 

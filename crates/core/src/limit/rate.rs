@@ -12,7 +12,7 @@
 //! no slot is granted twice.
 //!
 //! A client that takes frequently holds an allotment: some of the slots and the same fraction of
-//! the refill rate (`Lease::comes_back`). It meters its own takes. The level drains only at the
+//! the refill rate (`Lease::refills`). It meters its own takes. The level drains only at the
 //! remaining rate, so all clients together never take more than a single client could.
 //!
 //! `queue/pass.rs` decides which request is granted. Tested in `rate/tests/`, by a scenario in
@@ -20,7 +20,7 @@
 
 use super::Limit;
 use crate::data::bounds::{LEVEL_PARTS_MAX, REFILL_WRITES_MAX};
-use crate::data::{Decay, Lease, Level, LimitObject, LimitState, Span, Tick, Units, sum};
+use crate::data::{Decay, Lease, Level, LimitObject, LimitState, SlotCount, Span, Tick, sum};
 
 /// A level, the local time at which it was measured, and its drain rate.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
@@ -39,12 +39,12 @@ impl Level {
     };
 
     /// Returns the number of used slots, rounded up.
-    pub fn slots(self) -> Units {
+    pub fn slots(self) -> SlotCount {
         self.parts.div_ceil(self.parts_per_slot.max(1))
     }
 
     /// Returns the level after using `slots` more slots.
-    fn with(self, slots: Units) -> Self {
+    fn with(self, slots: SlotCount) -> Self {
         let more = slots.saturating_mul(self.parts_per_slot);
         let parts = self.parts.saturating_add(more).min(LEVEL_PARTS_MAX);
         Self { parts, ..self }
@@ -104,7 +104,7 @@ impl LeakyBucket {
     }
 
     /// Returns when the level will have drained to `slots`, or `None` if it never will.
-    fn drains_to(self, slots: Units) -> Option<Tick> {
+    fn drains_to(self, slots: SlotCount) -> Option<Tick> {
         let rate = self.rate?;
         let level = self.level.rescaled(rate);
         let surplus = level
@@ -122,7 +122,7 @@ impl LeakyBucket {
 
 /// Returns the refill rate of the limit itself: its decay minus the allotments of these holders.
 fn remaining_rate<'a>(decay: Decay, holders: impl Iterator<Item = &'a Lease>) -> Decay {
-    let parts = holders.filter_map(|lease| lease.comes_back);
+    let parts = holders.filter_map(|lease| lease.refills);
     parts.fold(decay, |remaining_rate, part| Decay {
         // An allotment with a different period predates a change of the decay. It is being
         // recalled, and the limit itself does not refill until it is released.
@@ -140,9 +140,9 @@ impl Limit {
         self.spec()?.decay
     }
 
-    /// Returns the units that are not held but await refill: the level, plus the queued and
+    /// Returns the slots that are not held but await refill: the level, plus the queued and
     /// in-flight removals that will be added to it.
-    pub(crate) fn unrefilled(&self, now: Tick) -> Units {
+    pub(crate) fn unrefilled(&self, now: Tick) -> SlotCount {
         match self.decay() {
             Some(decay) => {
                 let level = self.bucket.level_at(now).rescaled(decay);
@@ -161,8 +161,8 @@ impl Limit {
         if self.decay().is_none() {
             return status.in_use;
         }
-        let used = self.units_of(self.next_level(0, now));
-        i64::try_from(status.units().saturating_add(used)).unwrap_or(i64::MAX)
+        let used = self.slots_of(self.next_level(0, now));
+        i64::try_from(status.slots().saturating_add(used)).unwrap_or(i64::MAX)
     }
 
     /// Returns when to refresh the displayed usage if nothing else changes after `written`: after
@@ -170,47 +170,47 @@ impl Limit {
     pub(super) fn next_refresh_at(&self, written: Option<Level>) -> Option<Tick> {
         let step = self.capacity().div_ceil(REFILL_WRITES_MAX);
         self.bucket
-            .drains_to(self.units_of(written).saturating_sub(step))
+            .drains_to(self.slots_of(written).saturating_sub(step))
     }
 
-    /// Returns the level for a status written at `now`, with `more` units added.
-    pub(super) fn next_level(&self, more: Units, now: Tick) -> Option<Level> {
+    /// Returns the level for a status written at `now`, with `more` slots added.
+    pub(super) fn next_level(&self, more: SlotCount, now: Tick) -> Option<Level> {
         let level = self.bucket.level_at(now).with(more);
         (level.parts > 0).then_some(level)
     }
 
-    /// Converts a level to units. Returns 0 if the limit has no decay.
-    pub(super) fn units_of(&self, level: Option<Level>) -> Units {
+    /// Converts a level to slots. Returns 0 if the limit has no decay.
+    pub(super) fn slots_of(&self, level: Option<Level>) -> SlotCount {
         match (self.decay(), level) {
             (Some(_), Some(level)) => level.slots(),
             (None, _) | (_, None) => 0,
         }
     }
 
-    /// Returns when `units` will be free if nothing is taken or released, or `None` if refill alone
+    /// Returns when `slots` will be free if nothing is taken or released, or `None` if refill alone
     /// cannot free them.
-    pub(crate) fn free_at(&self, units: Units) -> Option<Tick> {
+    pub(crate) fn free_at(&self, slots: SlotCount) -> Option<Tick> {
         let capacity = self.spec()?.capacity;
-        let held = self.usage.units.saturating_add(self.usage.draining);
-        let left = capacity.checked_sub(held)?.checked_sub(units)?;
+        let held = self.usage.slots.saturating_add(self.usage.draining);
+        let left = capacity.checked_sub(held)?.checked_sub(slots)?;
         self.bucket.drains_to(left)
     }
 
-    /// Returns the units that are neither held nor allotted, once holders have released `releasing`.
-    pub(crate) fn shared_after(&self, releasing: Units) -> Units {
+    /// Returns the slots that are neither held nor allotted, once holders have released `releasing`.
+    pub(crate) fn shared_after(&self, releasing: SlotCount) -> SlotCount {
         let held = sum(self.usage.by_namespace.values().copied()).saturating_sub(releasing);
         self.capacity().saturating_sub(held)
     }
 
-    /// Returns whether refills cover `total` units within `span`, if requests need at most
-    /// `concurrent` of them at a time, and holders release `releasing` units now.
+    /// Returns whether refills cover `total` slots within `span`, if requests need at most
+    /// `concurrent` of them at a time, and holders release `releasing` slots now.
     ///
-    /// Unlike [`Self::free_at`], the units need not be free at the same moment.
+    /// Unlike [`Self::free_at`], the slots need not be free at the same moment.
     pub(crate) fn refills_in_turn(
         &self,
-        concurrent: Units,
-        total: Units,
-        releasing: Units,
+        concurrent: SlotCount,
+        total: SlotCount,
+        releasing: SlotCount,
         span: Span,
         now: Tick,
     ) -> bool {
@@ -225,7 +225,7 @@ impl Limit {
             .saturating_mul(span.0)
             .checked_div(rate.period.0)
             .unwrap_or(0);
-        let needed = sum([self.usage.units, self.unrefilled(now), total].into_iter());
+        let needed = sum([self.usage.slots, self.unrefilled(now), total].into_iter());
         self.capacity().saturating_add(refilled) >= needed
     }
 
@@ -236,11 +236,8 @@ impl Limit {
 
     /// Returns the most slots that one take can get while the current holders remain. Allotments do
     /// not count, because they are recalled.
-    pub(crate) fn largest_take(&self) -> Units {
-        let is_allotment = |uid| {
-            self.lease(uid)
-                .is_some_and(|lease| lease.comes_back.is_some())
-        };
+    pub(crate) fn largest_take(&self) -> SlotCount {
+        let is_allotment = |uid| self.lease(uid).is_some_and(|lease| lease.refills.is_some());
         let holders = self.retained().filter(|(uid, _)| !is_allotment(uid));
         let held = sum(holders.map(|(_, amount)| amount.held()));
         self.capacity().saturating_sub(held)
@@ -273,7 +270,7 @@ impl Limit {
     }
 
     /// Returns the refill rate for an allotment of `slots`: its proportional share of the decay.
-    fn allotment_rate(&self, slots: Units) -> Option<Decay> {
+    fn allotment_rate(&self, slots: SlotCount) -> Option<Decay> {
         let decay = self.decay()?;
         let part = u64::from(decay.slots)
             .saturating_mul(slots)
@@ -286,7 +283,7 @@ impl Limit {
     /// leave too little of the decay.
     pub(super) fn available_allotment_rate(
         &self,
-        slots: Units,
+        slots: SlotCount,
         status: &LimitState,
     ) -> Option<Decay> {
         let remaining_rate = remaining_rate(self.decay()?, status.entries());

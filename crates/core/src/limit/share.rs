@@ -6,16 +6,16 @@
 //! `shares.rs`, `fair_sharing.rs` and `isolation.rs` under `ledger/tests/`.
 
 use super::Limit;
-use crate::data::{Amount, LimitState, Name, Sharing, Tick, Units, sum};
+use crate::data::{Amount, LimitState, Name, Sharing, SlotCount, Tick, sum};
 
 /// The fixed-point scale for fractions of a limit, large enough that different slot counts map to
 /// different values.
 const FRACTION_SCALE: u64 = 1_000_000_000;
 
 impl Limit {
-    /// Returns the unused part of a namespace's share, or `Units::MAX` if there is no bound.
-    pub(crate) fn share_left(&self, namespace: &Name) -> Units {
-        self.share().map_or(Units::MAX, |max| {
+    /// Returns the unused part of a namespace's share, or `SlotCount::MAX` if there is no bound.
+    pub(crate) fn share_left(&self, namespace: &Name) -> SlotCount {
+        self.share().map_or(SlotCount::MAX, |max| {
             max.saturating_sub(self.taken_by(namespace))
         })
     }
@@ -25,18 +25,18 @@ impl Limit {
         self.share().is_some_and(|max| amount.held() > max)
     }
 
-    /// Returns the units currently available to a request in this namespace.
-    pub(crate) fn free_for(&self, namespace: &Name, now: Tick) -> Units {
+    /// Returns the slots currently available to a request in this namespace.
+    pub(crate) fn free_for(&self, namespace: &Name, now: Tick) -> SlotCount {
         self.free(now).min(self.share_left(namespace))
     }
 
-    /// Returns the most units that one namespace may hold, if there is such a bound.
-    pub(crate) fn share(&self) -> Option<Units> {
+    /// Returns the most slots that one namespace may hold, if there is such a bound.
+    pub(crate) fn share(&self) -> Option<SlotCount> {
         self.spec().and_then(|spec| spec.namespace_max)
     }
 
-    /// Returns the units that a namespace holds or is about to hold.
-    pub(crate) fn taken_by(&self, namespace: &Name) -> Units {
+    /// Returns the slots that a namespace holds or is about to hold.
+    pub(crate) fn taken_by(&self, namespace: &Name) -> SlotCount {
         self.usage.by_namespace.get(namespace).copied().unwrap_or(0)
     }
 
@@ -56,9 +56,9 @@ impl Limit {
         self.shares_fairly() && self.decay().is_some()
     }
 
-    /// Returns `units` as a fraction of the capacity.
-    pub(crate) fn fraction(&self, units: Units) -> u64 {
-        let parts = units.saturating_mul(FRACTION_SCALE);
+    /// Returns `slots` as a fraction of the capacity.
+    pub(crate) fn fraction(&self, slots: SlotCount) -> u64 {
+        let parts = slots.saturating_mul(FRACTION_SCALE);
         parts.checked_div(self.capacity()).unwrap_or(parts)
     }
 

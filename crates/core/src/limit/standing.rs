@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use super::names::constrain_worker_spec;
 use super::{DesiredWorker, Limit};
-use crate::data::{FamilyRef, LimitObject, Name, Owner, Uid, Units};
+use crate::data::{FamilyRef, LimitObject, Name, Owner, SlotCount, Uid};
 
 /// A worker limit's relation to its family, which decides whether its spec is authoritative. Every
 /// limit counts and releases, but only a current one grants.
@@ -50,9 +50,9 @@ impl Owner {
     }
 
     /// Returns the count that the family assigned at the last update, if known.
-    pub(super) fn assigned_units(&self, family: &FamilyRef) -> Option<Units> {
-        self.units
-            .or(self.is_up_to_date(family).then_some(family.units))
+    pub(super) fn assigned_slots(&self, family: &FamilyRef) -> Option<SlotCount> {
+        self.slots
+            .or(self.is_up_to_date(family).then_some(family.slots))
     }
 }
 
@@ -72,8 +72,8 @@ impl Limit {
             name: self.key.name.clone(),
             uid: object.uid.clone(),
             generation: object.generation,
-            units: spec.capacity,
-            manual_units: None,
+            slots: spec.capacity,
+            manual_slots: None,
             is_overridden,
         };
         Some(DesiredWorker { family, spec })
@@ -85,32 +85,32 @@ impl Limit {
             mut family,
             mut spec,
         } = desired;
-        let assigned = owner.assigned_units(&family);
-        let is_override_resized = family.is_overridden && assigned != Some(family.units);
+        let assigned = owner.assigned_slots(&family);
+        let is_override_resized = family.is_overridden && assigned != Some(family.slots);
         let is_override_toggled =
             !owner.is_up_to_date(&family) && owner.is_overridden == Some(!family.is_overridden);
         if !is_override_resized && !is_override_toggled {
-            family.manual_units = self.manual_units(assigned);
+            family.manual_slots = self.manual_slots(assigned);
         }
 
-        spec.capacity = family.manual_units.unwrap_or(family.units);
+        spec.capacity = family.manual_slots.unwrap_or(family.slots);
         constrain_worker_spec(&mut spec, self.spec());
         DesiredWorker { family, spec }
     }
 
     /// Returns the slot count that a user has set on this worker limit. `assigned` is the count
     /// that the family assigned at the last update, if known.
-    pub(super) fn manual_units(&self, assigned: Option<Units>) -> Option<Units> {
+    pub(super) fn manual_slots(&self, assigned: Option<SlotCount>) -> Option<SlotCount> {
         let spec = self.spec()?;
         let owner = self.owner()?;
         let names = spec
             .names
             .as_ref()
-            .map_or(Units::MAX, |names| names.count());
+            .map_or(SlotCount::MAX, |names| names.count());
         // The record is outdated if a user has scaled the limit again.
         let recorded = owner
-            .manual_units
-            .filter(|units| names.min(*units) == spec.capacity);
+            .manual_slots
+            .filter(|slots| names.min(*slots) == spec.capacity);
         recorded.or((assigned? != spec.capacity).then_some(spec.capacity))
     }
 
@@ -142,7 +142,7 @@ impl Limit {
         };
         Inherited {
             standing,
-            quarantine: family.object().and_then(|object| object.set_aside.clone()),
+            quarantine: family.object().and_then(|object| object.quarantine.clone()),
             has_lost_names: family.has_lost_names(),
         }
     }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use super::Verdict;
 use crate::data::{
     Attempt, ChildWrite, Epoch, FamilyRef, Lease, LimitObject, LimitSpec, Micros, Mode, Name, Now,
-    ReusePurpose, StatusWrite, Tick, Token, Uid, Units,
+    ReusePurpose, SlotCount, StatusWrite, Tick, Token, Uid,
 };
 use crate::messages::NameConflict;
 
@@ -20,9 +20,9 @@ pub(crate) struct DesiredWorker {
 /// The sums over the workers of a family.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct FamilyTotals {
-    pub(crate) held: Units,
-    /// The units that are held, or consumed and not yet refilled.
-    pub(crate) taken: Units,
+    pub(crate) held: SlotCount,
+    /// The slots that are held, or consumed and not yet refilled.
+    pub(crate) taken: SlotCount,
     pub(crate) waiting: usize,
 }
 

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use super::observed::Ticket;
 use super::{DesiredWorker, Limit, Observation, StaleReason, Standing, WorkerAction};
-use crate::data::backoff::back_off;
+use crate::data::backoff::retry_delay;
 use crate::data::bounds::REPORT_OLD_AFTER;
 use crate::data::{ChildOutcome, ChildWrite, Name, Now, Owner, Span, Tick, Version};
 use crate::messages::RetainedState;
@@ -60,7 +60,7 @@ struct Backoff {
 impl Backoff {
     fn on_rejected(&mut self, name: &Name, message: &str, now: Tick) {
         self.rejections = self.rejections.saturating_add(1);
-        self.retry_at = now.after(back_off(self.rejections, name.as_str()));
+        self.retry_at = now.after(retry_delay(self.rejections, name.as_str()));
         self.message = Some(message.into());
     }
 
@@ -88,13 +88,13 @@ impl Limit {
     pub(crate) fn retained_state(&self, now: Now) -> Option<RetainedState> {
         let object = self.object()?;
         let owner = object.owner.as_ref()?;
-        let has_outside_usage = object.outside.is_some_and(|report| report.units > 0);
+        let has_external_usage = object.external_usage.is_some_and(|report| report.slots > 0);
 
-        if self.manual_units(owner.units).is_some() {
+        if self.manual_slots(owner.slots).is_some() {
             Some(RetainedState::ManualSize)
-        } else if object.set_aside.is_some() {
+        } else if object.quarantine.is_some() {
             Some(RetainedState::Quarantine)
-        } else if has_outside_usage || self.report_fresh_until(now).is_some() {
+        } else if has_external_usage || self.report_fresh_until(now).is_some() {
             // Even after a report of 0, a running reporter needs the object for its next one.
             Some(RetainedState::UsageReport)
         } else {
@@ -104,7 +104,11 @@ impl Limit {
 
     /// Returns when the usage report becomes stale, or `None` if there is no fresh one.
     fn report_fresh_until(&self, now: Now) -> Option<Tick> {
-        let stale_at = self.object()?.outside?.counted_at.after(REPORT_OLD_AFTER);
+        let stale_at = self
+            .object()?
+            .external_usage?
+            .counted_at
+            .after(REPORT_OLD_AFTER);
         let remaining = stale_at.since(now.server);
         (remaining > Span(0)).then(|| now.tick.after(remaining))
     }
@@ -242,14 +246,14 @@ impl Limit {
         let differs = cached.spec.read() != Some(&spec);
 
         // An earlier release did not record the override, which matters only for a manual scale.
-        let is_recorded = owner.manual_units == family.manual_units
-            && (family.manual_units.is_none() || owner.is_overridden == Some(family.is_overridden));
+        let is_recorded = owner.manual_slots == family.manual_slots
+            && (family.manual_slots.is_none() || owner.is_overridden == Some(family.is_overridden));
         if cached.deleting || (is_current && !differs && is_recorded) {
             return None;
         }
 
         let is_edited =
-            differs && is_current && owner.assigned_units(&family) == Some(family.units);
+            differs && is_current && owner.assigned_slots(&family) == Some(family.slots);
         let write = Box::new(ChildWrite::Update {
             limit: self.key.clone(),
             uid: cached.uid.clone(),

@@ -30,8 +30,8 @@ use super::write_urgency::WriteUrgency;
 use super::{Limit, NewLease, NextWrite, WriteContext, WritePurpose};
 use crate::data::bounds::LEASES_MAX;
 use crate::data::{
-    Batch, Lease, LimitState, Micros, NAMES_SCHEMA, ReusePurpose, StatusWrite, Tick, Token, Uid,
-    Units, Version, sum,
+    Batch, Lease, LimitState, Micros, NAMES_SCHEMA, ReusePurpose, SlotCount, StatusWrite, Tick,
+    Token, Uid, Version, sum,
 };
 use crate::messages::{ConditionInputs, describe};
 
@@ -64,8 +64,8 @@ struct WriteDraft {
 
 /// What the grants of one write draw from.
 struct GrantBudget<'a> {
-    /// The units that are held or awaiting refill, including this write's grants so far.
-    used: Units,
+    /// The slots that are held or awaiting refill, including this write's grants so far.
+    used: SlotCount,
     tokens: TokenAllocator,
     /// `None` unless the limit has slot names.
     names: Option<FreeNames<'a>>,
@@ -157,12 +157,12 @@ impl Limit {
     ) {
         // In a rate limit, used slots do not become free. They raise the level, which drains over
         // time.
-        let mut consumed: Units = 0;
+        let mut consumed: SlotCount = 0;
         for (uid, release) in self.removes.iter().take(self.write.batch_max()) {
             draft.removes.insert(uid.clone());
             let refills = self.decay().is_some() || release.lease.amount.is_rate();
             if release.used && refills {
-                consumed = consumed.saturating_add(release.units());
+                consumed = consumed.saturating_add(release.slots());
             }
         }
         next.level = self.next_level(consumed, context.now.tick);
@@ -227,7 +227,7 @@ impl Limit {
             .take(self.write.batch_max())
             .count();
         GrantBudget {
-            used: next.units().saturating_add(self.units_of(next.level)),
+            used: next.slots().saturating_add(self.slots_of(next.level)),
             tokens: TokenAllocator::new(self.highest_issued(next), floor, reusable),
             names: self.free_names(next),
         }
@@ -246,7 +246,7 @@ impl Limit {
     /// Returns `true` if the limit and the namespace's share have everything that a grant takes.
     fn fits(&self, new: &NewLease, budget: &GrantBudget<'_>, next: &LimitState) -> bool {
         let amount = new.lease.amount;
-        budget.used.saturating_add(amount.units()) <= self.usable_capacity()
+        budget.used.saturating_add(amount.slots()) <= self.usable_capacity()
             && next.leases.len() < LEASES_MAX
             && budget.tokens.can_allocate(self.needs_token_range(new))
             && budget
@@ -256,7 +256,7 @@ impl Limit {
             && !self.exceeds_share_in(next, &new.lease.namespace, amount)
     }
 
-    /// Takes a grant's units, tokens and names from the budget, and adds its lease to `next`.
+    /// Takes a grant's slots, tokens and names from the budget, and adds its lease to `next`.
     fn add_grant(
         &self,
         new: &NewLease,
@@ -265,12 +265,12 @@ impl Limit {
         next: &mut LimitState,
     ) {
         let amount = new.lease.amount;
-        budget.used = budget.used.saturating_add(amount.units());
+        budget.used = budget.used.saturating_add(amount.slots());
         let (token, uses) = budget.tokens.allocate(self.needs_token_range(new));
         // An allotment is a client's share of a rate limit. It gets a part of the refill rate, with
         // which the client refills it locally.
-        let comes_back = match new.reuse {
-            Some(ReusePurpose::Rate) => self.available_allotment_rate(amount.units(), next),
+        let refills = match new.reuse {
+            Some(ReusePurpose::Rate) => self.available_allotment_rate(amount.slots(), next),
             Some(ReusePurpose::Hold | ReusePurpose::Takeover) | None => None,
         };
         let slot_names = budget.names.as_mut().map(|names| names.take(amount, next));
@@ -278,7 +278,7 @@ impl Limit {
         next.leases.push(Lease {
             uses,
             slot_names,
-            comes_back,
+            refills,
             ..lease_with_token(new, token, context)
         });
     }
@@ -322,8 +322,8 @@ impl Limit {
             deleting: cached.deleting,
             is_worker: self.is_worker_limit(),
             spec: self.spec(),
-            external: self.outside().map_or(0, |outside| outside.units),
-            consumed: self.units_of(next.level),
+            external: self.external_usage().map_or(0, |usage| usage.slots),
+            consumed: self.slots_of(next.level),
             lacks_names: self.lacks_names(),
             quarantine: self.quarantine(),
             rejection: self.write.last_rejection(),
@@ -411,8 +411,8 @@ impl Limit {
 
         // All or none go to `leases`, which must not grow beyond the capacity.
         let first_added = next.leases.len();
-        let units = sum(adoptions.iter().map(|lease| lease.amount.units()));
-        let list = if next.units().saturating_add(units) <= self.usable_capacity() {
+        let slots = sum(adoptions.iter().map(|lease| lease.amount.slots()));
+        let list = if next.slots().saturating_add(slots) <= self.usable_capacity() {
             &mut next.leases
         } else {
             &mut next.adopted
@@ -428,7 +428,7 @@ impl Limit {
 
         if context.purpose == WritePurpose::CountRunning {
             self.complete_recount(highest_token, context, next);
-        } else if highest_token > next.last_token && next.units() <= self.usable_capacity() {
+        } else if highest_token > next.last_token && next.slots() <= self.usable_capacity() {
             // The API server does not let a limit that is over its capacity raise `last_token`.
             next.last_token = highest_token;
         }
@@ -498,7 +498,7 @@ impl Limit {
 
         // Move all entries to one list, so that the admission rule that forbids `leases` from
         // growing beyond the capacity has nothing to compare.
-        if next.units() > self.usable_capacity() {
+        if next.slots() > self.usable_capacity() {
             next.adopted.append(&mut next.leases);
         } else {
             next.leases.append(&mut next.adopted);

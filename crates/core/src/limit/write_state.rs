@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::InFlightWrite;
-use crate::data::backoff::{back_off, back_off_after_timeout};
+use crate::data::backoff::{retry_delay, retry_delay_after_timeout};
 use crate::data::bounds::{BACKOFF_MIN, BATCH_CHANGES_MAX, CONFLICTS_BEFORE_TESTED_WRITE};
 use crate::data::{Batch, Guard, Name, Tick, Uid, Version};
 
@@ -112,13 +112,13 @@ impl WriteState {
     pub(super) fn on_rejected(&mut self, name: &Name, message: &str, now: Tick) {
         self.rejections = self.rejections.saturating_add(1);
         self.report(message);
-        self.not_before = now.after(back_off(self.rejections, name.as_str()));
+        self.not_before = now.after(retry_delay(self.rejections, name.as_str()));
     }
 
     /// Delays further writes briefly after a call got no response.
     pub(super) fn on_timeout(&mut self, name: &Name, now: Tick) {
         self.rejections = self.rejections.saturating_add(1);
-        self.not_before = now.after(back_off_after_timeout(self.rejections, name.as_str()));
+        self.not_before = now.after(retry_delay_after_timeout(self.rejections, name.as_str()));
     }
 
     /// Handles a write that failed validation. Returns the holder whose lease is invalid, once that
@@ -135,7 +135,7 @@ impl WriteState {
 
         let in_flight = self.in_flight.as_mut()?;
         let changes = in_flight.adds.len().max(in_flight.removes.len());
-        self.not_before = now.after(back_off(self.rejections, name.as_str()));
+        self.not_before = now.after(retry_delay(self.rejections, name.as_str()));
         self.batch_max = (changes / 2).max(1);
         if changes != 1 {
             return None;

@@ -11,7 +11,7 @@ use super::condition_names::{OVER_COMMITTED, QUARANTINED, READY, SATURATED, UNGU
 use super::named_slots::{NAMES_MISSING, UNNAMED_HOLDERS};
 use crate::data::{
     Condition, INACTIVE, Lease, LimitKey, LimitKind, LimitSpec, LimitState, Micros, Mode, Name,
-    Units,
+    SlotCount,
 };
 
 /// The inputs to a limit's conditions, apart from its status.
@@ -24,10 +24,10 @@ pub(crate) struct ConditionInputs<'a> {
     pub(crate) is_worker: bool,
     /// The spec, or `None` if it is invalid.
     pub(crate) spec: Option<&'a LimitSpec>,
-    /// Units in use outside Sluice.
-    pub(crate) external: Units,
-    /// Units that were consumed and have not refilled yet.
-    pub(crate) consumed: Units,
+    /// Slots in use outside Sluice.
+    pub(crate) external: SlotCount,
+    /// Slots that were consumed and have not refilled yet.
+    pub(crate) consumed: SlotCount,
     /// Whether the limit must assign slot names, but its spec has none.
     pub(crate) lacks_names: bool,
     pub(crate) quarantine: Option<Quarantine>,
@@ -106,7 +106,7 @@ pub(crate) fn describe(inputs: &ConditionInputs<'_>, next: &mut LimitState) {
         LimitKind::Lock => i64::try_from(next.entries().count()).unwrap_or(i64::MAX),
     };
     next.taken = match inputs.kind {
-        LimitKind::Limit if inputs.decays() => Some(next.units().saturating_add(inputs.consumed)),
+        LimitKind::Limit if inputs.decays() => Some(next.slots().saturating_add(inputs.consumed)),
         LimitKind::Limit => Some(next.held()),
         LimitKind::Lock => None,
     };
@@ -191,14 +191,14 @@ fn describe_capacity(inputs: &ConditionInputs<'_>, next: &mut LimitState) {
 }
 
 /// Returns the number of paused names that are in service and have no holder.
-fn idle_paused_names(spec: &LimitSpec, status: &LimitState) -> Units {
+fn idle_paused_names(spec: &LimitSpec, status: &LimitState) -> SlotCount {
     let mut idle: BTreeSet<_> = spec.paused_names().map(|(name, _)| name).collect();
     if !idle.is_empty() {
         for name in status.entries().flat_map(Lease::names) {
             idle.remove(name);
         }
     }
-    Units::try_from(idle.len()).unwrap_or(Units::MAX)
+    SlotCount::try_from(idle.len()).unwrap_or(SlotCount::MAX)
 }
 
 fn describe_quarantined(inputs: &ConditionInputs<'_>, next: &mut LimitState) {
@@ -350,11 +350,11 @@ impl ConditionInputs<'_> {
         &self,
         status: &mut LimitState,
         kind: &str,
-        holds: bool,
+        is_true: bool,
         reason: &str,
         message: &str,
     ) {
-        let condition = (kind, holds, reason, message);
+        let condition = (kind, is_true, reason, message);
         set(&mut status.conditions, self.generation, self.now, condition);
     }
 }
@@ -364,12 +364,12 @@ fn set(
     conditions: &mut Arc<Conditions>,
     generation: i64,
     now: Micros,
-    (kind, holds, reason, message): (&str, bool, &str, &str),
+    (kind, is_true, reason, message): (&str, bool, &str, &str),
 ) {
     let before = conditions.get(kind);
     // Most writes change no condition, so avoid cloning the map.
     let same = before.is_some_and(|before| {
-        before.holds == holds
+        before.is_true == is_true
             && *before.reason == *reason
             && *before.message == *message
             && before.generation == generation
@@ -379,11 +379,11 @@ fn set(
     }
 
     let since = match before {
-        Some(before) if before.holds == holds => before.since,
+        Some(before) if before.is_true == is_true => before.since,
         _ => now,
     };
     let condition = Condition {
-        holds,
+        is_true,
         reason: reason.into(),
         message: message.into(),
         generation,

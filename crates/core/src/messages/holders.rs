@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 use super::text::{duration, quoted, timestamp};
 use crate::data::bounds::{DESCRIPTION_BYTES_MAX, HOLDERS_LISTED_MAX};
 use crate::data::{
-    Amount, HolderKind, Lease, LimitKey, LimitState, Micros, Name, RequestView, Stall, Tick, Uid,
-    Units,
+    Amount, HolderKind, Lease, LimitKey, LimitState, Micros, Name, RequestView, SlotCount, Stall,
+    Tick, Uid,
 };
 
 /// The facts about a holder that its lease does not record.
@@ -55,7 +55,7 @@ pub(crate) struct Holders<'a> {
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct HolderTotals {
     pub(super) count: usize,
-    pub(super) units: Units,
+    pub(super) slots: SlotCount,
     /// Whether a holder is a claim or a Job.
     pub(super) has_other_than_pods: bool,
 }
@@ -114,7 +114,7 @@ impl<'a> Holders<'a> {
 
         let totals = HolderTotals {
             count: status.entries().count(),
-            units: status.units(),
+            slots: status.slots(),
             has_other_than_pods: status.entries().any(|lease| lease.kind != HolderKind::Pod),
         };
         Self {

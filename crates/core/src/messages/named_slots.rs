@@ -4,7 +4,7 @@ use std::fmt;
 
 use super::text::quoted;
 use crate::data::bounds::{PAUSE_REASON_BYTES_MAX, PAUSED_NAMES_LISTED_MAX};
-use crate::data::{Lease, LimitSpec, Name, Units};
+use crate::data::{Lease, LimitSpec, Name, SlotCount};
 
 /// The consequence of a holder without names, and when it ends.
 pub(super) const UNNAMED_HOLDERS: &str = "has holders without slot names, which may be using \
@@ -62,7 +62,7 @@ pub(crate) fn names_suffix(spec: &LimitSpec, listing: &LimitSpec) -> String {
 
     let unused = listing.unused_names();
     if unused > 0 {
-        let all: Units = listing.names.as_ref().map_or(0, |names| names.count());
+        let all: SlotCount = listing.names.as_ref().map_or(0, |names| names.count());
         let verb = if unused == 1 { "is" } else { "are" };
         suffix.push_str(&format!("; {unused} of its {all} names {verb} unused"));
     }

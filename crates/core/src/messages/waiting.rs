@@ -10,7 +10,7 @@ use super::holders::HolderTotals;
 use super::text::duration;
 use crate::data::bounds::AHEAD_COUNTED_MAX;
 use crate::data::{
-    Decay, ExternalUsage, HolderKind, LimitKey, LimitKind, Micros, Name, Span, Units,
+    Decay, ExternalUsage, HolderKind, LimitKey, LimitKind, Micros, Name, SlotCount, Span,
 };
 
 /// The suffix that follows the queue position.
@@ -29,29 +29,29 @@ pub(crate) struct Ahead {
 #[derive(Debug)]
 pub(crate) struct WaitContext {
     pub(crate) kind: LimitKind,
-    pub(crate) capacity: Units,
+    pub(crate) capacity: SlotCount,
     pub(crate) decay: Option<Decay>,
     /// The timeout, if this is a startup limit.
     pub(crate) startup_timeout: Option<Span>,
-    /// Units that were consumed and have not refilled yet.
-    pub(crate) consumed: Units,
+    /// Slots that were consumed and have not refilled yet.
+    pub(crate) consumed: SlotCount,
     /// External usage, and the current time.
-    pub(crate) outside: Option<(ExternalUsage, Micros)>,
+    pub(crate) external_usage: Option<(ExternalUsage, Micros)>,
     /// The holders in the limit's status.
     pub(crate) holders: HolderTotals,
-    /// Units that are held or being granted, including those not yet in the status.
-    pub(crate) taken: Units,
-    /// Units that are not held, but unavailable because their names are paused.
-    pub(crate) paused: Units,
-    /// The requested units.
-    pub(crate) requested: Units,
+    /// Slots that are held or being granted, including those not yet in the status.
+    pub(crate) taken: SlotCount,
+    /// Slots that are not held, but unavailable because their names are paused.
+    pub(crate) paused: SlotCount,
+    /// The requested slots.
+    pub(crate) requested: SlotCount,
     /// The requests ahead, or `None` if the request is not queued or the queue is only partly
     /// known.
     pub(crate) ahead: Option<Ahead>,
     /// A description of the request for which capacity is reserved.
     pub(crate) reserver: Option<String>,
-    /// Units held by the request's namespace, if fair sharing decides the order.
-    pub(crate) own: Option<Units>,
+    /// Slots held by the request's namespace, if fair sharing decides the order.
+    pub(crate) own: Option<SlotCount>,
 }
 
 /// An explanation of why a request is waiting.
@@ -80,10 +80,10 @@ pub(crate) fn explain(cause: &Cause, context: &WaitContext) -> WaitMessage {
     let (summary, usage) = summary_and_usage(cause, context);
     let mut text = format!("{summary}{usage}");
 
-    let is_used_outside = context
-        .outside
-        .is_some_and(|(outside, _)| outside.units > 0);
-    let mut separator = if is_used_outside { "; " } else { ", " };
+    let is_used_externally = context
+        .external_usage
+        .is_some_and(|(usage, _)| usage.slots > 0);
+    let mut separator = if is_used_externally { "; " } else { ", " };
     if let Some(own) = context.own {
         text.push_str(&format!(", {own} by this namespace"));
         separator = "; ";
@@ -124,7 +124,7 @@ pub(crate) fn explain(cause: &Cause, context: &WaitContext) -> WaitMessage {
 }
 
 /// Returns the message for a request that is larger than the limit.
-pub(crate) fn too_large(limit: &LimitKey, requested: Units, capacity: Units) -> String {
+pub(crate) fn too_large(limit: &LimitKey, requested: SlotCount, capacity: SlotCount) -> String {
     let plural = if requested == 1 { "" } else { "s" };
     let advice = match capacity {
         0 => "it is drained, and grants nothing until its slots are raised",
@@ -199,7 +199,7 @@ pub fn ahead_in(message: &str) -> Option<u32> {
 /// Returns the summary of the message and the usage figures that follow it.
 fn summary_and_usage(cause: &Cause, context: &WaitContext) -> (String, String) {
     // Include grants in progress. Otherwise the message would report free slots for a full limit.
-    let held = context.holders.units.max(context.taken);
+    let held = context.holders.slots.max(context.taken);
     let exhausted = if let Cause::NoRoom(limit) = cause {
         Some(limit)
     } else {
@@ -214,9 +214,9 @@ fn summary_and_usage(cause: &Cause, context: &WaitContext) -> (String, String) {
             (reserved(cause, context), usage)
         }
         (LimitKind::Limit, None, exhausted) => {
-            let outside = context.outside.filter(|(outside, _)| outside.units > 0);
+            let external_usage = context.external_usage.filter(|(usage, _)| usage.slots > 0);
             let used = held
-                .saturating_add(outside.map_or(0, |(outside, _)| outside.units))
+                .saturating_add(external_usage.map_or(0, |(usage, _)| usage.slots))
                 .saturating_add(context.paused);
             let summary = match exhausted {
                 Some(limit) if used >= context.capacity => format!("{limit} is full"),
@@ -224,7 +224,8 @@ fn summary_and_usage(cause: &Cause, context: &WaitContext) -> (String, String) {
                 None => reserved(cause, context),
             };
 
-            let outside = outside.map(|(outside, now)| format!(", {}", outside.describe(now)));
+            let external_usage =
+                external_usage.map(|(usage, now)| format!(", {}", usage.describe(now)));
             let are_starting =
                 context.startup_timeout.is_some() && !context.holders.has_other_than_pods;
             let by = if are_starting {
@@ -235,7 +236,7 @@ fn summary_and_usage(cause: &Cause, context: &WaitContext) -> (String, String) {
             let usage = format!(
                 "; {held} of {} slots are held{by}{}",
                 context.capacity,
-                outside.unwrap_or_default()
+                external_usage.unwrap_or_default()
             );
             (summary, usage)
         }
@@ -257,7 +258,7 @@ fn summary_and_usage(cause: &Cause, context: &WaitContext) -> (String, String) {
     }
 }
 
-fn insufficient_capacity(limit: &LimitKey, requested: Units) -> String {
+fn insufficient_capacity(limit: &LimitKey, requested: SlotCount) -> String {
     format!("{limit} has insufficient capacity for {requested} more")
 }
 
@@ -358,7 +359,7 @@ mod tests {
                 decay: None,
                 startup_timeout: None,
                 consumed: 0,
-                outside: None,
+                external_usage: None,
                 holders: HolderTotals::default(),
                 taken: 0,
                 paused: 0,

@@ -9,7 +9,7 @@
 //! Tested in `ledger/tests/overtakers.rs` and `tests/histories/liveness`.
 
 use super::{Context, Rank, Shape, Shortfall, SortKey};
-use crate::data::{Amount, LimitKey, LimitKind, Micros, Name, Span, Units};
+use crate::data::{Amount, LimitKey, LimitKind, Micros, Name, SlotCount, Span};
 use crate::limit::Limit;
 
 /// The holders that a blocked request is waiting for.
@@ -29,15 +29,15 @@ pub(super) enum Blockers {
 /// The overtakers that have been counted against a shortfall.
 struct Tally {
     /// The part of the shortfall that they do not account for.
-    missing: Units,
+    missing: SlotCount,
     /// The time until the first of them stops counting.
     soonest: Span,
 }
 
 impl Tally {
     /// Adds an overtaker. Returns whether the whole shortfall is accounted for.
-    fn add(&mut self, units: Units, counts_for: Span) -> bool {
-        self.missing = self.missing.saturating_sub(units);
+    fn add(&mut self, slots: SlotCount, counts_for: Span) -> bool {
+        self.missing = self.missing.saturating_sub(slots);
         self.soonest = self.soonest.min(counts_for);
         self.missing == 0
     }
@@ -80,7 +80,7 @@ impl Context {
         let Some(holders) = self.holder_index.of(key) else {
             return false;
         };
-        let held = holders.long_running_units();
+        let held = holders.long_running_slots();
         if held == 0 {
             return false;
         }
@@ -93,9 +93,9 @@ impl Context {
         };
 
         let capacity = limit.capacity().saturating_sub(limit.blocked_by_names());
-        let share = limit.share().unwrap_or(Units::MAX);
-        let held_in_namespace = holders.long_running_units_in(&shape.namespace);
-        amount.units() > capacity.saturating_sub(held)
+        let share = limit.share().unwrap_or(SlotCount::MAX);
+        let held_in_namespace = holders.long_running_slots_in(&shape.namespace);
+        amount.slots() > capacity.saturating_sub(held)
             || amount.held() > share.saturating_sub(held_in_namespace)
     }
 
@@ -130,11 +130,11 @@ impl Context {
             if shortfall.of_share && *namespace != shape.namespace {
                 continue;
             }
-            let counts_for = |holder: &Rank, units: Units, granted_at: Micros| {
+            let counts_for = |holder: &Rank, slots: SlotCount, granted_at: Micros| {
                 let left = self.allowance_left(rank, holder, granted_at)?;
                 let is_entitled = holder.priority == rank.priority
                     && !sort_key.is_pinned()
-                    && holds_fewer(limit, namespace, units, &shape.namespace);
+                    && holds_fewer(limit, namespace, slots, &shape.namespace);
                 (!is_entitled).then_some(left)
             };
 
@@ -142,8 +142,8 @@ impl Context {
             // first holder does, and its last holders count for longest.
             if is_exclusive {
                 if let Some((first, member)) = group.holders.first_key_value()
-                    && let Some(left) = counts_for(first, group.units, member.granted_at)
-                    && tally.add(group.units, left)
+                    && let Some(left) = counts_for(first, group.slots, member.granted_at)
+                    && tally.add(group.slots, left)
                 {
                     return Some(tally.soonest);
                 }
@@ -151,10 +151,10 @@ impl Context {
             }
 
             for (holder, member) in group.holders.iter().rev() {
-                let Some(left) = counts_for(holder, member.units, member.granted_at) else {
+                let Some(left) = counts_for(holder, member.slots, member.granted_at) else {
                     break;
                 };
-                if tally.add(member.units, left) {
+                if tally.add(member.slots, left) {
                     return Some(tally.soonest);
                 }
             }
@@ -175,9 +175,9 @@ impl Context {
 }
 
 /// Returns whether fair sharing would serve a holder's namespace before `other` again, if the holder
-/// released its `units`. Waiting for that holder would then gain nothing.
-fn holds_fewer(limit: &Limit, namespace: &Name, units: Units, other: &Name) -> bool {
+/// released its `slots`. Waiting for that holder would then gain nothing.
+fn holds_fewer(limit: &Limit, namespace: &Name, slots: SlotCount, other: &Name) -> bool {
     limit.shares_held_slots()
         && namespace != other
-        && limit.taken_by(namespace).saturating_sub(units) < limit.taken_by(other)
+        && limit.taken_by(namespace).saturating_sub(slots) < limit.taken_by(other)
 }

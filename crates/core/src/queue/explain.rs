@@ -6,7 +6,7 @@
 use super::context::effective_demand;
 use super::{Context, QueueState, Shape, ShapeId};
 use crate::data::bounds::REQUEST_NAMES_MAX;
-use crate::data::{Amount, LimitKey, LimitKind, Mode, Name, Uid, Units, is_misspelt};
+use crate::data::{Amount, LimitKey, LimitKind, Mode, Name, SlotCount, Uid, is_misspelt};
 use crate::limit::{Limit, Standing};
 use crate::messages::{
     Ahead, Cause, Holders, WaitContext, WaitMessage, explain, how_to_resume, in_namespace,
@@ -25,7 +25,7 @@ impl Context {
     /// is a request that may already have leases from an earlier leader.
     pub(crate) fn obstacle(&self, shape: &Shape, resuming: Option<&Uid>) -> Option<Cause> {
         let mut first = None;
-        let mut names: Units = 0;
+        let mut names: SlotCount = 0;
         for (key, amount) in &shape.demand {
             let limit = self.limits.requestable(key);
             let cause = match limit {
@@ -40,7 +40,7 @@ impl Context {
             }
 
             if limit.is_some_and(Limit::is_named) {
-                names = names.saturating_add(amount.units());
+                names = names.saturating_add(amount.slots());
                 if names > REQUEST_NAMES_MAX {
                     return Some(Cause::TooManyNames(key.clone()));
                 }
@@ -95,7 +95,7 @@ impl Context {
             return Some(Cause::ExceedsShare(key.clone()));
         }
 
-        if amount.units() > spec.capacity {
+        if amount.slots() > spec.capacity {
             return Some(Cause::ExceedsLimit(key.clone()));
         }
         let is_backing_off =
@@ -197,7 +197,7 @@ impl Context {
             effective_demand(shape, self)
                 .filter_map(move |(key, amount)| Some((key, amount, self.limits.get(key)?)))
         };
-        let insufficient = limits().find(|(_, amount, limit)| limit.free(now) < amount.units());
+        let insufficient = limits().find(|(_, amount, limit)| limit.free(now) < amount.slots());
         if let Some((key, ..)) = insufficient {
             return Some(Cause::NoRoom(key.clone()));
         }
@@ -511,7 +511,7 @@ impl Context {
         }
         if let Cause::ExceedsLimit(_) = cause {
             let text =
-                requested.map(|requested| too_large(key, requested.units(), limit.capacity()));
+                requested.map(|requested| too_large(key, requested.slots(), limit.capacity()));
             return format!("{}{suffix}", text.unwrap_or_else(|| cause.sentence())).into();
         }
 
@@ -522,11 +522,11 @@ impl Context {
             decay: limit.decay(),
             startup_timeout: limit.spec().and_then(|spec| spec.startup_timeout),
             consumed: limit.unrefilled(self.now.tick),
-            outside: limit.outside().map(|outside| (outside, self.now.server)),
+            external_usage: limit.external_usage().map(|usage| (usage, self.now.server)),
             holders: totals,
             taken: limit.taken(),
             paused: limit.blocked_by_names(),
-            requested: requested.map_or(0, |amount| amount.units()),
+            requested: requested.map_or(0, |amount| amount.slots()),
             ahead,
             reserver,
             own: is_fair.then(|| limit.taken_by(namespace)),
@@ -541,7 +541,7 @@ impl Context {
 #[cfg(test)]
 mod tests {
     use crate::data::{
-        Admits, Amount, Ask, LimitKey, LimitKind, LimitSpec, Mode, Operator, Requirement,
+        Admits, Amount, LimitKey, LimitKind, LimitSpec, Mode, Operator, Requirement,
     };
     use crate::testing::harness::Harness;
     use crate::testing::helpers::add_mention;
@@ -560,7 +560,10 @@ mod tests {
         harness.server.create_limit(key, spec);
         let uid = harness.server.put_pod(pod("a", "gpu:w")).uid;
         harness.settle_seconds(1);
-        let status = harness.controllers[0].ledger.told(&uid, |_| true).unwrap();
+        let status = harness.controllers[0]
+            .ledger
+            .request_status(&uid, |_| true)
+            .unwrap();
         let advice = "is paused; to resume, run `sluice resume gpu -n ns`";
         assert!(status.message.ends_with(advice), "{}", status.message);
     }
@@ -570,14 +573,18 @@ mod tests {
         let mut harness = Harness::new(1, 0, 1);
         harness
             .server
-            .create_limit(lock("schema"), limit_spec(crate::LOCK_UNITS));
+            .create_limit(lock("schema"), limit_spec(crate::LOCK_SLOTS));
         let mut view = pod("a", "");
-        if let Ask::Wants(wants) = &mut view.ask {
+        if let Ok(wants) = &mut view.parsed {
             add_mention(wants, lock("schema--read"), Amount::Exclusive);
         }
         let uid = harness.server.put_pod(view).uid;
         harness.settle_seconds(1);
-        let message = harness.ledger().told(&uid, |_| true).unwrap().message;
+        let message = harness
+            .ledger()
+            .request_status(&uid, |_| true)
+            .unwrap()
+            .message;
         assert!(
             message.ends_with("write schema:shared or schema:exclusive"),
             "{message}"
@@ -588,14 +595,18 @@ mod tests {
     fn own_namespace_is_not_advised_as_a_prefix() {
         let mut harness = crate::testing::helpers::harness(&[("matlab", 1)]);
         let mut view = pod("a", "");
-        if let Ask::Wants(wants) = &mut view.ask {
+        if let Ok(wants) = &mut view.parsed {
             let key = LimitKey::new(LimitKind::Limit, "licences".into(), "matlab".into());
             add_mention(wants, key, Amount::Slots(1));
         }
         let uid = harness.server.put_pod(view).uid;
         harness.settle_seconds(1);
         assert_eq!(
-            harness.ledger().told(&uid, |_| true).unwrap().message,
+            harness
+                .ledger()
+                .request_status(&uid, |_| true)
+                .unwrap()
+                .message,
             "limit licences/matlab does not exist; matlab, without a namespace, is another limit that exists"
         );
     }
@@ -626,7 +637,10 @@ mod tests {
             }
             let uid = harness.server.put_pod(pod("a", "matlab")).uid;
             harness.settle_seconds(1);
-            let status = harness.controllers[0].ledger.told(&uid, |_| true).unwrap();
+            let status = harness.controllers[0]
+                .ledger
+                .request_status(&uid, |_| true)
+                .unwrap();
             assert_eq!(status.message, expected);
         }
     }

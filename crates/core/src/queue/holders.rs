@@ -9,12 +9,12 @@ use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 
 use super::{Holder, Holding, Rank};
-use crate::data::{LimitKey, Micros, Name, Uid, Units};
+use crate::data::{LimitKey, Micros, Name, SlotCount, Uid};
 
 /// What one member of a [`Group`] holds.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Member {
-    pub(super) units: Units,
+    pub(super) slots: SlotCount,
     pub(super) granted_at: Micros,
 }
 
@@ -37,10 +37,10 @@ pub(crate) struct HolderIndex {
 pub(super) struct LimitHolders {
     /// The holders other than long-running workloads, by priority and namespace.
     groups: BTreeMap<(Reverse<i32>, Name), Group>,
-    /// The units that the long-running workloads of each namespace hold.
-    long_running: BTreeMap<Name, Units>,
+    /// The slots that the long-running workloads of each namespace hold.
+    long_running: BTreeMap<Name, SlotCount>,
     /// The sum of `long_running`.
-    long_running_units: Units,
+    long_running_slots: SlotCount,
     /// The rank and time of the latest grant, which may have been released since.
     latest: Option<LatestGrant>,
 }
@@ -48,9 +48,9 @@ pub(super) struct LimitHolders {
 /// The holders of one limit that have the same priority and namespace.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) struct Group {
-    /// The units and grant time of each holder.
+    /// The slots and grant time of each holder.
     pub(super) holders: BTreeMap<Rank, Member>,
-    pub(super) units: Units,
+    pub(super) slots: SlotCount,
 }
 
 impl HolderIndex {
@@ -105,13 +105,13 @@ impl LimitHolders {
             .map(|((_, namespace), group)| (namespace, group))
     }
 
-    /// Returns the units that long-running workloads hold.
-    pub(super) fn long_running_units(&self) -> Units {
-        self.long_running_units
+    /// Returns the slots that long-running workloads hold.
+    pub(super) fn long_running_slots(&self) -> SlotCount {
+        self.long_running_slots
     }
 
-    /// Returns the units that the long-running workloads of one namespace hold.
-    pub(super) fn long_running_units_in(&self, namespace: &Name) -> Units {
+    /// Returns the slots that the long-running workloads of one namespace hold.
+    pub(super) fn long_running_slots_in(&self, namespace: &Name) -> SlotCount {
         self.long_running.get(namespace).copied().unwrap_or(0)
     }
 
@@ -134,32 +134,32 @@ impl LimitHolders {
             });
         }
 
-        let units = if holding.is_long_running {
-            self.long_running_units = self.long_running_units.saturating_add(holding.units);
+        let slots = if holding.is_long_running {
+            self.long_running_slots = self.long_running_slots.saturating_add(holding.slots);
             self.long_running.entry(namespace).or_default()
         } else {
             let group = self.groups.entry((rank.priority, namespace)).or_default();
             group.holders.insert(
                 rank,
                 Member {
-                    units: holding.units,
+                    slots: holding.slots,
                     granted_at,
                 },
             );
-            &mut group.units
+            &mut group.slots
         };
-        *units = units.saturating_add(holding.units);
+        *slots = slots.saturating_add(holding.slots);
     }
 
     fn remove(&mut self, holder: &Holder, holding: &Holding) {
         let namespace = holder.namespace.clone();
         if holding.is_long_running {
-            self.long_running_units = self.long_running_units.saturating_sub(holding.units);
+            self.long_running_slots = self.long_running_slots.saturating_sub(holding.slots);
             let left = self
                 .long_running
                 .remove(&namespace)
                 .unwrap_or(0)
-                .saturating_sub(holding.units);
+                .saturating_sub(holding.slots);
             if left > 0 {
                 self.long_running.insert(namespace, left);
             }
@@ -168,7 +168,7 @@ impl LimitHolders {
         {
             let group = entry.get_mut();
             group.holders.remove(&holder.rank);
-            group.units = group.units.saturating_sub(holding.units);
+            group.slots = group.slots.saturating_sub(holding.slots);
             if group.holders.is_empty() {
                 entry.remove();
             }

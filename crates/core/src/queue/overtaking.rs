@@ -110,8 +110,8 @@ impl Context {
             _ if shortfalls.iter().any(|shortfall| shortfall.of_share) => {
                 (Overtakers::OtherNamespaces, None)
             }
-            // No request is smaller than one unit.
-            ReservationState::AgainstLowerPriority if amount.units() > 1 => {
+            // No request is smaller than one slot.
+            ReservationState::AgainstLowerPriority if amount.slots() > 1 => {
                 (Overtakers::SamePriority, starts)
             }
             ReservationState::AgainstLowerPriority | ReservationState::Active => return None,

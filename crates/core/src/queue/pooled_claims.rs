@@ -22,7 +22,7 @@ use crate::data::bounds::{
     RECALL_INTERVAL_MIN, RECALL_TIMEOUT, RECALL_TURN, REUSE_QUANTUM, REUSE_QUANTUM_PER_COPY,
     SLOW_WRITE,
 };
-use crate::data::{LimitKey, Name, Span, Tick, Uid, Units, sum};
+use crate::data::{LimitKey, Name, SlotCount, Span, Tick, Uid, sum};
 
 /// The pooled claims of all limits.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -34,8 +34,8 @@ struct LimitPool {
     claims: BTreeMap<Uid, PooledClaim>,
     /// The number of usable copies per client, excluding recalled copies.
     copies_by_client: BTreeMap<Name, u32>,
-    /// The units of the usable allotments of each namespace.
-    allotted: BTreeMap<Name, Units>,
+    /// The slots of the usable allotments of each namespace.
+    allotted: BTreeMap<Name, SlotCount>,
     /// The earliest time for the next recall on behalf of another client.
     next_transfer_at: Tick,
 }
@@ -97,8 +97,8 @@ impl PooledClaims {
             .unwrap_or(0)
     }
 
-    /// Returns the units of a namespace's usable allotments of a limit.
-    pub(super) fn allotted(&self, key: &LimitKey, namespace: &Name) -> Units {
+    /// Returns the slots of a namespace's usable allotments of a limit.
+    pub(super) fn allotted(&self, key: &LimitKey, namespace: &Name) -> SlotCount {
         self.0.get(key).map_or(0, |pool| pool.allotted(namespace))
     }
 
@@ -115,21 +115,21 @@ impl PooledClaims {
         Some(self.0.get(key)?.claims.get(uid)?.allowed)
     }
 
-    /// Returns the units that are being released, or were recalled recently enough to be expected,
+    /// Returns the slots that are being released, or were recalled recently enough to be expected,
     /// and that the requester could use.
-    pub(crate) fn pending_units(
+    pub(crate) fn pending_slots(
         &self,
         key: &LimitKey,
         requester: RecallRequester<'_>,
         now: Tick,
-    ) -> Units {
+    ) -> SlotCount {
         let claims = self.claims(key).filter(|claim| requester.can_use(claim));
         sum(claims.map(|claim| {
             let is_late = now >= claim.recalled_at.after(RECALL_TIMEOUT);
             if is_late && !claim.is_releasing {
                 0
             } else {
-                claim.units(claim.copies.saturating_sub(claim.usable()))
+                claim.slots(claim.copies.saturating_sub(claim.usable()))
             }
         }))
     }
@@ -152,13 +152,17 @@ impl PooledClaims {
         })
     }
 
-    /// Returns the units that would be released if the requester recalled every claim that it may
+    /// Returns the slots that would be released if the requester recalled every claim that it may
     /// recall.
-    pub(crate) fn recallable_units(&self, key: &LimitKey, requester: RecallRequester<'_>) -> Units {
+    pub(crate) fn recallable_slots(
+        &self,
+        key: &LimitKey,
+        requester: RecallRequester<'_>,
+    ) -> SlotCount {
         sum(self
             .claims(key)
             .filter(|claim| requester.may_recall(claim))
-            .map(|claim| claim.units(claim.copies)))
+            .map(|claim| claim.slots(claim.copies)))
     }
 
     fn claims(&self, key: &LimitKey) -> impl Iterator<Item = &PooledClaim> {
@@ -262,7 +266,7 @@ impl PooledClaims {
         now: Tick,
     ) -> (Vec<(Uid, u32)>, Option<Tick>) {
         let holds = self.claims(key).filter(|claim| !claim.is_allotment);
-        let copies = sum(holds.map(|claim| Units::from(claim.copies)));
+        let copies = sum(holds.map(|claim| SlotCount::from(claim.copies)));
         let age = Span(REUSE_QUANTUM_PER_COPY.0.saturating_mul(copies)).max(REUSE_QUANTUM);
         let mut due = Vec::new();
         let mut next = None::<Tick>;
@@ -317,7 +321,7 @@ impl PooledClaims {
 }
 
 impl LimitPool {
-    fn allotted(&self, namespace: &Name) -> Units {
+    fn allotted(&self, namespace: &Name) -> SlotCount {
         self.allotted.get(namespace).copied().unwrap_or(0)
     }
 
@@ -348,14 +352,14 @@ impl LimitPool {
             .or(known)
             .map(|claim| claim.namespace.clone())
         {
-            let units = self
+            let slots = self
                 .allotted
                 .remove(&namespace)
                 .unwrap_or(0)
                 .saturating_sub(known.map_or(0, PooledClaim::allotted));
-            let units = units.saturating_add(claim.as_ref().map_or(0, PooledClaim::allotted));
+            let slots = slots.saturating_add(claim.as_ref().map_or(0, PooledClaim::allotted));
             self.allotted
-                .extend((units > 0).then_some((namespace, units)));
+                .extend((slots > 0).then_some((namespace, slots)));
         }
 
         let added = claim

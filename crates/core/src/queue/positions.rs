@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use super::Context;
 use crate::data::bounds::AHEAD_COUNTED_MAX;
-use crate::data::{LimitKey, Name, Uid, Units};
+use crate::data::{LimitKey, Name, SlotCount, Uid};
 use crate::messages::Ahead;
 
 /// The first [`AHEAD_COUNTED_MAX`] requests in the queue of a limit.
@@ -14,7 +14,7 @@ use crate::messages::Ahead;
 pub(crate) struct Positions {
     by_uid: BTreeMap<Uid, Ahead>,
     /// The number of those requests, by the slots that their namespace holds.
-    by_held: BTreeMap<Units, usize>,
+    by_held: BTreeMap<SlotCount, usize>,
 }
 
 impl Positions {
@@ -46,7 +46,7 @@ impl Positions {
     }
 
     /// Returns the position after all counted requests, for a namespace that holds `held` slots.
-    fn behind_all(&self, held: Units) -> Ahead {
+    fn behind_all(&self, held: SlotCount) -> Ahead {
         Ahead {
             requests: self.by_uid.len(),
             hold_fewer: self.by_held.range(..held).map(|(_, count)| count).sum(),
@@ -55,7 +55,7 @@ impl Positions {
 }
 
 /// Returns the slots that a namespace holds, or 0 if they do not affect the order.
-fn held_by(context: &Context, key: &LimitKey, namespace: &Name) -> Units {
+fn held_by(context: &Context, key: &LimitKey, namespace: &Name) -> SlotCount {
     match context.limits.get(key) {
         Some(limit) if limit.shares_held_slots() => limit.taken_by(namespace),
         Some(_) | None => 0,

@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Context, Shape, ShapeId};
 use crate::data::bounds::RATE_NAMESPACES_MAX;
-use crate::data::{LimitKey, Name, Units};
+use crate::data::{LimitKey, Name, SlotCount};
 use crate::limit::Limit;
 
 /// The shares of all fair rate limits.
@@ -22,12 +22,12 @@ pub(crate) struct RateShares(BTreeMap<LimitKey, Shares>);
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 struct Shares {
     /// The lead of each namespace that has one.
-    leads: BTreeMap<Name, Units>,
+    leads: BTreeMap<Name, SlotCount>,
     /// The lead that the latest grant's namespace had before it. It is subtracted from all leads
     /// only between passes, because a pass assumes that no request moves forward.
-    latest_start: Units,
+    latest_start: SlotCount,
     /// The even share at the start of the last pass.
-    even: Units,
+    even: SlotCount,
 }
 
 impl RateShares {
@@ -53,7 +53,7 @@ impl Context {
                 .of_limit(key)
                 .map(|(_, shape_queue)| &shape_queue.shape.namespace);
             let users: BTreeSet<&Name> = waiting.chain(self.pooled.namespaces(key)).collect();
-            let users = Units::try_from(users.len()).unwrap_or(Units::MAX);
+            let users = SlotCount::try_from(users.len()).unwrap_or(SlotCount::MAX);
             let shares = self.rate_shares.0.entry(key.clone()).or_default();
             shares.even = limit.capacity().div_ceil(users.max(1));
             let start = std::mem::take(&mut shares.latest_start);
@@ -79,20 +79,20 @@ impl Context {
             } else if let Some(shares) = self.rate_shares.0.get_mut(key) {
                 let lead = shares.leads.entry(shape.namespace.clone()).or_default();
                 shares.latest_start = *lead;
-                *lead = lead.saturating_add(amount.units());
+                *lead = lead.saturating_add(amount.slots());
             }
         }
     }
 
     /// Returns the even share of a fair rate limit, or `None` for any other limit.
-    pub(crate) fn even_share(&self, key: &LimitKey) -> Option<Units> {
+    pub(crate) fn even_share(&self, key: &LimitKey) -> Option<SlotCount> {
         let even = self.rate_shares.0.get(key)?.even;
         self.limits.get(key)?.shares_rate().then_some(even)
     }
 
     /// Returns the usage by which a fair rate limit orders a shape: its namespace's lead. A further
     /// allotment beyond the even share sorts after every lead.
-    pub(super) fn rate_usage(&self, key: &LimitKey, limit: &Limit, shape: &Shape) -> Units {
+    pub(super) fn rate_usage(&self, key: &LimitKey, limit: &Limit, shape: &Shape) -> SlotCount {
         let Some(shares) = self.rate_shares.0.get(key) else {
             return 0;
         };
@@ -100,7 +100,7 @@ impl Context {
             return 0;
         };
         let allotted = self.pooled.allotted(key, &shape.namespace);
-        let exceeds_even = allotted > 0 && allotted.saturating_add(amount.units()) > shares.even;
+        let exceeds_even = allotted > 0 && allotted.saturating_add(amount.slots()) > shares.even;
         if shape.is_allotment && exceeds_even {
             limit.capacity().saturating_add(allotted)
         } else {

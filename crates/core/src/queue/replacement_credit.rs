@@ -17,7 +17,7 @@ use std::collections::BTreeMap;
 use std::mem;
 
 use crate::data::bounds::{RECHECK_EVERY, REPLACED_WITHIN};
-use crate::data::{LimitKey, Name, Now, RequestView, Tick, Units};
+use crate::data::{LimitKey, Name, Now, RequestView, SlotCount, Tick};
 
 use super::{Queues, SortKey, workload_of};
 
@@ -64,17 +64,17 @@ impl CreditKey {
 /// The credit of one workload in one limit.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 struct Credit {
-    /// The units for which pods may bypass reservations.
-    units: Units,
-    /// The units that only a rollout can use.
-    suspended: Units,
+    /// The slots for which pods may bypass reservations.
+    slots: SlotCount,
+    /// The slots that only a rollout can use.
+    suspended: SlotCount,
     expires_at: Tick,
 }
 
-/// The units that each workload has recently released.
+/// The slots that each workload has recently released.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct ReplacementCredits {
-    units: BTreeMap<CreditKey, Credit>,
+    slots: BTreeMap<CreditKey, Credit>,
     /// The time of the next sweep for expired entries.
     next_sweep_at: Tick,
     /// The time at which this process became the leader.
@@ -87,13 +87,19 @@ impl ReplacementCredits {
         self.leader_since = now;
     }
 
-    /// Credits a pod's workload with the units that the pod released.
-    pub(crate) fn credit(&mut self, limit: &LimitKey, pod: &RequestView, units: Units, now: Tick) {
+    /// Credits a pod's workload with the slots that the pod released.
+    pub(crate) fn credit(
+        &mut self,
+        limit: &LimitKey,
+        pod: &RequestView,
+        slots: SlotCount,
+        now: Tick,
+    ) {
         let Some(key) = CreditKey::of(limit, pod) else {
             return;
         };
-        let credit = self.units.entry(key).or_default();
-        credit.units = credit.units.saturating_add(units);
+        let credit = self.slots.entry(key).or_default();
+        credit.slots = credit.slots.saturating_add(slots);
         credit.expires_at = now.after(REPLACED_WITHIN);
     }
 
@@ -108,14 +114,14 @@ impl ReplacementCredits {
             return;
         }
         self.next_sweep_at = now.after(RECHECK_EVERY);
-        self.units.retain(|key, credit| {
+        self.slots.retain(|key, credit| {
             if credit.expires_at > now {
                 return true;
             }
             if !key.has_waiting_pod(queues) {
                 credit.suspended = credit
                     .suspended
-                    .saturating_add(mem::take(&mut credit.units));
+                    .saturating_add(mem::take(&mut credit.slots));
             }
             credit.expires_at = now.after(REPLACED_WITHIN);
             is_holding(key)
@@ -124,32 +130,32 @@ impl ReplacementCredits {
 
     /// Resumes suspended credit if `is_rollout` returns `true`.
     pub(crate) fn resume_if(&mut self, key: &CreditKey, is_rollout: impl FnOnce() -> bool) {
-        if let Some(credit) = self.units.get_mut(key)
+        if let Some(credit) = self.slots.get_mut(key)
             && credit.suspended > 0
             && is_rollout()
         {
-            credit.units = credit
-                .units
+            credit.slots = credit
+                .slots
                 .saturating_add(mem::take(&mut credit.suspended));
         }
     }
 
-    /// Deducts the units granted to a pod from its workload's credit.
-    pub(crate) fn debit(&mut self, limit: &LimitKey, pod: &RequestView, units: Units) {
+    /// Deducts the slots granted to a pod from its workload's credit.
+    pub(crate) fn debit(&mut self, limit: &LimitKey, pod: &RequestView, slots: SlotCount) {
         let Some(key) = CreditKey::of(limit, pod) else {
             return;
         };
-        if let Some(credit) = self.units.get_mut(&key) {
-            let remainder = units.saturating_sub(credit.units);
-            credit.units = credit.units.saturating_sub(units);
+        if let Some(credit) = self.slots.get_mut(&key) {
+            let remainder = slots.saturating_sub(credit.slots);
+            credit.slots = credit.slots.saturating_sub(slots);
             credit.suspended = credit.suspended.saturating_sub(remainder);
-            if credit.units == 0 && credit.suspended == 0 {
-                self.units.remove(&key);
+            if credit.slots == 0 && credit.suspended == 0 {
+                self.slots.remove(&key);
             }
         }
     }
 
-    /// Returns the units of a limit for which a workload's next pods may bypass reservations.
+    /// Returns the slots of a limit for which a workload's next pods may bypass reservations.
     pub(super) fn balance(
         &self,
         limit: &LimitKey,
@@ -157,11 +163,11 @@ impl ReplacementCredits {
         workload: &Name,
         sort_key: &SortKey,
         now: Tick,
-    ) -> Units {
+    ) -> SlotCount {
         let term_start = self.leader_since;
         if sort_key.rank.arrival < term_start.server && now < term_start.tick.after(REPLACED_WITHIN)
         {
-            return Units::MAX;
+            return SlotCount::MAX;
         }
 
         let key = CreditKey {
@@ -169,6 +175,6 @@ impl ReplacementCredits {
             namespace: namespace.clone(),
             workload: workload.clone(),
         };
-        self.units.get(&key).map_or(0, |credit| credit.units)
+        self.slots.get(&key).map_or(0, |credit| credit.slots)
     }
 }

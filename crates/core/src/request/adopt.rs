@@ -97,7 +97,7 @@ impl Request {
             } else {
                 None
             },
-            comes_back: self.view.reuse().and_then(|reuse| reuse.comes_back),
+            refills: self.view.reuse().and_then(|reuse| reuse.refills),
             slot_names: names.cloned(),
             ..self.new_lease(amount, attempt)
         };
@@ -259,7 +259,7 @@ impl Request {
         // A pooled claim may retain less than its lease (`copies.rs`).
         let may_retain_less = self.view.reuse().is_some();
         let covers =
-            |held: Amount| held == amount || (may_retain_less && held.units() > amount.units());
+            |held: Amount| held == amount || (may_retain_less && held.slots() > amount.slots());
         let preserves_proof = self.is_claim() || self.view.finalizer;
         lease.is_some_and(|lease| {
             lease.attempt == attempt

@@ -15,8 +15,8 @@ use super::termination::DeletionEvidence;
 use super::{Action, Actions, Phase, Request};
 use crate::data::bounds::{CLAIM_LEASE_DEFAULT, CLAIM_LEASE_MAX, HOLD_LEASE_MAX, RECHECK_EVERY};
 use crate::data::{
-    Admits, Ask, Attempt, ClaimAction, ClaimDeletion, ClaimPhase, ClaimView, Effect, End,
-    LeaseTerms, LimitKey, PatchOutcome, RequestAction, Span, Tick, Uid,
+    Admits, Attempt, ClaimAction, ClaimDeletion, ClaimPhase, ClaimView, Effect, End,
+    InvalidRequest, LeaseTerms, LimitKey, PatchOutcome, RequestAction, Span, Tick, Uid,
 };
 use crate::limit::Limit;
 use crate::messages::{Cause, WaitMessage};
@@ -165,9 +165,9 @@ impl Request {
     }
 
     fn denial_cause(&self, context: &Context) -> Option<Cause> {
-        let wants = match &self.view.ask {
-            Ask::Bad(message) => return Some(Cause::BadAnnotation(Arc::clone(message))),
-            Ask::Wants(wants) => wants,
+        let wants = match &self.view.parsed {
+            Err(InvalidRequest(message)) => return Some(Cause::BadAnnotation(Arc::clone(message))),
+            Ok(wants) => wants,
         };
         let shape = self
             .queue_state

@@ -42,7 +42,7 @@ fn lease(linger: Option<Span>) -> Lease {
         amount: Amount::Slots(1),
         token: Token(7),
         uses: 1,
-        comes_back: None,
+        refills: None,
         attempt: Attempt::Number(0),
         granted_at: Micros(1),
         linger,

@@ -9,7 +9,7 @@
 //! Tested in `ledger/tests/copies.rs` and the simulation.
 
 use super::{Action, Actions, Request};
-use crate::data::{GrantedLease, Units};
+use crate::data::{GrantedLease, SlotCount};
 use crate::limit::Limit;
 use crate::queue::{Context, Shape};
 
@@ -39,10 +39,10 @@ impl Request {
                     .filter(|limit| limit.still_grants() && limit.decay().is_none());
                 grants
                     .map_or(0, |limit| limit.free_for(&single.namespace, now))
-                    .checked_div(amount.units())
+                    .checked_div(amount.slots())
                     .unwrap_or(0)
             });
-            let copies: Option<Units> = per_limit.min();
+            let copies: Option<SlotCount> = per_limit.min();
             u32::try_from(copies.unwrap_or(1)).unwrap_or(u32::MAX)
         };
         *self
@@ -80,7 +80,7 @@ impl Request {
                 .and_then(|limit| limit.lease(self.uid()))
                 .is_some_and(|lease| {
                     lease.attempt == granted.attempt
-                        && retained.amount.units() < lease.amount.units()
+                        && retained.amount.slots() < lease.amount.slots()
                 })
         };
         let reduced = granted.leases.iter().filter(is_reduced);

@@ -7,7 +7,7 @@ use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 
 use super::{Footprint, Request};
 use crate::data::bounds::REQUEST_KB;
-use crate::data::{Ask, Mention, Name, RequestView};
+use crate::data::{Mention, Name, RequestView};
 use crate::limit::{Limit, Limits};
 use crate::queue::workload_of;
 
@@ -24,9 +24,9 @@ const QUEUE_BYTES: usize = 2 * size_of::<Limit>() + 3_072;
 
 impl Footprint {
     pub(crate) fn of(view: &RequestView, limits: &Limits) -> Self {
-        let mentions: &[Mention] = match &view.ask {
-            Ask::Wants(wants) => &wants.mentions,
-            Ask::Bad(_) => &[],
+        let mentions: &[Mention] = match &view.parsed {
+            Ok(wants) => &wants.mentions,
+            Err(_) => &[],
         };
         let count = mentions.len().max(1);
         let leases = view

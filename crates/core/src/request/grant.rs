@@ -146,7 +146,7 @@ impl Request {
             amount,
             token: Token(0),
             uses: 1,
-            comes_back: None,
+            refills: None,
             attempt,
             granted_at: Micros(0),
             linger: None,
@@ -319,7 +319,7 @@ impl Request {
             .min()
             .unwrap_or(1);
         // Only the lease of an allotment has a refill rate.
-        let comes_back = leases.flatten().find_map(|lease| lease.comes_back);
+        let refills = leases.flatten().find_map(|lease| lease.refills);
 
         RequestAction::Claim(ClaimAction::Grant {
             attempt: plan.attempt,
@@ -328,7 +328,7 @@ impl Request {
             at: context.now.server,
             uses,
             copies: self.copies(),
-            comes_back,
+            refills,
             is_hold: self.is_hold(),
         })
     }
@@ -527,7 +527,7 @@ fn retry_deadline(retry: &PatchRetry) -> Option<Tick> {
 fn has_capacity(key: &LimitKey, amount: Amount, shape: &Shape, context: &Context) -> bool {
     match context.limits.requestable(key) {
         Some(limit) if !limit.is_disabled() => {
-            limit.free(context.now.tick) >= amount.units()
+            limit.free(context.now.tick) >= amount.slots()
                 && limit.share_left(&shape.namespace) >= amount.held()
                 && limit.lease_capacity_left() > 0
         }

@@ -1,7 +1,7 @@
 //! Paces the live reads of one object: at most one in flight, with backoff after failures.
 
 use super::{Action, Actions};
-use crate::data::backoff::{back_off, back_off_after_timeout};
+use crate::data::backoff::{retry_delay, retry_delay_after_timeout};
 use crate::data::{Tick, Uid};
 
 /// The number of consecutive failures that are retried within a second. A leader does not last that
@@ -58,8 +58,8 @@ impl LiveRead {
     pub(super) fn fail(&mut self, uid: &Uid, now: Tick) {
         self.in_flight = false;
         self.failures = self.failures.saturating_add(1);
-        let fast = back_off_after_timeout(self.failures, uid.as_str());
-        let slow = back_off(self.failures.saturating_sub(FAST_RETRIES_MAX), uid.as_str());
+        let fast = retry_delay_after_timeout(self.failures, uid.as_str());
+        let slow = retry_delay(self.failures.saturating_sub(FAST_RETRIES_MAX), uid.as_str());
         self.not_before = now.after(fast.max(slow));
     }
 

@@ -14,7 +14,7 @@
 
 use super::Request;
 use super::resolve::worker_of;
-use crate::data::{GrantedLease, LimitKey, LimitKind, Mention, Name, Units, Via, sum};
+use crate::data::{GrantedLease, LimitKey, LimitKind, Mention, Name, SlotCount, Via, sum};
 use crate::limit::{Limit, Standing};
 use crate::queue::Context;
 
@@ -163,12 +163,12 @@ impl Request {
     /// For example, a pod was granted 2 slots of `gpu:a`. The family's `podLabel` then changes, and
     /// selects `gpu:b` for that pod. Both limits count 2 slots, 4 in total. The pod uses 2, so the
     /// result is 2.
-    pub(crate) fn slots_counted_twice(&self, family: &LimitKey, context: &Context) -> Units {
+    pub(crate) fn slots_counted_twice(&self, family: &LimitKey, context: &Context) -> SlotCount {
         let is_member = |key: &LimitKey| {
             key == family
                 || (key.worker_in(family).is_some() && context.limits.may_be_worker_of(key, family))
         };
-        let counted: Vec<Units> = self
+        let counted: Vec<SlotCount> = self
             .leases(context)
             .filter(|(key, ..)| is_member(key))
             .map(|(.., lease)| lease.amount.held())
@@ -181,7 +181,7 @@ impl Request {
         let granted = self.held_leases().filter(was_member);
         let granted = sum(granted.map(|lease| lease.amount.held()));
         // A holder without a grant record is assumed to use one worker.
-        let used = counted.iter().copied().fold(granted, Units::max);
+        let used = counted.iter().copied().fold(granted, SlotCount::max);
         sum(counted.into_iter()).saturating_sub(used)
     }
 

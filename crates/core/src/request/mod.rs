@@ -47,8 +47,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use crate::data::{
-    Ask, Attempt, ClaimPhase, ClaimView, End, Gates, HolderKind, JobView, Lease, LimitKey, Micros,
-    Name, ParsedRequest, Progress, RequestText, RequestView, Span, Tick, Uid, Version,
+    Attempt, ClaimPhase, ClaimView, End, Gates, HolderKind, JobView, Lease, LimitKey, Micros, Name,
+    ParsedRequest, Progress, RequestText, RequestView, Span, Tick, Uid, Version,
 };
 use crate::messages::Cause;
 use crate::queue::{Context, QueueState, Rank};
@@ -252,7 +252,7 @@ impl Request {
             version: Version(0),
             arrival: Micros(0),
             priority: 0,
-            ask: Ask::Wants(ParsedRequest::default()),
+            parsed: Ok(ParsedRequest::default()),
             text: Arc::default(),
             labels: Arc::default(),
             managed: true,

@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use crate::data::backoff::{back_off, back_off_after_timeout};
+use crate::data::backoff::{retry_delay, retry_delay_after_timeout};
 use crate::data::{Span, Tick, Uid};
 
 /// The state of a patch that is retried until it succeeds.
@@ -54,9 +54,9 @@ impl PatchRetry {
     /// applied.
     pub(super) fn schedule_retry(&mut self, uid: &Uid, now: Tick) {
         let delay = if self.rejected {
-            back_off(self.failures, uid.as_str())
+            retry_delay(self.failures, uid.as_str())
         } else {
-            back_off_after_timeout(self.failures, uid.as_str())
+            retry_delay_after_timeout(self.failures, uid.as_str())
         };
         self.state = PatchState::Due(now.after(delay));
         self.failures = self.failures.saturating_add(1);

@@ -10,8 +10,8 @@ use std::sync::Arc;
 use super::Request;
 use crate::data::bounds::OBJECT_NAME_BYTES_MAX;
 use crate::data::{
-    Amount, Ask, End, FamilySpec, HolderKind, Labels, LimitKey, LimitKind, LimitSpec, Name,
-    ParsedRequest, RequestText, RequestView, ReusePurpose,
+    Amount, End, FamilySpec, HolderKind, InvalidRequest, Labels, LimitKey, LimitKind, LimitSpec,
+    Name, ParsedRequest, RequestText, RequestView, ReusePurpose,
 };
 use crate::limit::Limit;
 use crate::messages::Cause;
@@ -92,12 +92,12 @@ impl Request {
 /// Resolves a request against the current limits.
 pub(super) fn resolve(view: &RequestView, context: &Context) -> Resolved {
     let mut resolver = Resolver::default();
-    let shape = match &view.ask {
-        Ask::Wants(wants) if view.attempt.is_some() => resolver.resolve_shape(view, wants, context),
-        Ask::Wants(_) => Err(Cause::BadAnnotation(
+    let shape = match &view.parsed {
+        Ok(wants) if view.attempt.is_some() => resolver.resolve_shape(view, wants, context),
+        Ok(_) => Err(Cause::BadAnnotation(
             "invalid sluice.dev/attempt: expected a number or timed-out".into(),
         )),
-        Ask::Bad(message) => Err(Cause::BadAnnotation(Arc::clone(message))),
+        Err(InvalidRequest(message)) => Err(Cause::BadAnnotation(Arc::clone(message))),
     };
     Resolved {
         shape,

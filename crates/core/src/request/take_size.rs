@@ -7,7 +7,7 @@
 
 use super::plan::PlanEntry;
 use super::{Phase, Request};
-use crate::data::{Amount, LimitKey, Units};
+use crate::data::{Amount, LimitKey, SlotCount};
 use crate::queue::{Context, Shape};
 
 impl Request {
@@ -61,8 +61,8 @@ impl Request {
             .lease(self.uid())
             .filter(|lease| Some(lease.attempt) == self.view.attempt);
         let fixed = planned.or(lease.map(|lease| lease.amount));
-        let units: Units = fixed.map_or_else(|| limit.largest_take(), Amount::units);
-        let slots = u32::try_from(units).unwrap_or(u32::MAX);
+        let slots: SlotCount = fixed.map_or_else(|| limit.largest_take(), Amount::slots);
+        let slots = u32::try_from(slots).unwrap_or(u32::MAX);
         Some(Amount::Rate(slots.max(least).min(most)))
     }
 

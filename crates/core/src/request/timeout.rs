@@ -11,7 +11,7 @@ use crate::data::bounds::{
     CLAIM_TIMEOUT_GRACE, CLOCK_SETTLES_AFTER, RECOUNT_TIMEOUT_GRACE, SLOW_WRITE,
     TIMEOUT_GRACE_POLL_INTERVAL, TRY_ONCE_RECALL_TIMEOUT,
 };
-use crate::data::{Ask, Attempt, LimitKey, Now, ParsedRequest, RequestAction, Span};
+use crate::data::{Attempt, LimitKey, Now, ParsedRequest, RequestAction, Span};
 use crate::limit::RecountPhase;
 use crate::messages::{Cause, EventMessage, WaitMessage, timed_out};
 use crate::queue::{Context, RecallRequester};
@@ -21,10 +21,7 @@ const TIMESTAMP_RESOLUTION: Span = Span::seconds(1);
 
 impl Request {
     pub(super) fn parsed(&self) -> Option<&ParsedRequest> {
-        match &self.view.ask {
-            Ask::Wants(parsed) => Some(parsed),
-            Ask::Bad(_) => None,
-        }
+        self.view.parsed.as_ref().ok()
     }
 
     /// Returns `true` if the timeout has elapsed and the request must stop waiting.
@@ -61,7 +58,7 @@ impl Request {
                 .awaits_release(key, requester, context.now.tick);
             (is_recalled && waited < TRY_ONCE_RECALL_TIMEOUT.plus(round_trip))
                 || (waited < TRY_ONCE_RECALL_TIMEOUT
-                    && context.pooled.recallable_units(key, requester) > 0)
+                    && context.pooled.recallable_slots(key, requester) > 0)
         };
 
         let is_transient = || match context.wait_cause(&self.queue_state) {

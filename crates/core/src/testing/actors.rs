@@ -117,7 +117,7 @@ pub(super) fn user_acts(harness: &mut Harness, pods: &mut u64) {
         (20, _) => force_delete(harness),
         (21, _) => {
             let limit = harness.server.limits.get(&key);
-            let is_granting = limit.is_some_and(|it| it.set_aside.is_none());
+            let is_granting = limit.is_some_and(|it| it.quarantine.is_none());
             harness.server.set_quarantine(&key, is_granting);
         }
         _ => harness.server.touch_limit(&key, []),
@@ -155,7 +155,7 @@ fn create_pod(harness: &mut Harness, pods: &mut u64) {
         (label.into(), worker.into())
     });
     view.labels = Arc::new(labels.into());
-    if let Ask::Wants(wants) = &mut view.ask {
+    if let Ok(wants) = &mut view.parsed {
         if harness.rng.one_in(10) {
             wants.timeout = Some(Span::seconds(5 + harness.rng.roll(60)));
             wants.fail_on_timeout = true;
@@ -175,7 +175,7 @@ fn create_pod(harness: &mut Harness, pods: &mut u64) {
             Arc::make_mut(&mut view.text).locks = Some("deploy".into());
         }
     }
-    let is_single = matches!(&view.ask, Ask::Wants(wants) if wants.mentions.len() == 1);
+    let is_single = matches!(&view.parsed, Ok(wants) if wants.mentions.len() == 1);
     if slots == "even=1" && is_single && harness.rng.one_in(2) {
         view.namespace = "guest".into();
     }
@@ -271,7 +271,7 @@ fn create_claim(harness: &mut Harness, claims: &mut u64) {
     let mut names = (0..*claims).map(|number| format!("claim-{number}").as_str().into());
     view.name = names.find(is_free).unwrap_or(view.name);
     view.arrival = harness.server.clock;
-    if let Ask::Wants(wants) = &mut view.ask {
+    if let Ok(wants) = &mut view.parsed {
         wants.deny_missing = harness.rng.one_in(2);
         wants.only_latest = harness.rng.one_in(8).then(|| "deploy".into());
         wants.timeout = harness

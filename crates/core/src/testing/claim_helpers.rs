@@ -7,7 +7,7 @@ use crate::*;
 /// or too small.
 pub(crate) fn claim(name: &str, slots: &str, lease: u64) -> RequestView {
     let mut view = super::claim(name, slots);
-    if let Ask::Wants(wants) = &mut view.ask {
+    if let Ok(wants) = &mut view.parsed {
         wants.deny_missing = true;
         wants.fail_on_timeout = true;
     }
@@ -18,7 +18,7 @@ pub(crate) fn claim(name: &str, slots: &str, lease: u64) -> RequestView {
 /// Returns a claim for one slot of `gpu` that times out after `seconds`.
 pub(crate) fn claim_with_timeout(name: &str, seconds: u64) -> RequestView {
     let mut view = claim(name, "gpu=1", 600);
-    if let Ask::Wants(wants) = &mut view.ask {
+    if let Ok(wants) = &mut view.parsed {
         wants.timeout = Some(Span::seconds(seconds));
     }
     view

@@ -31,15 +31,15 @@ pub fn limit_line(object: &LimitObject) -> String {
         status.epoch.0,
         status.batch.as_ref().map_or("-", |batch| batch.as_str()),
         object.released,
-        object.set_aside.is_some(),
+        object.quarantine.is_some(),
         status.workers,
     )
 }
 
-/// Formats holder names, each with its attempt, its units and the last digits of its token.
+/// Formats holder names, each with its attempt, its slots and the last digits of its token.
 pub fn names(leases: &[Lease]) -> String {
     let name = |lease: &Lease| {
-        let (name, amount) = (&lease.name, lease.amount.units());
+        let (name, amount) = (&lease.name, lease.amount.slots());
         let token = lease.token.0 % 1_000_000_000_000;
         let slots = slot_names(lease.slot_names.as_ref());
         format!("{name}@{} {amount} t{token}{slots}", lease.attempt)

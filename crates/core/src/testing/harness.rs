@@ -502,10 +502,10 @@ fn collect(controller: &mut Controller, seed: u64, server: &Server) {
         return;
     }
     controller.unaudited = 0;
-    let findings = audit::audit(&controller.ledger);
+    let violations = audit::audit(&controller.ledger);
     assert!(
-        findings.is_empty(),
-        "seed {seed}: {findings:?}\n{}",
+        violations.is_empty(),
+        "seed {seed}: {violations:?}\n{}",
         server.format_log(40)
     );
 }

@@ -56,7 +56,7 @@ pub(crate) fn terminate(harness: &mut Harness, uid: &Uid) {
 /// Returns the pod with its annotations and parsed request changed to `slots`.
 pub(crate) fn edited(view: RequestView, slots: &str) -> RequestView {
     RequestView {
-        ask: pod("x", slots).ask,
+        parsed: pod("x", slots).parsed,
         text: Arc::new(RequestText {
             slots: Some(slots.into()),
             attempt: view.text.attempt.clone(),

@@ -60,7 +60,7 @@ pub fn pod(name: &str, slots: &str) -> RequestView {
         version: Version(1),
         arrival: Micros(1),
         priority: 0,
-        ask: Ask::Wants(ParsedRequest {
+        parsed: Ok(ParsedRequest {
             mentions: mentions.into(),
             ignore_missing: false,
             timeout: None,
@@ -109,7 +109,7 @@ pub fn claim(name: &str, slots: &str) -> RequestView {
     RequestView {
         version: pod.version,
         arrival: pod.arrival,
-        ..RequestView::for_claim(pod.uid, pod.namespace, pod.name, pod.ask, claim)
+        ..RequestView::for_claim(pod.uid, pod.namespace, pod.name, pod.parsed, claim)
     }
 }
 
@@ -120,7 +120,7 @@ pub fn lock(name: &str) -> LimitKey {
 
 /// Returns the spec of a limit with these comma-separated slot names, all in service.
 pub fn named_spec(names: &str) -> LimitSpec {
-    let mut spec = limit_spec(names.split(',').count() as Units);
+    let mut spec = limit_spec(names.split(',').count() as SlotCount);
     set_names(&mut spec, names);
     spec
 }

@@ -51,7 +51,7 @@ pub(super) fn act_on_names(harness: &mut Harness, requests: &mut u64) {
         12 | 13 => edit(harness, "env", |it| {
             set_names(it, ["a,b,c", "c,a,b", "d,b,a,c"][choice])
         }),
-        14 => edit(harness, "env", |it| it.capacity = 1 + choice as Units),
+        14 => edit(harness, "env", |it| it.capacity = 1 + choice as SlotCount),
         _ => drop(harness.server.delete_limit(&limit("env"))),
     }
 }

@@ -40,7 +40,7 @@ fn run(seed: u64, check: EntryCheck, bug: Option<SeededBug>) -> Result<Coverage,
     }
     harness
         .server
-        .create_limit(lock("deploy"), limit_spec(LOCK_UNITS));
+        .create_limit(lock("deploy"), limit_spec(LOCK_SLOTS));
     create_special_limits(&mut harness);
     if seed.is_multiple_of(4) {
         freeze_a_tenant(&mut harness);
@@ -190,7 +190,7 @@ fn converge(seed: u64, harness: &mut Harness, reader: &mut LogReader) -> Result<
                 .iter()
                 .map(|it| it.ledger.request_state(&pod.uid))
                 .collect();
-            format!("{} {:?} {:?} {states:?}", pod.name, pod.ask, pod.text)
+            format!("{} {:?} {:?} {states:?}", pod.name, pod.parsed, pod.text)
         })
         .collect();
     let unfenced: Vec<_> = harness.controllers[0]
@@ -207,7 +207,7 @@ fn converge(seed: u64, harness: &mut Harness, reader: &mut LogReader) -> Result<
     );
     let others = |it: &&LimitObject| it.key != limit("tenant");
     for limit in harness.server.limits.values().filter(others) {
-        let held = limit.status.read().map_or(0, |status| status.units());
+        let held = limit.status.read().map_or(0, |status| status.slots());
         let of = |it: &super::harness::Controller| {
             let requests = entries(limit).map(|lease| it.ledger.requests.get(&lease.uid));
             let requests: Vec<_> = requests.collect();
@@ -260,7 +260,7 @@ fn terminate_all(seed: u64, harness: &mut Harness, reader: &mut LogReader) -> Re
 /// Asserts that every fenced limit counts each of its running pods, with or without a grant record.
 fn assert_all_counted(seed: u64, harness: &Harness) {
     for pod in harness.server.pods.values() {
-        let Ask::Wants(wants) = &pod.ask else {
+        let Ok(wants) = &pod.parsed else {
             continue;
         };
         if !pod.is_gate_open() || pod.progress.phase != PodPhase::Live || pod.claim.is_some() {

@@ -103,9 +103,9 @@ pub fn broken(
     None
 }
 
-/// Returns the total units of these leases.
+/// Returns the total slots of these leases.
 pub fn sum(leases: &[Lease]) -> u128 {
     leases.iter().fold(0, |sum: u128, lease| {
-        sum.saturating_add(u128::from(lease.amount.units()))
+        sum.saturating_add(u128::from(lease.amount.slots()))
     })
 }

@@ -74,8 +74,8 @@ impl ScenarioRunner {
             }
             "release" => operator_release(&mut self.harness, words[0], &uid(words[1])),
             "report" => {
-                let units = words[1].parse().ok();
-                self.harness.server.report(&limit(words[0]), units);
+                let slots = words[1].parse().ok();
+                self.harness.server.report(&limit(words[0]), slots);
             }
             "quarantine" => self.harness.server.set_quarantine(&limit(words[0]), true),
             "end-quarantine" => self.harness.server.set_quarantine(&limit(words[0]), false),
@@ -98,7 +98,7 @@ impl ScenarioRunner {
         view.job = is_job.then_some(SUSPENDED);
         for option in &words[2..] {
             let (key, value) = option.split_once('=').unwrap_or((option, ""));
-            let Ask::Wants(wants) = &mut view.ask else {
+            let Ok(wants) = &mut view.parsed else {
                 panic!()
             };
             match key {
@@ -131,7 +131,7 @@ impl ScenarioRunner {
         let mut view = claim(words[0], words[1]);
         for option in &words[2..] {
             let (key, value) = option.split_once('=').unwrap_or((option, ""));
-            let (Ask::Wants(wants), Some(claim)) = (&mut view.ask, &mut view.claim) else {
+            let (Ok(wants), Some(claim)) = (&mut view.parsed, &mut view.claim) else {
                 panic!()
             };
             match key {
@@ -244,7 +244,7 @@ pub fn lock_spec(options: &[&str]) -> LimitSpec {
     };
     LimitSpec {
         idle: idle.map(seconds),
-        ..limit_spec(LOCK_UNITS)
+        ..limit_spec(LOCK_SLOTS)
     }
 }
 

@@ -181,14 +181,16 @@ impl Server {
     /// Sets or removes the `sluice.dev/quarantine` annotation of a limit or lock, as an administrator
     /// would.
     pub fn set_quarantine(&mut self, key: &LimitKey, quarantined: bool) {
-        self.change_limit(key, |it| it.set_aside = quarantined.then(|| "drill".into()));
+        self.change_limit(key, |it| {
+            it.quarantine = quarantined.then(|| "drill".into())
+        });
     }
 
     /// Sets or clears the reported usage outside Sluice.
-    pub fn report(&mut self, key: &LimitKey, units: Option<Units>) {
+    pub fn report(&mut self, key: &LimitKey, slots: Option<SlotCount>) {
         let counted_at = self.clock;
         self.change_limit(key, |it| {
-            it.outside = units.map(|units| ExternalUsage { units, counted_at });
+            it.external_usage = slots.map(|slots| ExternalUsage { slots, counted_at });
         });
     }
 

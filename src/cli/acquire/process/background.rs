@@ -9,7 +9,7 @@ use std::time::Duration;
 use nix::sys::signal::Signal;
 use nix::unistd::{Pid, getsid};
 
-use super::clock::Moment;
+use super::clock::SystemInstant;
 use super::processes::{self, Process};
 use super::signals;
 
@@ -83,13 +83,13 @@ enum Stage {
     #[default]
     NotFound,
     Waiting {
-        since: Moment,
+        since: SystemInstant,
     },
     Reported {
-        since: Moment,
+        since: SystemInstant,
     },
     Stopping {
-        kill_at: Moment,
+        kill_at: SystemInstant,
     },
 }
 
@@ -107,7 +107,7 @@ impl BackgroundWait {
     }
 
     /// Returns the action that is due at `now`. `grace` is the time between SIGTERM and SIGKILL.
-    pub(super) fn due(&mut self, now: Moment, grace: Duration) -> BackgroundAction {
+    pub(super) fn due(&mut self, now: SystemInstant, grace: Duration) -> BackgroundAction {
         let is_overdue = match self.stage {
             Stage::Waiting { since } | Stage::Reported { since } => now >= since.after(WAIT_MAX),
             Stage::NotFound | Stage::Stopping { .. } => false,
@@ -152,7 +152,7 @@ mod tests {
             }
             actions.push((
                 second,
-                wait.due(Moment(second * 1_000), Duration::from_secs(5)),
+                wait.due(SystemInstant(second * 1_000), Duration::from_secs(5)),
             ));
         }
         actions.retain(|(_, action)| *action != Wait);

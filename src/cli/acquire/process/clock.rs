@@ -10,11 +10,11 @@ use serde::{Deserialize, Serialize};
 
 /// A reading of the system-wide clock, in milliseconds.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
-pub(crate) struct Moment(pub(crate) u64);
+pub(crate) struct SystemInstant(pub(crate) u64);
 
 /// Returns the current time. If the clock cannot be read, returns the maximum value so that all
 /// deadlines count as passed.
-pub(crate) fn now() -> Moment {
+pub(crate) fn now() -> SystemInstant {
     #[cfg(target_os = "linux")]
     let clock = ClockId::CLOCK_BOOTTIME;
     #[cfg(not(target_os = "linux"))]
@@ -25,10 +25,10 @@ pub(crate) fn now() -> Moment {
         let nanos = u64::try_from(time.tv_nsec()).ok()?;
         seconds.checked_mul(1_000)?.checked_add(nanos / 1_000_000)
     });
-    Moment(millis.unwrap_or(u64::MAX))
+    SystemInstant(millis.unwrap_or(u64::MAX))
 }
 
-impl Moment {
+impl SystemInstant {
     /// Returns this moment plus `time`, saturating on overflow.
     pub(crate) fn after(self, time: Duration) -> Self {
         let millis = u64::try_from(time.as_millis()).unwrap_or(u64::MAX);

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::clock::Moment;
+use super::clock::SystemInstant;
 
 /// Minimum guard interval. Matches the SDK.
 const GUARD_MIN: Duration = Duration::from_secs(2);
@@ -27,9 +27,9 @@ const CATCH_UP_PERIOD: Duration = Duration::from_secs(1);
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct Deadlines {
     /// When to send SIGTERM.
-    pub(crate) term_at: Moment,
+    pub(crate) term_at: SystemInstant,
     /// When to send SIGKILL.
-    pub(crate) kill_at: Moment,
+    pub(crate) kill_at: SystemInstant,
     /// The maximum time between SIGTERM and SIGKILL after the slots are lost.
     pub(crate) grace: Duration,
 }
@@ -37,7 +37,7 @@ pub(crate) struct Deadlines {
 impl Deadlines {
     /// Computes the deadlines for a lease of duration `lease` that the holder can trust for another
     /// `remaining`.
-    pub(crate) fn of(lease: Duration, remaining: Duration, now: Moment) -> Self {
+    pub(crate) fn of(lease: Duration, remaining: Duration, now: SystemInstant) -> Self {
         let guard = (lease / 10).max(GUARD_MIN);
         let term_at = now.after(remaining);
         Self {
@@ -66,7 +66,7 @@ impl Deadlines {
 
     /// Shortens the deadlines after the slots are lost: SIGTERM now and SIGKILL after the grace
     /// period. Never extends a deadline.
-    pub(crate) fn shortened(self, now: Moment) -> Self {
+    pub(crate) fn shortened(self, now: SystemInstant) -> Self {
         Self {
             term_at: now.min(self.term_at),
             kill_at: self.kill_at.min(now.after(self.grace)),
@@ -93,9 +93,9 @@ pub(crate) struct DeadlineTracker {
     /// Whether SIGTERM or SIGKILL has been sent.
     terminating: bool,
     /// The time of the last check.
-    checked_at: Option<Moment>,
+    checked_at: Option<SystemInstant>,
     /// The end of the catch-up period after a stall, during which renewals may still be unread.
-    catch_up_until: Option<Moment>,
+    catch_up_until: Option<SystemInstant>,
 }
 
 impl DeadlineTracker {
@@ -116,7 +116,7 @@ impl DeadlineTracker {
     }
 
     /// Records that the slots are lost or no longer being renewed.
-    pub(crate) fn on_loss(&mut self, now: Moment) {
+    pub(crate) fn on_loss(&mut self, now: SystemInstant) {
         if !self.terminating {
             self.deadlines = self.deadlines.shortened(now);
             self.checked_at = Some(now);
@@ -130,7 +130,7 @@ impl DeadlineTracker {
     }
 
     /// Returns the action that is due at `now`.
-    pub(crate) fn due(&mut self, now: Moment) -> DeadlineAction {
+    pub(crate) fn due(&mut self, now: SystemInstant) -> DeadlineAction {
         let checked_at = self.checked_at.replace(now);
         // Treat the first check as a stall: the guardian may have been stopped during startup.
         if checked_at.is_none_or(|checked_at| now.saturating_since(checked_at) > STALL_THRESHOLD) {
@@ -152,7 +152,7 @@ impl DeadlineTracker {
     }
 
     /// Returns how long the guardian may sleep before the next check.
-    pub(crate) fn next_timeout(&self, now: Moment) -> Duration {
+    pub(crate) fn next_timeout(&self, now: SystemInstant) -> Duration {
         let next = if self.terminating {
             self.deadlines.kill_at
         } else {
@@ -167,9 +167,9 @@ impl DeadlineTracker {
 mod tests {
     use super::*;
 
-    const START: Moment = Moment(1_000_000);
+    const START: SystemInstant = SystemInstant(1_000_000);
 
-    fn at(seconds: f64) -> Moment {
+    fn at(seconds: f64) -> SystemInstant {
         START.after(Duration::from_secs_f64(seconds))
     }
 

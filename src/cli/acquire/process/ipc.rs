@@ -98,12 +98,12 @@ fn next_line(input: &mut impl BufRead, bytes_max: u64) -> Option<Vec<u8>> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::clock::Moment;
+    use super::super::clock::SystemInstant;
     use super::*;
 
     const DEADLINES: Deadlines = Deadlines {
-        term_at: Moment(5),
-        kill_at: Moment(7),
+        term_at: SystemInstant(5),
+        kill_at: SystemInstant(7),
         grace: super::super::deadlines::GRACE,
     };
 

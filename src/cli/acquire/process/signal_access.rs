@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use nix::unistd::Pid;
 
-use super::clock::Moment;
+use super::clock::SystemInstant;
 
 /// Delay before the first check. It doubles after every check, because each one scans the whole
 /// process table.
@@ -16,7 +16,7 @@ const INITIAL_DELAY: Duration = Duration::from_millis(250);
 /// The processes known to be unsignallable, and the schedule for the next check.
 #[derive(Debug)]
 pub(super) struct SignalAccess {
-    next_check: Moment,
+    next_check: SystemInstant,
     delay: Duration,
     /// The processes that could not be signalled on the last attempt.
     pub(super) unsignallable: Vec<Pid>,
@@ -26,7 +26,7 @@ pub(super) struct SignalAccess {
 
 impl SignalAccess {
     /// Creates the state for a command that starts at `now`.
-    pub(super) fn new(now: Moment) -> Self {
+    pub(super) fn new(now: SystemInstant) -> Self {
         Self {
             next_check: now.after(INITIAL_DELAY),
             delay: INITIAL_DELAY,
@@ -37,7 +37,7 @@ impl SignalAccess {
 
     /// Returns `true` if a check is due, and schedules the next one. Checks stop once a process has
     /// been reported.
-    pub(super) fn poll_check(&mut self, now: Moment) -> bool {
+    pub(super) fn poll_check(&mut self, now: SystemInstant) -> bool {
         if self.reported.is_some() || now < self.next_check {
             return false;
         }
@@ -62,9 +62,9 @@ mod tests {
 
     #[test]
     fn checks_back_off_until_a_process_is_found() {
-        let mut access = SignalAccess::new(Moment(0));
+        let mut access = SignalAccess::new(SystemInstant(0));
         let checks: Vec<u64> = (0..60_000)
-            .filter(|now| access.poll_check(Moment(*now)))
+            .filter(|now| access.poll_check(SystemInstant(*now)))
             .collect();
         assert_eq!(checks, [250, 750, 1_750, 3_750, 7_750, 15_750, 31_750]);
         let [process, other] = [7, 8].map(Pid::from_raw);
@@ -72,6 +72,6 @@ mod tests {
         assert_eq!(access.record(vec![process, other]), Some(process));
         assert_eq!(access.record(vec![process]), None);
         assert_eq!(access.record(vec![other]), Some(other));
-        assert!(!access.poll_check(Moment(u64::MAX)));
+        assert!(!access.poll_check(SystemInstant(u64::MAX)));
     }
 }

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use nix::sys::signal::Signal;
 
-use super::clock::Moment;
+use super::clock::SystemInstant;
 
 /// Time allowed for a signal that is sent to one process at a time to reach all of them.
 const SETTLE_TIME: Duration = Duration::from_millis(200);
@@ -34,7 +34,7 @@ pub(super) enum Recipient {
 struct ReceivedSignal {
     recipient: Recipient,
     signal: Signal,
-    at: Moment,
+    at: SystemInstant,
     /// Whether the signal needs no further handling.
     settled: bool,
 }
@@ -44,7 +44,7 @@ struct ReceivedSignal {
 pub(super) struct SignalLog(Vec<ReceivedSignal>);
 
 impl SignalLog {
-    pub(super) fn record(&mut self, recipient: Recipient, signal: Signal, at: Moment) {
+    pub(super) fn record(&mut self, recipient: Recipient, signal: Signal, at: SystemInstant) {
         self.0
             .retain(|entry| !entry.settled || at.saturating_since(entry.at) < RETENTION);
         if self.0.len() >= ENTRIES_MAX {
@@ -60,13 +60,13 @@ impl SignalLog {
     }
 
     /// Returns `true` if it is time to query the witness.
-    pub(super) fn is_due(&self, now: Moment) -> bool {
+    pub(super) fn is_due(&self, now: SystemInstant) -> bool {
         let mut waiting = self.0.iter().filter(|entry| !entry.settled);
         waiting.any(|entry| entry.at.after(SETTLE_TIME) <= now)
     }
 
     /// Returns the time until the witness must be queried.
-    pub(super) fn next_timeout(&self, now: Moment) -> Option<Duration> {
+    pub(super) fn next_timeout(&self, now: SystemInstant) -> Option<Duration> {
         let waiting = self.0.iter().filter(|entry| !entry.settled);
         waiting
             .map(|entry| entry.at.after(SETTLE_TIME).saturating_since(now))
@@ -75,7 +75,7 @@ impl SignalLog {
 
     /// Returns the signals that the command did not receive. Query the witness first. If `in_group`
     /// is set, a signal sent to the group of `sluice` counts as received by the command.
-    pub(super) fn missed(&mut self, in_group: bool, now: Moment) -> Vec<Signal> {
+    pub(super) fn missed(&mut self, in_group: bool, now: SystemInstant) -> Vec<Signal> {
         let received = self.0.clone();
         let was_received_by = |recipient: Recipient, signal| {
             received
@@ -115,7 +115,7 @@ mod tests {
     fn forwarded(received: &[(Recipient, u64)], in_group: bool) -> usize {
         let mut log = SignalLog::default();
         let mut forwarded = 0;
-        for now in (0..3_000).map(Moment) {
+        for now in (0..3_000).map(SystemInstant) {
             for (recipient, _) in received.iter().filter(|it| it.1 == now.0) {
                 log.record(*recipient, TERM, now);
             }
@@ -159,10 +159,10 @@ mod tests {
     #[test]
     fn unrelated_witness_signal_is_ignored() {
         let mut log = SignalLog::default();
-        log.record(Recipient::Witness, Signal::SIGWINCH, Moment(5));
-        log.record(Recipient::Sluice, TERM, Moment(6));
-        assert_eq!(log.next_timeout(Moment(6)), Some(SETTLE_TIME));
-        assert_eq!(log.missed(true, Moment(206)), [TERM]);
-        assert_eq!(log.next_timeout(Moment(206)), None);
+        log.record(Recipient::Witness, Signal::SIGWINCH, SystemInstant(5));
+        log.record(Recipient::Sluice, TERM, SystemInstant(6));
+        assert_eq!(log.next_timeout(SystemInstant(6)), Some(SETTLE_TIME));
+        assert_eq!(log.missed(true, SystemInstant(206)), [TERM]);
+        assert_eq!(log.next_timeout(SystemInstant(206)), None);
     }
 }

@@ -14,7 +14,7 @@ use nix::unistd::setsid;
 use serde::{Deserialize, Serialize};
 
 use super::parent::{Parent, own_start_time, terminate};
-use crate::cli::acquire::process::clock::{self, Moment};
+use crate::cli::acquire::process::clock::{self, SystemInstant};
 use crate::cli::acquire::process::deadlines::{DeadlineAction, DeadlineTracker, Deadlines, GRACE};
 use crate::cli::acquire::process::guardian::current_exe_command;
 use crate::cli::acquire::process::ipc::{self, messages};
@@ -105,7 +105,7 @@ pub(crate) fn run(arguments: &WatcherArgs) -> u8 {
     let (sender, receiver) = sync_channel(CHANNEL_CAPACITY);
     std::thread::spawn(move || messages(io::stdin()).try_for_each(|message| sender.send(message)));
 
-    let never = Moment(u64::MAX);
+    let never = SystemInstant(u64::MAX);
     let mut tracker = DeadlineTracker::new(Deadlines {
         term_at: never,
         kill_at: never,

@@ -20,7 +20,7 @@ use crate::cli::query::read::controller_health::{ControllerHealth, unserved_mess
 use crate::cli::query::read::snapshot::Snapshot;
 use crate::cli::query::read::{objects, requests};
 use crate::controller::translate::{self, PodWire};
-use crate::ledger::{Ask, HolderKind, LimitKey, LimitObject, Micros, Name, RequestView, Uid};
+use crate::ledger::{HolderKind, LimitKey, LimitObject, Micros, Name, RequestView, Uid};
 
 /// The version of this binary, and of the CRDs in the matching chart.
 const VERSION: &str = env!("CARGO_PKG_VERSION");
@@ -171,7 +171,7 @@ fn is_quarantined(limit: &LimitObject) -> bool {
         status
             .conditions
             .get("Quarantined")
-            .is_some_and(|condition| condition.holds)
+            .is_some_and(|condition| condition.is_true)
     })
 }
 
@@ -182,7 +182,7 @@ fn is_quarantined(limit: &LimitObject) -> bool {
 fn unguarded(limit: &LimitObject) -> Option<Finding> {
     let condition = limit.status.read()?.conditions.get("Unguarded")?;
     let (check, remedy) = match &*condition.reason {
-        _ if !condition.holds => return None,
+        _ if !condition.is_true => return None,
         "CrdsOutdated" => (
             "crds",
             "apply the CRDs that match the controller's version; `sluice crds` of that version prints them",
@@ -238,12 +238,12 @@ async fn pods(
     });
     let listed = listed.await;
     // A limit of another namespace may count the pod.
-    uncounted.retain(|pod| match &pod.ask {
-        Ask::Wants(wants) => wants
+    uncounted.retain(|pod| match &pod.parsed {
+        Ok(wants) => wants
             .mentions
             .iter()
             .all(|mention| is_checked(only, &mention.limit)),
-        Ask::Bad(_) => true,
+        Err(_) => true,
     });
 
     let mut findings = Vec::new();

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::Finding;
 use super::finding::join_truncated;
 use crate::cli::query::model::leases;
-use crate::ledger::{Ask, LimitKey, LimitObject, Mode, RequestView, Uid};
+use crate::ledger::{LimitKey, LimitObject, Mode, RequestView, Uid};
 
 /// Returns a warning if one of these pods runs without a lease on a limit that it requests.
 pub(super) fn finding(limits: &[LimitObject], pods: &[RequestView]) -> Option<Finding> {
@@ -38,7 +38,7 @@ pub(super) fn finding(limits: &[LimitObject], pods: &[RequestView]) -> Option<Fi
 
     let mut uncounted = Vec::new();
     for pod in pods {
-        let (Ask::Wants(wants), Some(granted)) = (&pod.ask, &pod.granted) else {
+        let (Ok(wants), Some(granted)) = (&pod.parsed, &pod.granted) else {
             continue;
         };
         let held = wants

@@ -318,7 +318,7 @@ fn evaluate(rule: &str, missing: &[String], pods: &RulePods, snapshot: &Snapshot
     let blocked = pods.waiting.iter().filter_map(|pod| {
         let status = snapshot
             .ledger
-            .told(&pod.uid, |_| true)
+            .request_status(&pod.uid, |_| true)
             .filter(|status| status.needs_attention)?;
         Some(format!(
             "{}/{} ({})",

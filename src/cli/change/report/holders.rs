@@ -69,7 +69,7 @@ pub(super) async fn read(
             names.insert(LOCALHOST.to_owned());
         }
         HolderHosts {
-            slots: lease.amount.units(),
+            slots: lease.amount.slots(),
             names,
             is_process: claim.is_some(),
         }

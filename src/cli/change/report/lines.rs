@@ -6,12 +6,12 @@ use std::net::IpAddr;
 
 use super::host::is_address;
 use super::uses::Use;
-use crate::ledger::Units;
+use crate::ledger::SlotCount;
 
 /// Maximum count on one line.
-const COUNT_MAX: Units = 1_000_000;
+const COUNT_MAX: SlotCount = 1_000_000;
 /// Maximum sum of all counts. The controller rejects a report that exceeds `u32`.
-const TOTAL_MAX: Units = 1_000_000_000;
+const TOTAL_MAX: SlotCount = 1_000_000_000;
 /// Maximum number of characters of a line to quote in an error.
 const QUOTED_CHARS: usize = 80;
 /// The lowest port that clients connect from. A lower number after a colon may be a count.
@@ -44,11 +44,11 @@ const NOT_HOSTS: [&str; 18] = [
 pub(super) struct InvalidLine {
     quoted: String,
     number: usize,
-    problem: Problem,
+    problem: LineError,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
-enum Problem {
+enum LineError {
     #[error(
         "expected a host name or address, then optionally a space and a count, such as \"desk-1 17\""
     )]
@@ -79,14 +79,14 @@ pub(super) fn parse_uses(text: &str) -> Result<Vec<Use>, InvalidLine> {
         .filter(|(line, _)| !line.trim().is_empty());
     let has_several = lines.clone().nth(1).is_some();
 
-    let mut total: Units = 0;
+    let mut total: SlotCount = 0;
     let mut parse = |line| {
         let (host, count) = parse_line(line)?;
         total += count;
         if has_several && host.eq_ignore_ascii_case("total") {
-            Err(Problem::Total)
+            Err(LineError::Total)
         } else if total > TOTAL_MAX {
-            Err(Problem::TooLarge)
+            Err(LineError::TooLarge)
         } else {
             Ok(Use::new(host, count))
         }
@@ -103,10 +103,10 @@ pub(super) fn parse_uses(text: &str) -> Result<Vec<Use>, InvalidLine> {
         .collect()
 }
 
-fn parse_line(line: &str) -> Result<(&str, Units), Problem> {
+fn parse_line(line: &str) -> Result<(&str, SlotCount), LineError> {
     let mut words = line.split_whitespace();
     let (Some(word), count, None) = (words.next(), words.next(), words.next()) else {
-        return Err(Problem::Syntax);
+        return Err(LineError::Syntax);
     };
     let (host, port) = split_host(word)?;
 
@@ -114,25 +114,25 @@ fn parse_line(line: &str) -> Result<(&str, Units), Problem> {
         .iter()
         .any(|placeholder| host.eq_ignore_ascii_case(placeholder));
     let count = match count {
-        Some(count) => count.parse().map_err(|_| Problem::Syntax)?,
+        Some(count) => count.parse().map_err(|_| LineError::Syntax)?,
         // Such as `1e3` and `NaN`.
-        None if host.parse::<f64>().is_ok() => return Err(Problem::NoHost),
-        None if is_placeholder => return Err(Problem::NotAHost),
+        None if host.parse::<f64>().is_ok() => return Err(LineError::NoHost),
+        None if is_placeholder => return Err(LineError::NotAHost),
         None if port.is_some_and(|port| port < CLIENT_PORT_MIN) => {
-            return Err(Problem::PortOrCount);
+            return Err(LineError::PortOrCount);
         }
         None => 1,
     };
     if count <= COUNT_MAX {
         Ok((host, count))
     } else {
-        Err(Problem::TooLarge)
+        Err(LineError::TooLarge)
     }
 }
 
 /// Returns the host and the port of `HOST`, `USER@HOST`, `HOST:PORT`, `[IPV6]:PORT`, `IPV6%ZONE`,
 /// `IPV4/32` or `IPV6/128`.
-fn split_host(word: &str) -> Result<(&str, Option<u16>), Problem> {
+fn split_host(word: &str) -> Result<(&str, Option<u16>), LineError> {
     let word = match word.split_once('@') {
         Some((user, host)) if is_name(user) => host,
         _ => word,
@@ -142,15 +142,15 @@ fn split_host(word: &str) -> Result<(&str, Option<u16>), Problem> {
     }
 
     let (host, port) = match word.rsplit_once(':') {
-        Some((host, port)) => (host, Some(port.parse().map_err(|_| Problem::Syntax)?)),
+        Some((host, port)) => (host, Some(port.parse().map_err(|_| LineError::Syntax)?)),
         None => (word, None),
     };
     match address(host) {
         Some(address) => Ok((address, port)),
-        None if !is_name(host) => Err(Problem::Syntax),
+        None if !is_name(host) => Err(LineError::Syntax),
         None if host.contains(char::is_alphabetic) => Ok((host, port)),
-        None if host.parse::<f64>().is_ok() => Err(Problem::NoHost),
-        None => Err(Problem::Syntax),
+        None if host.parse::<f64>().is_ok() => Err(LineError::NoHost),
+        None => Err(LineError::Syntax),
     }
 }
 
@@ -210,10 +210,13 @@ mod tests {
 
     #[test]
     fn ambiguous_line_is_rejected_with_line_number() {
-        let cases: [(Problem, &[&str]); 6] = [
-            (Problem::NoHost, &["17", "0", "17.0", "1e3", "NaN", "17 20"]),
+        let cases: [(LineError, &[&str]); 6] = [
             (
-                Problem::Syntax,
+                LineError::NoHost,
+                &["17", "0", "17.0", "1e3", "NaN", "17 20"],
+            ),
+            (
+                LineError::Syntax,
                 &[
                     "10.0.0.7|17",
                     "desk-1,17",
@@ -235,10 +238,10 @@ mod tests {
                     "b 1.5",
                 ],
             ),
-            (Problem::NotAHost, &["null", "None", "HOST"]),
-            (Problem::PortOrCount, &["desk-1:17", "10.0.0.7:17"]),
-            (Problem::Total, &["Total 17"]),
-            (Problem::TooLarge, &["b 99999999"]),
+            (LineError::NotAHost, &["null", "None", "HOST"]),
+            (LineError::PortOrCount, &["desk-1:17", "10.0.0.7:17"]),
+            (LineError::Total, &["Total 17"]),
+            (LineError::TooLarge, &["b 99999999"]),
         ];
         for (problem, lines) in cases {
             for line in lines {
@@ -248,6 +251,6 @@ mod tests {
             }
         }
         let error = parse_uses(&"a 1000000\n".repeat(1_001)).unwrap_err();
-        assert_eq!((error.problem, error.number), (Problem::TooLarge, 1_001));
+        assert_eq!((error.problem, error.number), (LineError::TooLarge, 1_001));
     }
 }

@@ -3,18 +3,18 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::host::{is_address, normalize_host};
-use crate::ledger::Units;
+use crate::ledger::SlotCount;
 
 /// One line of the script's output.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Use {
     /// The consumer, normalized by [`normalize_host`].
     name: String,
-    pub(super) number: Units,
+    pub(super) number: SlotCount,
 }
 
 impl Use {
-    pub(super) fn new(name: &str, number: Units) -> Self {
+    pub(super) fn new(name: &str, number: SlotCount) -> Self {
         Self {
             name: normalize_host(name),
             number,
@@ -25,7 +25,7 @@ impl Use {
 /// A holder of the limit.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
 pub(super) struct HolderHosts {
-    pub(super) slots: Units,
+    pub(super) slots: SlotCount,
     /// Names and addresses under which the holder's uses may appear, normalized by
     /// [`normalize_host`].
     pub(super) names: BTreeSet<String>,
@@ -37,7 +37,7 @@ pub(super) struct HolderHosts {
 ///
 /// Matching is greedy, starting with the names shared by the fewest holders, so that one pod's use
 /// does not displace that of another pod behind the same address.
-pub(super) fn used_by_holders(uses: &[Use], holders: &[HolderHosts]) -> Units {
+pub(super) fn used_by_holders(uses: &[Use], holders: &[HolderHosts]) -> SlotCount {
     let mut by_name: BTreeMap<&str, Vec<usize>> = BTreeMap::new();
     for (index, holder) in holders.iter().enumerate() {
         for name in &holder.names {
@@ -45,14 +45,14 @@ pub(super) fn used_by_holders(uses: &[Use], holders: &[HolderHosts]) -> Units {
         }
     }
 
-    let mut remaining: Vec<Units> = holders.iter().map(|holder| holder.slots).collect();
-    let mut matched: Vec<(&Vec<usize>, Units)> = uses
+    let mut remaining: Vec<SlotCount> = holders.iter().map(|holder| holder.slots).collect();
+    let mut matched: Vec<(&Vec<usize>, SlotCount)> = uses
         .iter()
         .filter_map(|usage| Some((by_name.get(usage.name.as_str())?, usage.number)))
         .collect();
     matched.sort_by_key(|(holders, _)| holders.len());
 
-    let mut found: Units = 0;
+    let mut found: SlotCount = 0;
     for (holders, mut number) in matched {
         for index in holders {
             let Some(slots) = remaining.get_mut(*index) else {
@@ -89,7 +89,7 @@ pub(super) fn unidentified(uses: &[Use], holders: &[HolderHosts]) -> usize {
 mod tests {
     use super::*;
 
-    fn holder(slots: Units, names: &[&str]) -> HolderHosts {
+    fn holder(slots: SlotCount, names: &[&str]) -> HolderHosts {
         HolderHosts {
             slots,
             names: names.iter().map(|name| normalize_host(name)).collect(),
@@ -97,7 +97,7 @@ mod tests {
         }
     }
 
-    fn count(uses: &[(&str, Units)], holders: &[HolderHosts]) -> Units {
+    fn count(uses: &[(&str, SlotCount)], holders: &[HolderHosts]) -> SlotCount {
         let uses: Vec<Use> = uses
             .iter()
             .map(|(name, number)| Use::new(name, *number))

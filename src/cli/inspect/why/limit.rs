@@ -115,7 +115,7 @@ pub(super) async fn run(
 
 /// Describes the slots that are unavailable although no holder has them.
 fn used_without_holder(limit: &LimitObject) -> Vec<String> {
-    let outside = limit.outside.map_or(0, |report| report.units);
+    let outside = limit.external_usage.map_or(0, |report| report.slots);
     let unrefilled = leases::used(limit).saturating_sub(leases::held(limit));
     [
         (outside, "in use outside Sluice"),

@@ -39,7 +39,7 @@ pub(crate) enum Severity {
 
 /// A problem of a holder.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct Problem {
+pub(crate) struct HolderProblem {
     pub(crate) severity: Severity,
     /// The cause, if the holder is stuck.
     pub(crate) stall: Option<Stall>,
@@ -52,7 +52,7 @@ pub(crate) struct Problem {
     pub(crate) is_owned_by_job: bool,
 }
 
-impl Problem {
+impl HolderProblem {
     /// Creates the problem of a stuck holder.
     pub(crate) fn stuck(stall: Stall, description: impl Into<String>) -> Self {
         let severity = match stall {
@@ -99,9 +99,9 @@ pub(crate) fn diagnose(
     is_node_ready: Option<bool>,
     granted_at: Micros,
     now: Micros,
-) -> Option<Problem> {
+) -> Option<HolderProblem> {
     let Some(holder) = holder else {
-        return Some(Problem::stuck(Stall::Unconfirmed, "no longer exists"));
+        return Some(HolderProblem::stuck(Stall::Unconfirmed, "no longer exists"));
     };
 
     let view = &holder.view;
@@ -112,7 +112,7 @@ pub(crate) fn diagnose(
         .map(|(stall, _)| stall);
     if !view.is_gate_open() {
         let description = "has not started, because its gate is still closed";
-        return Some(Problem::stuck(stall?, description).with_owner_of(holder));
+        return Some(HolderProblem::stuck(stall?, description).with_owner_of(holder));
     }
 
     let state = match is_node_ready {
@@ -142,7 +142,9 @@ pub(crate) fn diagnose(
             (Stall::Unconfirmed, text)
         }
         _ if view.end() != End::Live => {
-            return Some(Problem::transient(format!("has terminated ({phase})")));
+            return Some(HolderProblem::transient(format!(
+                "has terminated ({phase})"
+            )));
         }
         (_, Some(node)) if view.deleting => {
             (Stall::NotTerminating, format!("is being deleted {node}"))
@@ -158,7 +160,7 @@ pub(crate) fn diagnose(
                 Stall::NotStarted => is_slow,
                 _ => false,
             };
-            let problem = Problem::transient(format!("{} yet{detail}", state.describe()));
+            let problem = HolderProblem::transient(format!("{} yet{detail}", state.describe()));
             return is_notable.then(|| problem.with_owner_of(holder));
         }
         // The node has recovered, and its kubelet has not updated the pod yet.
@@ -167,9 +169,9 @@ pub(crate) fn diagnose(
         (Some(stall @ Stall::Suspended), _) => (stall, "is suspended".to_owned()),
         (Some(stall), _) => (stall, format!("{}{detail}", stall.describe())),
     };
-    Some(Problem {
+    Some(HolderProblem {
         location,
-        ..Problem::stuck(stall, description).with_owner_of(holder)
+        ..HolderProblem::stuck(stall, description).with_owner_of(holder)
     })
 }
 
@@ -207,7 +209,11 @@ mod tests {
     use crate::cli::fixtures;
 
     /// Diagnoses a pod on `node-1` at 10:10. `deadline` is the time of its deletion.
-    fn diagnosed(status: &Value, deadline: Option<&str>, node: Option<bool>) -> Option<Problem> {
+    fn diagnosed(
+        status: &Value,
+        deadline: Option<&str>,
+        node: Option<bool>,
+    ) -> Option<HolderProblem> {
         let mut pod = fixtures::waiting("a", 0, json!({"sluice.dev/slots": "gpu"}));
         pod.data["spec"]["schedulingGates"] = json!([]);
         pod.data["spec"]["nodeName"] = "node-1".into();

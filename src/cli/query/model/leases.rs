@@ -23,7 +23,7 @@ pub(crate) fn oldest_first(limit: &LimitObject) -> Vec<(&Lease, bool)> {
 pub(crate) fn held(limit: &LimitObject) -> u64 {
     let status = limit.status.read();
     match limit.key.kind {
-        LimitKind::Limit => status.map_or(0, |status| status.units()),
+        LimitKind::Limit => status.map_or(0, |status| status.slots()),
         LimitKind::Lock => status.map_or(0, |status| {
             u64::try_from(status.entries().count()).unwrap_or(u64::MAX)
         }),

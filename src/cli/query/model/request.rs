@@ -12,7 +12,7 @@ use crate::cli::output::format;
 use crate::cli::output::table::printable;
 use crate::controller::translate::PodWire;
 use crate::ledger::{
-    Ask, ClaimPhase, HolderKind, Lease, LimitKey, Micros, Name, PodPhase, Reason, RequestView, Uid,
+    ClaimPhase, HolderKind, Lease, LimitKey, Micros, Name, PodPhase, Reason, RequestView, Uid,
 };
 
 /// Container waiting reasons that are part of a normal start.
@@ -118,9 +118,9 @@ impl RequestInfo {
 
     /// Iterates over the limits and locks that the request names.
     pub(crate) fn named_keys(&self) -> impl Iterator<Item = &LimitKey> {
-        let mentions = match &self.view.ask {
-            Ask::Wants(wants) => wants.mentions.iter(),
-            Ask::Bad(_) => [].iter(),
+        let mentions = match &self.view.parsed {
+            Ok(wants) => wants.mentions.iter(),
+            Err(_) => [].iter(),
         };
         mentions.map(|mention| &mention.limit)
     }

@@ -6,7 +6,7 @@
 //! `tests/it/cli/unhealthy.rs`.
 
 use super::diagnosis::Diagnosis;
-use super::health::Problem;
+use super::health::HolderProblem;
 use crate::cli::command_line::{CommandLine, changes};
 use crate::ledger::{HolderKind, Lease, LimitKey, Stall, manual};
 
@@ -18,7 +18,12 @@ pub(crate) struct Remedy {
 }
 
 impl Remedy {
-    pub(crate) fn of(stall: Stall, problem: &Problem, limit: &LimitKey, lease: &Lease) -> Self {
+    pub(crate) fn of(
+        stall: Stall,
+        problem: &HolderProblem,
+        limit: &LimitKey,
+        lease: &Lease,
+    ) -> Self {
         if problem.location.lost_node.is_some() {
             return Self::dead_holder();
         }

@@ -84,7 +84,8 @@ impl Snapshot {
     /// Like [`Self::cause`], with the message.
     pub(crate) fn computed_wait(&self, uid: &Uid) -> Option<RequestStatus> {
         self.cause(uid)?;
-        self.ledger.told(uid, |limit| !self.is_partly_read(limit))
+        self.ledger
+            .request_status(uid, |limit| !self.is_partly_read(limit))
     }
 
     /// Returns whether [`Self::basis`] may need a statement other than that of a rejected write.

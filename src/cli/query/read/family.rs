@@ -71,8 +71,8 @@ fn derive(key: &LimitKey, family: DynamicObject) -> Option<DynamicObject> {
         name: family.key.name.clone(),
         uid: family.uid.clone(),
         generation: family.generation,
-        units: spec.capacity,
-        manual_units: None,
+        slots: spec.capacity,
+        manual_slots: None,
         is_overridden: family_spec.family.as_ref()?.overrides.contains_key(&worker),
     };
 

@@ -9,7 +9,7 @@ use kube::api::ListParams;
 use super::requests::{self, READS_MAX};
 use super::{lookup, pods};
 use crate::cli::objects::list_as;
-use crate::cli::query::model::health::{self, Problem};
+use crate::cli::query::model::health::{self, HolderProblem};
 use crate::cli::query::model::request::{ObjectKeys, RequestInfo};
 use crate::controller::translate::PodWire;
 use crate::ledger::{End, HolderKind, Micros, Name, Stall, Uid};
@@ -18,8 +18,8 @@ use crate::ledger::{End, HolderKind, Micros, Name, Stall, Uid};
 const JOBS_MAX: usize = 64;
 
 /// Why a Job retains its slots without doing its work.
-pub(super) enum Finding {
-    Problem(Problem),
+pub(super) enum JobFinding {
+    Problem(HolderProblem),
     /// The Job is finished or deleted, and none of its pods remains.
     Ended,
 }
@@ -29,7 +29,7 @@ pub(super) async fn inspect(
     client: &Client,
     keys: ObjectKeys,
     now: Micros,
-) -> BTreeMap<Uid, Finding> {
+) -> BTreeMap<Uid, JobFinding> {
     let keys: ObjectKeys = keys.into_iter().take(JOBS_MAX).collect();
     let jobs = lookup::by_uid(client, HolderKind::Job, &keys)
         .await
@@ -45,12 +45,12 @@ pub(super) async fn inspect(
             Some(job) if job.view.stall(Micros::NEVER).is_some() => {
                 health::diagnose(Some(job), None, Micros(0), now)
             }
-            Some(job) if job.view.end() != End::Live => return Some((uid, Finding::Ended)),
+            Some(job) if job.view.end() != End::Live => return Some((uid, JobFinding::Ended)),
             // The pods of a deleted Job retain its slots.
             Some(_) | None => {
                 let pods = live_pods(client, &namespace, &uid).await?;
                 if job.is_none() && pods.is_empty() {
-                    return Some((uid, Finding::Ended));
+                    return Some((uid, JobFinding::Ended));
                 }
                 of_pods(&pods, now)
             }
@@ -59,7 +59,7 @@ pub(super) async fn inspect(
             Some(job) => problem?.with_owner_of(job),
             None => problem?,
         };
-        Some((uid, Finding::Problem(problem)))
+        Some((uid, JobFinding::Problem(problem)))
     });
     let problems: Vec<_> = stream::iter(reads)
         .buffer_unordered(READS_MAX)
@@ -82,7 +82,7 @@ async fn live_pods(client: &Client, namespace: &Name, job: &Uid) -> Option<Vec<R
     Some(all)
 }
 
-fn of_pods(all: &[RequestInfo], now: Micros) -> Option<Problem> {
+fn of_pods(all: &[RequestInfo], now: Micros) -> Option<HolderProblem> {
     let (stall, from) = Stall::of_pods(all.iter().map(|pod| &pod.view))?;
     // Until the Job is stuck, describe the pod that has the most time left.
     let pod = all.iter().find(|pod| {
@@ -94,7 +94,7 @@ fn of_pods(all: &[RequestInfo], now: Micros) -> Option<Problem> {
     })?;
 
     let problem = health::diagnose(Some(pod), None, Micros(0), now)?;
-    Some(Problem {
+    Some(HolderProblem {
         description: format!("its pod {} {}", pod.view.name, problem.description),
         ..problem
     })

@@ -18,7 +18,7 @@ use crate::cli::output::table::printable;
 use crate::cli::query::model::request::{self, EventSummary, Health, RequestInfo};
 use crate::cli::query::model::workload;
 use crate::controller::translate::{self, ExternalController, JobWire, LeftAlone};
-use crate::ledger::{Ask, Attempt, HolderKind, PodPhase, Reason, RequestView};
+use crate::ledger::{Attempt, HolderKind, PodPhase, Reason, RequestView};
 
 /// The values of PriorityClasses by name. The default class is also listed under an empty name.
 pub(crate) type PriorityValues = BTreeMap<String, i32>;
@@ -131,9 +131,9 @@ fn failure(object: &DynamicObject, view: &RequestView) -> Option<EventSummary> {
 /// Infers why a Job stopped waiting from its annotations. The event has the exact reason, but
 /// expires after an hour.
 fn abandon_reason(view: &RequestView) -> (Reason, &'static str) {
-    let (fails, latest) = match &view.ask {
-        Ask::Wants(wants) => (wants.fail_on_timeout, wants.only_latest.is_some()),
-        Ask::Bad(_) => (true, false),
+    let (fails, latest) = match &view.parsed {
+        Ok(wants) => (wants.fail_on_timeout, wants.only_latest.is_some()),
+        Err(_) => (true, false),
     };
 
     match (fails, latest) {

@@ -13,13 +13,13 @@ use k8s_openapi::api::core::v1::Node;
 use kube::Client;
 use kube::api::{Api, ApiResource, DynamicObject};
 
-use super::job_health::Finding;
+use super::job_health::JobFinding;
 use super::lookup::{self, ReadFailure};
 use super::requests::READS_MAX;
 use super::{controller_health, job_health, limits, pods};
 use crate::apiserver;
 use crate::cli::output::format;
-use crate::cli::query::model::health::{self, Problem, Severity};
+use crate::cli::query::model::health::{self, HolderProblem, Severity};
 use crate::cli::query::model::leases;
 use crate::cli::query::model::request::{self, HolderInfo, ObjectKeys};
 use crate::cli::query::model::stall_remedy::Remedy;
@@ -50,7 +50,7 @@ pub(crate) struct Unhealthy {
     pub(crate) lease: Lease,
     /// The pod that has the problem, if the holder is a claim with a `podRef`.
     pod_ref: Option<Name>,
-    pub(crate) problem: Problem,
+    pub(crate) problem: HolderProblem,
     /// The limit's `terminatingTimeoutSeconds`, if it applies to this problem.
     timeout: Option<Span>,
     /// Whether the slots stay held until there is proof of termination or an administrator releases
@@ -124,7 +124,7 @@ impl Unhealthy {
     }
 
     /// Creates the report of a holder that has a problem of its own.
-    pub(crate) fn new(limit: &LimitObject, lease: &Lease, problem: Problem) -> Self {
+    pub(crate) fn new(limit: &LimitObject, lease: &Lease, problem: HolderProblem) -> Self {
         let is_unreachable = matches!(problem.stall, Some(Stall::NodeLost | Stall::NotTerminating));
         let timeout = if is_unreachable && lease.kind == HolderKind::Pod {
             limit.spec.read().and_then(|spec| spec.terminating_timeout)
@@ -152,19 +152,19 @@ impl Unhealthy {
             ..Self::new(
                 limit,
                 lease,
-                Problem::stuck(Stall::Unconfirmed, description),
+                HolderProblem::stuck(Stall::Unconfirmed, description),
             )
         }
     }
 }
 
 /// Returns the problem of a lease whose claim no longer exists.
-fn deleted_claim(lease: &Lease) -> Problem {
+fn deleted_claim(lease: &Lease) -> HolderProblem {
     let stall = Stall::ClaimDeleted;
     let expiry = lease
         .describe_expiry()
         .map_or_else(String::new, |expiry| format!(" (its lease {expiry})"));
-    Problem::stuck(stall, format!("{}{expiry}", stall.describe()))
+    HolderProblem::stuck(stall, format!("{}{expiry}", stall.describe()))
 }
 
 /// Returns when a pod or Job that has ended is released, if its lease records that.
@@ -176,9 +176,9 @@ fn pending_release(limit: &LimitObject, lease: &Lease) -> Option<String> {
 }
 
 /// Returns the problem of a Job that has no pod left, if its lease is waiting for one.
-fn ended_job(limit: &LimitObject, lease: &Lease) -> Option<Problem> {
+fn ended_job(limit: &LimitObject, lease: &Lease) -> Option<HolderProblem> {
     let release = pending_release(limit, lease)?;
-    Some(Problem::transient(format!(
+    Some(HolderProblem::transient(format!(
         "has ended, but a deleted pod may still be running ({release})"
     )))
 }
@@ -262,8 +262,8 @@ pub(crate) async fn inspect_where(
     let diagnosed = leases.into_iter().filter_map(|(limit, lease)| {
         if let Some(finding) = jobs.get(&lease.uid) {
             let problem = match finding {
-                Finding::Problem(problem) => problem.clone(),
-                Finding::Ended => ended_job(limit, lease)?,
+                JobFinding::Problem(problem) => problem.clone(),
+                JobFinding::Ended => ended_job(limit, lease)?,
             };
             return Some(Unhealthy::new(limit, lease, problem));
         }

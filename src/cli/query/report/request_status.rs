@@ -246,7 +246,7 @@ fn quarantined(snapshot: &Snapshot, uid: &Uid, inferred: &RequestStatus) -> Opti
         let conditions = &snapshot.limits.get(&key)?.status.read()?.conditions;
         let cause = &conditions
             .get(ConditionType::Quarantined.as_str())
-            .filter(|condition| condition.holds)?
+            .filter(|condition| condition.is_true)?
             .message;
         let brief = format!("{key} is quarantined");
         let message = format!("{brief}: {cause}");

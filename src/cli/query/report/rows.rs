@@ -176,10 +176,10 @@ pub(crate) fn limit(limit: &LimitObject) -> LimitRow {
         unused_names: named_slots::unused(limit),
         per_worker: spec.is_some_and(|spec| spec.family.is_some()),
         in_use: family_total(limit).unwrap_or_else(|| leases::used(limit)),
-        outside: limit.counted_outside().map(|outside| outside.units),
+        outside: limit.counted_external_usage().map(|usage| usage.slots),
         waiting: status.map_or(0, |status| status.waiting),
         mode: spec.map(|spec| spec.mode.as_str()),
-        ready: ready.map(|ready| ready.holds),
+        ready: ready.map(|ready| ready.is_true),
         reason: ready
             .map(|ready| ready.reason.to_string())
             .unwrap_or_default(),

@@ -22,7 +22,7 @@ pub(crate) fn command(reason: Reason, uid: &Uid, snapshot: &Snapshot) -> Option<
     let limit = snapshot.limits.get(key);
 
     match reason {
-        Reason::LimitQuarantined if limit.is_some_and(|limit| limit.set_aside.is_some()) => {
+        Reason::LimitQuarantined if limit.is_some_and(|limit| limit.quarantine.is_some()) => {
             Some(changes::end_quarantine(key))
         }
         Reason::NamesPaused => {

@@ -3,7 +3,7 @@
 
 use sluice::controller::transport::Object;
 use sluice::ledger::{
-    Admits, Amount, Ask, ClaimPhase, Containers, Decay, LeaseTerms, Micros, Mode, Order, PodPhase,
+    Admits, Amount, ClaimPhase, Containers, Decay, LeaseTerms, Micros, Mode, Order, PodPhase,
     Progress, ReleasePolicy, Sharing, Span,
 };
 
@@ -108,15 +108,15 @@ pub(super) const BUGS: &[Bug] = &[
     }),
     object_bug("ReportIgnored", |object, _| {
         if let Object::Limit(limit) = object {
-            limit.outside = None;
+            limit.external_usage = None;
         }
     }),
     // The scenario reports 2 first, and then less.
     object_bug("ReportNeverDecreases", |object, _| {
         if let Object::Limit(limit) = object
-            && let Some(outside) = &mut limit.outside
+            && let Some(external_usage) = &mut limit.external_usage
         {
-            outside.units = outside.units.max(2);
+            external_usage.slots = external_usage.slots.max(2);
         }
     }),
     object_bug("NoRecount", |object, _| {
@@ -171,7 +171,7 @@ pub(super) const BUGS: &[Bug] = &[
     }),
     object_bug("OutdatedWaits", |object, _| {
         request(object, |view| {
-            if let Ask::Wants(wants) = &mut view.ask {
+            if let Ok(wants) = &mut view.parsed {
                 wants.only_latest = None;
             }
         });

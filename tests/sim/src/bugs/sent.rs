@@ -80,7 +80,7 @@ pub(super) const BUGS: &[Bug] = &[
         written(call, |key, status| {
             let spec = memory.limit(key).and_then(|limit| limit.spec.read());
             let capacity = spec.map_or(0, |spec| spec.capacity);
-            while status.units() > capacity && status.leases.pop().is_some() {}
+            while status.slots() > capacity && status.leases.pop().is_some() {}
         });
     }),
     on_call("AdoptTwice", |call, _| {
@@ -129,9 +129,9 @@ pub(super) const BUGS: &[Bug] = &[
             let takes = before.leases.iter();
             let gone = takes
                 .filter(|it| matches!(it.amount, Amount::Rate(_)) && !stays(it))
-                .map(|it| it.amount.units())
+                .map(|it| it.amount.slots())
                 .sum();
-            // The status has a new level if the units were used.
+            // The status has a new level if the slots were used.
             if gone > 0 && status.level.is_none() {
                 let parts = gone;
                 let parts_per_slot = 1;

@@ -121,7 +121,7 @@ impl Checker {
         Ok(())
     }
 
-    /// Counts takes from rate limits, and used units that await refill.
+    /// Counts takes from rate limits, and used slots that await refill.
     fn count_rates(
         &self,
         now: &LimitObject,
@@ -132,11 +132,11 @@ impl Checker {
         let is_missing_in = |status: &LimitState, lease: &Lease| {
             status.entries().all(|entry| entry.uid != lease.uid)
         };
-        let comes_back = |lease: &Lease| {
+        let refills = |lease: &Lease| {
             let is_used = self.opened.contains(&lease.uid) && is_missing_in(new, lease);
             is_used && (decays || is_take(lease.amount))
         };
-        if old.entries().any(comes_back) {
+        if old.entries().any(refills) {
             reach(counts, "rate: used units await refill");
         }
 
@@ -146,7 +146,7 @@ impl Checker {
             *counts.entry("rate: taken").or_default() += taken;
         }
 
-        if new.entries().any(|lease| lease.comes_back.is_some()) {
+        if new.entries().any(|lease| lease.refills.is_some()) {
             reach(counts, "rate: clients hold parts");
         }
     }
@@ -163,7 +163,7 @@ impl Checker {
         let key = &now.key;
         for lease in old.entries() {
             if let Some(left) = new.entries().find(|it| it.uid == lease.uid) {
-                if Self::is_of_claim(lease) && left.amount.units() < lease.amount.units() {
+                if Self::is_of_claim(lease) && left.amount.slots() < lease.amount.slots() {
                     self.claim_shrink(now, left, at, truth.processes, counts)?;
                 }
                 continue;

@@ -208,7 +208,7 @@ impl Checker {
     }
 }
 
-/// Returns `true` if these units are taken from a rate limit, and therefore never held.
+/// Returns `true` if these slots are taken from a rate limit, and therefore never held.
 fn is_take(amount: Amount) -> bool {
     matches!(amount, Amount::Rate(_))
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use sluice::api::names;
 use sluice::ledger::{
-    Ask, GrantedLease, Lease, LimitObject, LimitState, Mode, ReleasePolicy, Span, Uid,
+    GrantedLease, Lease, LimitObject, LimitState, Mode, ReleasePolicy, Span, Uid,
 };
 
 use super::claims::CLOCK_PERCENT;
@@ -122,7 +122,7 @@ impl Checker {
     /// Checks that a pod is failed only after its timeout has passed on the server's actual clock, regardless of any `Date`
     /// header.
     fn is_failed_in_time(&self, now: &SeenPod, server_clock: u64) -> Result<(), Violation> {
-        let Ask::Wants(wants) = &now.view.ask else {
+        let Ok(wants) = &now.view.parsed else {
             return Ok(());
         };
         if wants.only_latest.is_some() || !self.is_clean(&now.pod.uid) {
@@ -189,7 +189,7 @@ impl Checker {
         let lease_of = |seen: &SeenPod| {
             let mut leases = seen.view.granted.as_ref()?.leases.iter();
             let lease = leases.find(|it| it.limit == *key)?;
-            Some(lease.amount.units())
+            Some(lease.amount.slots())
         };
         let governed =
             newcomer.limit_uid == limit.uid && status.fenced && spec.mode != Mode::Disabled;
@@ -218,7 +218,7 @@ impl Checker {
             .filter_map(|seen| lease_of(seen))
             .sum();
         let running = running.saturating_add(self.claimed(key, truth.processes, at));
-        if running > spec.capacity && running > LimitState::units(status) {
+        if running > spec.capacity && running > LimitState::slots(status) {
             let what = format!("{key} runs {running} of {} with {name}", spec.capacity);
             return violation_of(
                 "physical: too many running holders",

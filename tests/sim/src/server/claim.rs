@@ -103,7 +103,7 @@ impl Claim {
         self.status.phase == ClaimPhase::Granted
     }
 
-    /// Returns `true` if the claim was granted units of a rate limit. Such a claim never holds anything.
+    /// Returns `true` if the claim was granted slots of a rate limit. Such a claim never holds anything.
     pub fn is_taken(&self) -> bool {
         let is_part = self.status.comes_back.is_some();
         self.is_granted() && self.spec.kind == ClaimKind::RateLimit && !is_part

@@ -6,8 +6,8 @@
 use std::sync::Arc;
 
 use sluice::ledger::{
-    ChildWrite, LimitKey, LimitObject, LimitSpec, LimitState, Mode, Parsed, ReleasePolicy, Uid,
-    Units,
+    ChildWrite, LimitKey, LimitObject, LimitSpec, LimitState, Mode, Parsed, ReleasePolicy,
+    SlotCount, Uid,
 };
 
 use super::{Rejection, Server, Writer};
@@ -45,8 +45,8 @@ pub(super) fn violated_rule(old: Option<&LimitSpec>, new: &LimitSpec) -> Option<
     };
 
     let overrides = new.family.iter().flat_map(|it| it.overrides.values());
-    let overrides = overrides.map(|slots| Units::from(*slots));
-    if overrides.fold(new.capacity, Units::max) > names.list().len() as Units {
+    let overrides = overrides.map(|slots| SlotCount::from(*slots));
+    if overrides.fold(new.capacity, SlotCount::max) > names.list().len() as SlotCount {
         return Some(SpecRule::TooFewNames);
     }
     (new.decay.is_some() || new.mode == Mode::Disabled).then_some(SpecRule::Incompatible)

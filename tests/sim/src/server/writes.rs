@@ -61,9 +61,9 @@ impl Server {
         self.on_limits(Writer::User, |it| it.touch_limit(key, released));
     }
 
-    /// Reports how many units are in use outside Sluice.
-    pub fn report(&mut self, key: &LimitKey, units: Option<u64>) {
-        self.on_limits(Writer::User, |it| it.report(key, units));
+    /// Reports how many slots are in use outside Sluice.
+    pub fn report(&mut self, key: &LimitKey, slots: Option<u64>) {
+        self.on_limits(Writer::User, |it| it.report(key, slots));
     }
 
     /// Quarantines a limit or lock, or lifts its quarantine.

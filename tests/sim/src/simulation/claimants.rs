@@ -2,7 +2,7 @@
 
 use sluice::api::claim::{ClaimIfMissing, ClaimKind, ClaimLock, ClaimSlots, SlotClaimSpec};
 use sluice::api::status::LockMode;
-use sluice::ledger::{Ask, Name, Span, Uid};
+use sluice::ledger::{Name, Span, Uid};
 
 use super::processes::{Holder, HolderState, PreviousHolder};
 use super::{Event, SECOND, Simulation, main_namespace, other_namespace};
@@ -345,7 +345,7 @@ impl Simulation {
         let Some(seen) = self.server.claim(uid) else {
             return false;
         };
-        let Ask::Wants(wants) = &seen.view.ask else {
+        let Ok(wants) = &seen.view.parsed else {
             return false;
         };
         self.checker.is_clean(uid)

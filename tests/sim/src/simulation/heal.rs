@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use sluice::api::names;
 use sluice::ledger::testing::server::entries;
 use sluice::ledger::{
-    Admits, Amount, Ask, HolderKind, Lease, LimitKind, LimitObject, Mention, Name, ParsedRequest,
+    Admits, Amount, HolderKind, Lease, LimitKind, LimitObject, Mention, Name, ParsedRequest,
     ReleasePolicy, Span, Uid,
 };
 
@@ -155,7 +155,7 @@ impl Simulation {
             None => limit.key.parent().is_some(),
             Some(family) => {
                 let slots = limit.spec.read().map(|spec| spec.capacity);
-                family.units.is_some() && family.units != slots
+                family.slots.is_some() && family.slots != slots
             }
         };
 
@@ -205,7 +205,7 @@ impl Simulation {
         }
         let timed_out =
             seen.pod.annotations.get(names::ATTEMPT).map(String::as_str) == Some(names::TIMED_OUT);
-        let Ask::Wants(wants) = &seen.view.ask else {
+        let Ok(wants) = &seen.view.parsed else {
             return false;
         };
         if timed_out || seen.view.attempt.is_none() || !self.checker.is_clean(uid) {
@@ -268,7 +268,7 @@ impl Simulation {
             }
 
             let sum = demand.entry(mention.limit.clone()).or_insert(0);
-            *sum = sum.saturating_add(mention.amount.units());
+            *sum = sum.saturating_add(mention.amount.slots());
             let paused = spec.paused_names().count() as u64;
             let exceeds = spec.family.is_none()
                 && sum.saturating_add(paused) > spec.capacity

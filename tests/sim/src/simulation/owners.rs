@@ -9,7 +9,7 @@ use sluice::api::names;
 use sluice::ledger::testing::lock;
 use sluice::ledger::testing::server::{entries, limit};
 use sluice::ledger::{
-    Admits, Decay, FamilySpec, LOCK_UNITS, LimitKey, LimitKind, LimitSpec, Mode, Operator, Order,
+    Admits, Decay, FamilySpec, LOCK_SLOTS, LimitKey, LimitKind, LimitSpec, Mode, Operator, Order,
     ReleasePolicy, Requirement, Sharing, Span, Uid,
 };
 
@@ -86,10 +86,10 @@ pub(super) fn default_manifests() -> Vec<(LimitKey, LimitSpec)> {
                 }]);
             }),
         ),
-        (lock("deploy"), plain(LOCK_UNITS)),
+        (lock("deploy"), plain(LOCK_SLOTS)),
         (
             lock("schema"),
-            with(LOCK_UNITS, |it| it.idle = Some(Span::seconds(20))),
+            with(LOCK_SLOTS, |it| it.idle = Some(Span::seconds(20))),
         ),
     ]
 }
@@ -112,10 +112,10 @@ impl Simulation {
     }
 
     /// Reports slots that are in use outside Sluice.
-    pub(super) fn report_outside(&mut self) {
-        let units = self.rng.roll(5);
+    pub(super) fn report_external_usage(&mut self) {
+        let slots = self.rng.roll(5);
         if let Some(key) = self.random_limit() {
-            self.server.report(&key, Some(units).filter(|it| *it < 4));
+            self.server.report(&key, Some(slots).filter(|it| *it < 4));
             self.reach("users: reported usage outside Sluice");
         }
     }
@@ -231,7 +231,7 @@ impl Simulation {
         let Some(limit) = self.server.limit(&key) else {
             return;
         };
-        let is_quarantined = limit.set_aside.is_some();
+        let is_quarantined = limit.quarantine.is_some();
         self.server.set_quarantine(&key, !is_quarantined);
         self.reach(if is_quarantined {
             "users: lifted a quarantine"

@@ -176,7 +176,7 @@ impl Simulation {
             UserAction::ChangeDecay => self.change_decay(),
             UserAction::CleanUp => self.clean_up(),
             UserAction::UseClaims => self.claimants_act(),
-            UserAction::ReportExternalUsage => self.report_outside(),
+            UserAction::ReportExternalUsage => self.report_external_usage(),
         }
 
         self.name_owners_act();

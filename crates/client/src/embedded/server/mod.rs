@@ -205,7 +205,7 @@ impl EmbeddedServer {
         if stored.phase() != ClaimPhase::Pending {
             return None;
         }
-        self.ledger.told(&stored.view.uid, |_| true)
+        self.ledger.request_status(&stored.view.uid, |_| true)
     }
 
     /// Returns the queue position of a pending claim, or the last one of a claim that was refused.

@@ -15,7 +15,7 @@ use std::sync::Arc;
 use super::EmbeddedServer;
 use crate::store::{Pace, Take};
 use sluice_core::{
-    Command, Decay, Lease, Level, LimitKey, LimitObject, LimitState, Parsed, Span, Tick, Units,
+    Command, Decay, Lease, Level, LimitKey, LimitObject, LimitState, Parsed, SlotCount, Span, Tick,
 };
 
 /// The window length. Older admissions no longer matter.
@@ -42,7 +42,7 @@ struct IdleGap {
 /// The burst and refill rate of a limit.
 #[derive(Clone, Copy, Debug, PartialEq)]
 struct Rate {
-    slots: Units,
+    slots: SlotCount,
     decay: Decay,
 }
 
@@ -56,15 +56,15 @@ impl Rate {
     }
 
     /// Returns how long `slots` take to refill.
-    fn refill_time(self, slots: Units) -> Span {
+    fn refill_time(self, slots: SlotCount) -> Span {
         let parts = slots.saturating_mul(self.decay.period.0);
         Span(parts.div_ceil(u64::from(self.decay.slots).max(1)))
     }
 
     /// Returns the slots that are admitted with a request. The remainder is earlier debt.
-    fn admitted(self, take: &Take) -> Units {
-        let named = Units::from(take.named);
-        let slots = Units::from(take.slots);
+    fn admitted(self, take: &Take) -> SlotCount {
+        let named = SlotCount::from(take.named);
+        let slots = SlotCount::from(take.slots);
         named.max(self.slots).min(slots)
     }
 
@@ -76,7 +76,7 @@ impl Rate {
             .refill_time(admitted.saturating_sub(self.slots))
             .min(MINUTE);
         let gap = empty.map_or(Span(0), |empty| gap.minus(empty));
-        let owed = Units::from(take.slots).saturating_sub(admitted);
+        let owed = SlotCount::from(take.slots).saturating_sub(admitted);
         gap.plus(self.refill_time(owed))
     }
 }
@@ -99,7 +99,7 @@ impl PerMinuteLimits {
         let is_known = |lease: &Lease| old.entries().any(|known| known.uid == lease.uid);
         let takes = !new.entries().all(is_known);
         let used = new
-            .units()
+            .slots()
             .saturating_add(new.level.map_or(0, Level::slots));
 
         let known = self.gaps.get(limit).copied();
@@ -163,7 +163,7 @@ impl EmbeddedServer {
         let now = self.now.tick;
         let waits = takes.iter().filter_map(|(limit, take)| {
             let rate = Rate::of(self.limits.get(limit)?)?;
-            if Units::from(take.slots) <= rate.slots {
+            if SlotCount::from(take.slots) <= rate.slots {
                 return None;
             }
 
@@ -194,7 +194,7 @@ impl EmbeddedServer {
             .unwrap_or(Span(0));
 
         for (limit, take, rate, _) in rates {
-            let taken = Units::from(take.slots).min(rate.slots);
+            let taken = SlotCount::from(take.slots).min(rate.slots);
             let more = rate.admitted(take).saturating_sub(taken);
             let refilled = u64::from(rate.decay.slots).saturating_mul(wait.0);
             let parts = more.saturating_mul(rate.decay.period.0);
@@ -224,7 +224,7 @@ impl EmbeddedServer {
         };
         status.level = Some(level);
 
-        let used = level.slots().saturating_add(status.units());
+        let used = level.slots().saturating_add(status.slots());
         if let Some(gap) = self.per_minute.gaps.get_mut(limit) {
             gap.empty_at = self.now.tick.after(rate.refill_time(used));
         }

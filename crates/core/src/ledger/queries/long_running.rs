@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::data::bounds::AHEAD_COUNTED_MAX;
-use crate::data::{LimitKey, Name, RequestView, Uid, Units};
+use crate::data::{LimitKey, Name, RequestView, SlotCount, Uid};
 use crate::ledger::Ledger;
 use crate::limit::Limit;
 use crate::messages::{BlockingServices, LongRunningWorkload, OldPods};
@@ -12,24 +12,24 @@ use crate::queue::{Shape, long_running_owner, template_of};
 /// The long-running workloads that hold each queried limit.
 pub(super) type WorkloadCache = BTreeMap<LimitKey, BTreeSet<LongRunningWorkload>>;
 
-/// The units of a limit that a long-running workload can use once all other work has finished.
+/// The slots of a limit that a long-running workload can use once all other work has finished.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct WorkloadCapacity {
-    /// The units that its waiting pod would hold.
-    pub requested: Units,
-    /// The units that its pods hold.
-    pub held: Units,
+    /// The slots that its waiting pod would hold.
+    pub requested: SlotCount,
+    /// The slots that its pods hold.
+    pub held: SlotCount,
     /// The capacity that other long-running workloads, outside usage and paused names leave.
-    pub in_limit: Units,
+    pub in_limit: SlotCount,
     /// The part of `maxSlotsPerNamespace` that other long-running workloads leave.
-    pub in_namespace: Units,
+    pub in_namespace: SlotCount,
     /// The holders that belong to any long-running workload.
     pub holders: Vec<Uid>,
 }
 
 impl WorkloadCapacity {
-    /// Returns the most units that the workload can hold.
-    pub fn available(&self) -> Units {
+    /// Returns the most slots that the workload can hold.
+    pub fn available(&self) -> SlotCount {
         self.in_limit.min(self.in_namespace)
     }
 
@@ -130,7 +130,7 @@ impl Ledger {
                 // Old pods leave a startup limit when they are ready, and a rate limit refills.
                 let lasts = !limit.is_startup_limit() && !amount.is_rate();
                 let free = limit.free_for(&pod.namespace, self.context.now.tick);
-                lasts && free < amount.units() && is_held_by_old_pod(limit)
+                lasts && free < amount.slots() && is_held_by_old_pod(limit)
             })
         })?;
 
@@ -166,13 +166,13 @@ impl Ledger {
             return None;
         }
 
-        let outside = limit.outside().map_or(0, |outside| outside.units);
-        let unusable = outside.saturating_add(limit.blocked_by_names());
+        let external_usage = limit.external_usage().map_or(0, |usage| usage.slots);
+        let unusable = external_usage.saturating_add(limit.blocked_by_names());
         let mut capacity = WorkloadCapacity {
             requested: shape.demand.get(key)?.held(),
             held: 0,
             in_limit: limit.capacity().saturating_sub(unusable),
-            in_namespace: limit.share().unwrap_or(Units::MAX),
+            in_namespace: limit.share().unwrap_or(SlotCount::MAX),
             holders: Vec::new(),
         };
         for lease in limit.status()?.entries() {
@@ -182,15 +182,15 @@ impl Ledger {
             };
             capacity.holders.push(lease.uid.clone());
 
-            let units = lease.amount.held();
+            let slots = lease.amount.held();
             let is_local = lease.namespace == shape.namespace;
             if is_local && owner.name == *own {
-                capacity.held = capacity.held.saturating_add(units);
+                capacity.held = capacity.held.saturating_add(slots);
                 continue;
             }
-            capacity.in_limit = capacity.in_limit.saturating_sub(units);
+            capacity.in_limit = capacity.in_limit.saturating_sub(slots);
             if is_local {
-                capacity.in_namespace = capacity.in_namespace.saturating_sub(units);
+                capacity.in_namespace = capacity.in_namespace.saturating_sub(slots);
             }
         }
         Some(capacity)

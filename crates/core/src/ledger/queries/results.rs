@@ -1,7 +1,7 @@
 //! The result types of the ledger's queries.
 
 use crate::data::{
-    Amount, ExternalUsage, HolderKind, LimitKey, Micros, Mode, Name, RequestView, Uid, Units,
+    Amount, ExternalUsage, HolderKind, LimitKey, Micros, Mode, Name, RequestView, SlotCount, Uid,
 };
 use crate::messages::Cause;
 
@@ -23,18 +23,18 @@ pub enum RequestState {
 pub struct LimitSummary {
     /// The limit or lock.
     pub key: LimitKey,
-    /// The capacity in units. For a family, the capacity of each worker.
-    pub capacity: Units,
+    /// The capacity in slots. For a family, the capacity of each worker.
+    pub capacity: SlotCount,
     /// Whether this is a family, which has one limit per worker instead of its own slots.
     pub per_worker: bool,
     /// The number of durably held slots, or of holders for a lock. With a decay, this includes used
     /// slots that await refill.
     pub in_use: i64,
     /// The reported usage outside Sluice, if any.
-    pub outside: Option<ExternalUsage>,
+    pub external_usage: Option<ExternalUsage>,
     /// The part of `in_use` that clients have pooled for their next acquisition or hold as a rate
     /// allotment.
-    pub kept: Units,
+    pub kept: SlotCount,
     /// The grant time of the oldest holder.
     pub oldest_grant: Option<Micros>,
     /// The number of requests blocked by this limit.
@@ -93,7 +93,7 @@ pub struct Wait {
     pub since: Micros,
     /// The total slots requested. This is 0 for a lock, and excludes requests blocked by anything
     /// other than capacity, since more slots would not help them.
-    pub slots: Units,
+    pub slots: SlotCount,
 }
 
 /// Requests in one namespace that cannot start, for the same reason, until a user or administrator

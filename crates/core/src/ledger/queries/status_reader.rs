@@ -39,7 +39,7 @@ impl Ledger {
 }
 
 impl StatusReader<'_> {
-    /// Returns the same status as [`Ledger::told`].
+    /// Returns the same status as [`Ledger::request_status`].
     pub fn status(
         &mut self,
         uid: &Uid,

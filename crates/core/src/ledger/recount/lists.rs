@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use super::Ledger;
 use super::{CompletedList, ListFreshness};
-use crate::data::backoff::back_off_after_timeout;
+use crate::data::backoff::retry_delay_after_timeout;
 use crate::data::bounds::{LIMIT_WATCH_TIMEOUT, LIST_BURST, LIST_DELAY_FACTOR, LIST_DELAY_MAX};
 use crate::data::{Effect, LimitKey, RequestView, Span};
 use crate::ledger::timers::Timer;
@@ -166,7 +166,7 @@ impl Ledger {
     fn retry_list(&mut self, keys: Vec<LimitKey>) {
         let recounts = &mut self.recounts;
         recounts.list_failures = recounts.list_failures.saturating_add(1);
-        let delay = back_off_after_timeout(recounts.list_failures, "list");
+        let delay = retry_delay_after_timeout(recounts.list_failures, "list");
         recounts.list_after = self.context.now.tick.after(delay);
         self.work_queue
             .set_timer(recounts.list_after, Timer::Listing);

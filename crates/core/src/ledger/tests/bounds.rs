@@ -58,7 +58,7 @@ fn too_many_running_holders_block_grants() {
     let uid = create(&mut harness, "late");
     harness.settle_seconds(2);
     let ready = status(&harness, "gpu").conditions["Ready"].clone();
-    assert_eq!((ready.holds, &*ready.reason), (false, "TooManyHolders"));
+    assert_eq!((ready.is_true, &*ready.reason), (false, "TooManyHolders"));
     assert!(!is_gate_open(&harness, &uid));
     // The remaining holders fit into the status.
     terminate(&mut harness, &uids[0]);

@@ -140,7 +140,7 @@ fn claim_that_ignores_missing_limits_is_denied_by_a_small_one() {
         ("waits", "drained=1", ClaimPhase::Pending),
     ] {
         let mut view = claim(name, slots, 60);
-        if let Ask::Wants(wants) = &mut view.ask {
+        if let Ok(wants) = &mut view.parsed {
             wants.deny_missing = false;
             wants.ignore_missing = true;
         }
@@ -156,7 +156,7 @@ fn missing_or_small_limit_denies_only_new_claims() {
     let missing = create(&mut harness, claim("missing", "nothing=1", 60));
     let large = create(&mut harness, claim("large", "gpu=2", 60));
     let mut lenient = claim("patient", "nothing=1", 60);
-    if let Ask::Wants(wants) = &mut lenient.ask {
+    if let Ok(wants) = &mut lenient.parsed {
         wants.deny_missing = false;
     }
     let lenient = create(&mut harness, lenient);

@@ -32,15 +32,15 @@ fn reuse(harness: &Harness, uid: &Uid) -> Reuse {
     claim.reuse.unwrap()
 }
 
-/// Returns the units, last token and uses of a claim's lease.
+/// Returns the slots, last token and uses of a claim's lease.
 fn lease(harness: &Harness, uid: &Uid) -> Option<(u64, Token, u32)> {
     let mut entries = status(harness, "api").entries();
     let lease = entries.find(|it| it.uid == *uid)?;
-    Some((lease.amount.units(), lease.token, lease.uses))
+    Some((lease.amount.slots(), lease.token, lease.uses))
 }
 
-fn units(harness: &Harness, uid: &Uid) -> u64 {
-    lease(harness, uid).map_or(0, |(units, ..)| units)
+fn slots(harness: &Harness, uid: &Uid) -> u64 {
+    lease(harness, uid).map_or(0, |(slots, ..)| slots)
 }
 
 fn status_writes(harness: &Harness) -> u64 {
@@ -52,20 +52,20 @@ fn shared_claim_gets_all_free_copies() {
     let mut harness = harness(&[("api", 10)]);
     let two = create_shared(&mut harness, "two", "api=2", 2);
     assert_eq!(
-        (units(&harness, &two), reuse(&harness, &two).copies),
+        (slots(&harness, &two), reuse(&harness, &two).copies),
         (4, 2)
     );
     let many = create_shared(&mut harness, "many", "api=1", 100);
     assert_eq!(
-        (units(&harness, &many), reuse(&harness, &many).copies),
+        (slots(&harness, &many), reuse(&harness, &many).copies),
         (6, 6)
     );
     let waits = create_shared(&mut harness, "waits", "api=1", 100);
-    assert_eq!(units(&harness, &waits), 0);
+    assert_eq!(slots(&harness, &waits), 0);
     release(&mut harness, &two);
     harness.settle_seconds(1);
     assert_eq!(
-        units(&harness, &waits),
+        slots(&harness, &waits),
         1,
         "a claim that waited gets one copy"
     );
@@ -82,7 +82,7 @@ fn shared_claim_gets_one_copy_while_others_wait() {
     release(&mut harness, &full);
     harness.settle_seconds(1);
     assert!(is_gate_open(&harness, &big));
-    assert_eq!(units(&harness, &several), 1);
+    assert_eq!(slots(&harness, &several), 1);
 }
 
 #[test]
@@ -96,7 +96,7 @@ fn shared_claim_gets_one_copy_if_its_limit_shrinks_mid_grant() {
     // The edit makes the server reject the in-flight write.
     edit(&mut harness, "api", |spec| spec.capacity = 3);
     harness.settle_seconds(1);
-    assert_eq!(units(&harness, &many), 1);
+    assert_eq!(slots(&harness, &many), 1);
 }
 
 #[test]
@@ -147,5 +147,5 @@ fn undersized_lease_is_corrected() {
     object.status = Parsed::Read(Arc::new(status));
     harness.server.put_limit(object);
     harness.settle_seconds(2);
-    assert_eq!(units(&harness, &claim), 5);
+    assert_eq!(slots(&harness, &claim), 5);
 }

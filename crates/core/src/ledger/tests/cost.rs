@@ -105,11 +105,11 @@ fn blocked_cost_with(holders: usize, priority: i32) -> Cost {
     let mut harness = harness(&[("gpu", holders as u64), ("db", 1)]);
     harness
         .server
-        .create_limit(lock("data"), limit_spec(LOCK_UNITS));
+        .create_limit(lock("data"), limit_spec(LOCK_SLOTS));
     let create = |harness: &mut Harness, name: &str, slots, mode, priority| {
         let mut view = pod(name, slots);
         (view.arrival, view.priority) = (harness.server.clock, priority);
-        if let (Ask::Wants(wants), Some(mode)) = (&mut view.ask, mode) {
+        if let (Ok(wants), Some(mode)) = (&mut view.parsed, mode) {
             add_mention(wants, lock("data"), mode);
         }
         harness.server.put_pod(view).uid

@@ -57,7 +57,10 @@ fn terminate_one(harness: &mut Harness, namespace: &str) {
 
 fn status_message(harness: &Harness, uid: &str) -> String {
     let ledger = &harness.controllers[0].ledger;
-    ledger.told(&uid.into(), |_| true).unwrap().message
+    ledger
+        .request_status(&uid.into(), |_| true)
+        .unwrap()
+        .message
 }
 
 #[test]
@@ -186,7 +189,7 @@ fn competing_shares(seed: u64, largest: u64, is_mixed: bool) -> Vec<(u64, u64)> 
     let held = |harness: &Harness, namespace: &str| -> u64 {
         let entries = status(harness, "gpu").entries();
         let theirs = entries.filter(|it| it.namespace.as_str() == namespace);
-        theirs.map(|it| it.amount.units()).sum()
+        theirs.map(|it| it.amount.slots()).sum()
     };
     let mut rounds = Vec::new();
     for round in 0..120 {

@@ -11,7 +11,7 @@ use crate::testing::server::limit;
 use crate::testing::{limit_spec, pod};
 use crate::*;
 
-fn family_spec(slots: Units) -> LimitSpec {
+fn family_spec(slots: SlotCount) -> LimitSpec {
     LimitSpec {
         family: Some(family("team")),
         ..limit_spec(slots)
@@ -19,7 +19,7 @@ fn family_spec(slots: Units) -> LimitSpec {
 }
 
 /// Returns a cluster with the family `gpu`, and the pod `a` on its worker `red`.
-fn busy_family(slots: Units) -> (Harness, Uid) {
+fn busy_family(slots: SlotCount) -> (Harness, Uid) {
     let mut harness = harness_with_specs([("gpu", family_spec(slots))]);
     let mut view = pod("a", "gpu");
     view.labels = Arc::new(Labels::new([("team", "red"), ("host", "big")]));
@@ -42,7 +42,7 @@ fn missing_worker_is_not_ignored_before_the_watch_delivers_its_family() {
 
     let uids = ["a", "b"].map(|name| {
         let mut view = pod(name, "gpu:red");
-        if let Ask::Wants(wants) = &mut view.ask {
+        if let Ok(wants) = &mut view.parsed {
             wants.ignore_missing = true;
         }
         create(&mut harness, view)

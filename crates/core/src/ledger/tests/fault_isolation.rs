@@ -22,7 +22,7 @@ fn key_in(namespace: &str, name: &str) -> LimitKey {
 fn pod_in(harness: &mut Harness, namespace: &str, name: &str, slots: &str) -> Uid {
     let mut view = pod(&format!("{namespace}-{name}"), slots);
     view.namespace = namespace.into();
-    if let Ask::Wants(wants) = &mut view.ask {
+    if let Ok(wants) = &mut view.parsed {
         let own = wants.mentions.iter().map(|it| Mention {
             limit: key_in(namespace, it.limit.name.as_str()),
             amount: it.amount,
@@ -37,7 +37,7 @@ fn misspelt_annotation_is_reported_once_and_the_pod_holds_nothing() {
     let mut harness = harness(&[("gpu", 1)]);
     let mut view = pod("typo", "");
     view.gates.ours = None;
-    view.ask = Ask::Bad("no request".into());
+    view.parsed = Err(InvalidRequest("no request".into()));
     view.unknown_annotation = Some("did you mean sluice.dev/slots?".into());
     harness.server.put_pod(view.clone());
     harness.settle_seconds(3);
@@ -132,7 +132,7 @@ fn pod_with_timeout(harness: &mut Harness, name: &str, timeout: Span) -> Uid {
     let mut view = pod(name, "gpu=1");
     // Timestamps have a resolution of one second.
     view.arrival = Micros(harness.server.clock.0 / 1_000_000 * 1_000_000);
-    if let Ask::Wants(wants) = &mut view.ask {
+    if let Ok(wants) = &mut view.parsed {
         wants.timeout = Some(timeout);
         wants.fail_on_timeout = true;
     }
@@ -230,7 +230,10 @@ fn pod_that_was_released_while_gated_never_starts() {
     harness.unpatchable.clear();
     harness.settle_seconds(200);
     assert!(!is_gate_open(&harness, &released));
-    let status = harness.ledger().told(&released, |_| true).unwrap();
+    let status = harness
+        .ledger()
+        .request_status(&released, |_| true)
+        .unwrap();
     assert!(status.message.contains("delete it"), "{}", status.message);
 
     let next = submit(&mut harness, "ns", "next", "gpu=1");

@@ -48,12 +48,12 @@ fn each_line_changes_the_usage_by_its_slots() {
 #[test]
 fn lock_counts_its_holders() {
     let mut harness = harness(&[]);
-    let spec = limit_spec(LOCK_UNITS);
+    let spec = limit_spec(LOCK_SLOTS);
     harness.server.create_limit(lock("door"), spec);
     harness.settle_seconds(1);
     let mut request = |name, amount| {
         let mut view = pod(name, "");
-        if let Ask::Wants(wants) = &mut view.ask {
+        if let Ok(wants) = &mut view.parsed {
             add_mention(wants, lock("door"), amount);
         }
         let uid = create(&mut harness, view);
@@ -323,7 +323,7 @@ fn rate_limit_take_is_not_recorded() {
     });
     let mut harness = harness_with_specs([("api", spec)]);
     let mut view = pod("a", "");
-    if let Ask::Wants(wants) = &mut view.ask {
+    if let Ok(wants) = &mut view.parsed {
         add_mention(wants, limit("api"), Amount::Rate(1));
     }
     let uid = create(&mut harness, view);

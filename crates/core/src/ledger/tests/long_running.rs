@@ -163,14 +163,14 @@ fn exclusive_request_behind_a_deployment_names_it_and_blocks_later_readers() {
     let mut harness = harness(&[]);
     harness
         .server
-        .create_limit(lock("db"), limit_spec(LOCK_UNITS));
+        .create_limit(lock("db"), limit_spec(LOCK_SLOTS));
     let mut request = |name, label: &str, amount| {
         let mut view = pod(name, "");
         view.labels = Arc::new([(label.into(), name.into())].into());
         if label.starts_with("statefulset") {
             Arc::make_mut(view.owner.as_mut().unwrap()).kind = "StatefulSet".into();
         }
-        if let Ask::Wants(wants) = &mut view.ask {
+        if let Ok(wants) = &mut view.parsed {
             add_mention(wants, lock("db"), amount);
         }
         create(&mut harness, view)

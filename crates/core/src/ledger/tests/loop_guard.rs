@@ -51,7 +51,7 @@ fn reconcile_loop_suspends_a_request_temporarily() {
     assert_eq!(waiting, [&uids[6]], "only p7 is waiting");
     let endless = RequestState::Waiting(Some(Cause::Endless));
     assert_eq!(state(&harness, &uids[6]), Some(endless));
-    let reported = harness.controllers[0].ledger.take_stats().endless;
+    let reported = harness.controllers[0].ledger.take_stats().suspended;
     assert!(
         reported.iter().any(|it| it.contains("/p7 (")),
         "{reported:?}"

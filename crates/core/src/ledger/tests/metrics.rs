@@ -28,7 +28,7 @@ fn start(harness: &mut Harness, name: &str, slots: &str) -> Uid {
     uid
 }
 
-fn missing_slots(harness: &Harness) -> Units {
+fn missing_slots(harness: &Harness) -> SlotCount {
     let key = limit("gpu");
     let waits = harness.ledger().waits();
     harness.ledger().missing_slots(&key, &waits[&key])
@@ -37,7 +37,7 @@ fn missing_slots(harness: &Harness) -> Units {
 #[test]
 fn missing_slots_are_exactly_enough_to_start_every_request() {
     // The slots, the slots held and used outside Sluice, the requests, and the missing slots.
-    let cases: [(Units, Units, Units, &[Units], Units); 7] = [
+    let cases: [(SlotCount, SlotCount, SlotCount, &[SlotCount], SlotCount); 7] = [
         (4, 0, 0, &[8], 4),
         (10, 1, 0, &[10], 1),
         (1, 4, 0, &[1], 4),
@@ -46,13 +46,13 @@ fn missing_slots_are_exactly_enough_to_start_every_request() {
         (4, 1, 2, &[2], 1),
         (4, 0, 6, &[1], 3),
     ];
-    for (slots, held, outside, requests, missing) in cases {
+    for (slots, held, external_usage, requests, missing) in cases {
         let mut harness = harness(&[("gpu", 100)]);
         if held > 0 {
             start(&mut harness, "holder", &format!("gpu={held}"));
         }
         edit(&mut harness, "gpu", |spec| spec.capacity = slots);
-        harness.server.report(&limit("gpu"), Some(outside));
+        harness.server.report(&limit("gpu"), Some(external_usage));
         for (index, amount) in requests.iter().enumerate() {
             start(&mut harness, &format!("p{index}"), &format!("gpu={amount}"));
         }
@@ -213,10 +213,10 @@ fn workers_and_locks_on_demand_are_grouped() {
     for (name, idle) in [("door", None), ("order-1", Some(Span::seconds(600)))] {
         let spec = LimitSpec {
             idle,
-            ..limit_spec(LOCK_UNITS)
+            ..limit_spec(LOCK_SLOTS)
         };
         harness.server.create_limit(lock(name), spec);
-        if let Ask::Wants(wants) = &mut view.ask {
+        if let Ok(wants) = &mut view.parsed {
             add_mention(wants, lock(name), Amount::Exclusive);
         }
     }

@@ -21,7 +21,7 @@ fn named(names: &str) -> Harness {
 }
 
 /// Returns a cluster with the family `gpu`, whose worker `w2` has two slots.
-fn named_family(names: &str, slots: Units) -> Harness {
+fn named_family(names: &str, slots: SlotCount) -> Harness {
     let spec = LimitSpec {
         capacity: slots,
         family: Some(family("worker")),
@@ -84,12 +84,12 @@ fn reason(harness: &Harness, uid: &Uid) -> Option<Reason> {
 
 fn message(harness: &Harness, uid: &Uid) -> String {
     let ledger = &harness.controllers[0].ledger;
-    ledger.told(uid, |_| true).unwrap().message
+    ledger.request_status(uid, |_| true).unwrap().message
 }
 
 fn condition(harness: &Harness, name: &str, kind: &str) -> (bool, String) {
     let condition = &status(harness, name).conditions[kind];
-    (condition.holds, condition.reason.to_string())
+    (condition.is_true, condition.reason.to_string())
 }
 
 /// Returns a running pod whose grant record has these names for one slot of `env`.

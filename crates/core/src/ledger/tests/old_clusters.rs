@@ -65,7 +65,7 @@ fn try_once_claim_outlasts_a_slow_recount() {
     harness.lists_fail = true;
     harness.server.create_limit(limit("new"), limit_spec(1));
     let mut view = claim("once", "new=1");
-    if let Ask::Wants(wants) = &mut view.ask {
+    if let Ok(wants) = &mut view.parsed {
         wants.timeout = Some(Span(0));
     }
     let once = create(&mut harness, view);

@@ -23,7 +23,7 @@ fn create(harness: &mut Harness, mut view: RequestView, name: &str, seconds: u64
     harness.server.clock.0 += seconds * 1_000_000;
     // Timestamps have a resolution of one second.
     view.arrival = Micros(harness.server.clock.0 / 1_000_000 * 1_000_000);
-    if let Ask::Wants(wants) = &mut view.ask {
+    if let Ok(wants) = &mut view.parsed {
         wants.only_latest = Some(name.into());
     }
     harness.server.put_pod(view).uid

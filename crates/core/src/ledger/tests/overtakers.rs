@@ -14,7 +14,7 @@ fn start(harness: &mut Harness, name: &str, slots: &str) -> Uid {
 
 pub(super) fn message(harness: &Harness, uid: &Uid) -> String {
     let ledger = &harness.controllers[0].ledger;
-    ledger.told(uid, |_| true).unwrap().message
+    ledger.request_status(uid, |_| true).unwrap().message
 }
 
 /// Returns the holder of `a`, and a request for both limits that has waited for twelve minutes.

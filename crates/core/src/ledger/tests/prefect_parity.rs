@@ -43,7 +43,7 @@ fn claim_with_one_missing_limit_is_denied_and_takes_nothing() {
     assert_eq!(holders(&harness, "gpu"), [""; 0]);
     // A claim that ignores missing limits skips `nothing` and holds `gpu`.
     let mut view = claim("two", "gpu=1, nothing=1", 60);
-    if let Ask::Wants(wants) = &mut view.ask {
+    if let Ok(wants) = &mut view.parsed {
         wants.deny_missing = false;
         wants.ignore_missing = true;
     }

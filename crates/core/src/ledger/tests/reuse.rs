@@ -252,7 +252,7 @@ fn zero_timeout_request_waits_briefly_for_a_pooled_slot() {
         create_reusable(&mut harness, "a", "a1", "api=1");
         harness.settle_seconds(1);
         let mut view = claim("once", "api=1");
-        if let Ask::Wants(wants) = &mut view.ask {
+        if let Ok(wants) = &mut view.parsed {
             (wants.timeout, wants.fail_on_timeout) = (Some(Span(0)), true);
         }
         let once = create(&mut harness, view);

@@ -119,7 +119,7 @@ fn claim_exceeding_its_share_is_denied_at_zero_capacity() {
     let mut harness = harness(BACKFILL, 1);
     edit(&mut harness, "gpu", |spec| spec.capacity = 0);
     let mut view = claim("job", "gpu=3");
-    if let Ask::Wants(wants) = &mut view.ask {
+    if let Ok(wants) = &mut view.parsed {
         wants.deny_missing = true;
     }
     let uid = create(&mut harness, view);
@@ -142,7 +142,7 @@ fn take_is_granted_while_its_namespace_is_above_its_share() {
     harness.settle_seconds(1);
 
     let mut view = pod("take", "db=1");
-    if let Ask::Wants(wants) = &mut view.ask {
+    if let Ok(wants) = &mut view.parsed {
         add_mention(wants, limit("api"), Amount::Rate(1));
     }
     let take = create(&mut harness, view);

@@ -51,7 +51,10 @@ fn ready_pod_releases_only_the_startup_limit() {
     let mut harness = cluster();
     let a = start(&mut harness, "a", "warmup, db");
     let b = start(&mut harness, "b", "warmup");
-    let status = harness.controllers[0].ledger.told(&b, |_| true).unwrap();
+    let status = harness.controllers[0]
+        .ledger
+        .request_status(&b, |_| true)
+        .unwrap();
     assert_eq!(
         status.message,
         "limit ns/warmup is full; 1 of 1 slots are held by starting pods, 0 ahead; a pod \
@@ -63,7 +66,7 @@ fn ready_pod_releases_only_the_startup_limit() {
     assert_eq!(holders(&harness, "warmup"), ["b"]);
     assert_eq!(holders(&harness, "db"), ["a"]);
     let stats = harness.controllers[0].ledger.take_stats();
-    assert_eq!((stats.releases_ready, stats.holds.len()), (1, 0));
+    assert_eq!((stats.releases_ready, stats.hold_times.len()), (1, 0));
 }
 
 #[test]

@@ -45,7 +45,7 @@ fn reader_agrees_with_single_queries() {
         for uid in uids.iter().step_by(67).chain(uids.iter().rev().take(12)) {
             let status = reader.status(uid, |_| true).unwrap();
             assert!(status.message.contains(" ahead"), "{status:?}");
-            assert_eq!(Some(status), ledger.told(uid, |_| true));
+            assert_eq!(Some(status), ledger.request_status(uid, |_| true));
         }
     }
 }

@@ -7,7 +7,7 @@ use crate::testing::pod;
 use crate::*;
 
 fn with_timeout(seconds: u64, mut view: RequestView) -> RequestView {
-    if let Ask::Wants(wants) = &mut view.ask {
+    if let Ok(wants) = &mut view.parsed {
         wants.timeout = Some(Span::seconds(seconds));
     }
     view
@@ -128,7 +128,7 @@ fn burst_of_timeouts_does_not_delay_a_failure() {
     let mut harness = harness(&[("gpu", 0)]);
     burst(&mut harness, 100);
     let mut view = with_timeout(30, pod("z", "gpu"));
-    if let Ask::Wants(wants) = &mut view.ask {
+    if let Ok(wants) = &mut view.parsed {
         wants.fail_on_timeout = true;
     }
     create(&mut harness, view);

@@ -35,7 +35,7 @@ pub(super) fn change(harness: &mut Harness, uid: &Uid, change: impl FnOnce(&mut 
 }
 
 fn failing_after(seconds: u64, mut view: RequestView) -> RequestView {
-    if let Ask::Wants(wants) = &mut view.ask {
+    if let Ok(wants) = &mut view.parsed {
         (wants.timeout, wants.fail_on_timeout) = (Some(Span::seconds(seconds)), true);
     }
     view

@@ -55,7 +55,7 @@ fn workers(harness: &Harness) -> Vec<&str> {
 }
 
 /// Scales a limit, and returns the resulting slots of the worker `w`.
-fn scale(harness: &mut Harness, name: &str, slots: Units) -> Option<Units> {
+fn scale(harness: &mut Harness, name: &str, slots: SlotCount) -> Option<SlotCount> {
     edit(harness, name, |spec| spec.capacity = slots);
     harness.settle_seconds(6);
     status(harness, "gpu--w").slots
@@ -91,7 +91,7 @@ fn single_attempt_waits_for_an_eviction_but_not_for_an_active_worker() {
     run(&mut harness, "idle");
     for (name, phase) in [("a", ClaimPhase::Granted), ("b", ClaimPhase::TimedOut)] {
         let mut view = claim(name, &format!("gpu:{name}"));
-        if let Ask::Wants(wants) = &mut view.ask {
+        if let Ok(wants) = &mut view.parsed {
             wants.timeout = Some(Span(0));
         }
         let uid = create(&mut harness, view);
@@ -240,7 +240,7 @@ fn claim_is_not_denied_if_its_family_is_observed_late() {
         let spec = crate::testing::scenario::spec("1", &["family=worker"]);
         harness.server.create_limit(limit("gpu"), spec);
         let mut view = crate::testing::claim("c", "gpu:a=1");
-        if let Ask::Wants(wants) = &mut view.ask {
+        if let Ok(wants) = &mut view.parsed {
             wants.deny_missing = true;
         }
         let uid = harness.server.put_pod(view).uid;
@@ -326,7 +326,7 @@ fn any_change_of_an_override_ends_a_manual_scale() {
         harness.settle_seconds(6);
         assert_eq!(
             status(&harness, "gpu--w").slots,
-            Some(slots.map_or(3, Units::from))
+            Some(slots.map_or(3, SlotCount::from))
         );
     }
 }
@@ -433,7 +433,7 @@ fn try_once_claim_is_granted_by_a_new_worker() {
         let mut harness = family(1);
         harness.rng = Rng::new(seed);
         let mut view = claim("once", "gpu:w");
-        if let Ask::Wants(wants) = &mut view.ask {
+        if let Ok(wants) = &mut view.parsed {
             wants.timeout = Some(Span(0));
         }
         let once = create(&mut harness, view);

@@ -211,7 +211,7 @@ fn request(workload: &Workload, index: usize) -> RequestView {
         limit: workload.limits[*limit].0.clone(),
         amount: *amount,
     });
-    if let Ask::Wants(wants) = &mut view.ask {
+    if let Ok(wants) = &mut view.parsed {
         wants.mentions = mentions.collect();
     }
     view

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::Workload;
-use crate::{LimitKind, Units};
+use crate::{LimitKind, SlotCount};
 
 /// Simultaneous events are applied in this order.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
@@ -27,7 +27,7 @@ pub fn idle_percent(workload: &Workload, starts: &[u64]) -> f64 {
         events.push((start + job.duration, Event::End, index));
     }
     events.sort_unstable();
-    let slots = |free: &[Units]| -> Units {
+    let slots = |free: &[SlotCount]| -> SlotCount {
         let counted = workload.limits.iter().zip(free).filter(|((key, spec), _)| {
             key.kind == LimitKind::Limit && spec.decay.is_none() && spec.family.is_none()
         });

@@ -10,7 +10,7 @@ pub use cluster::Cluster;
 pub use idle::idle_percent;
 
 use super::rng::Rng;
-use crate::{Admits, Amount, LimitKey, LimitSpec, Units};
+use crate::{Admits, Amount, LimitKey, LimitSpec, SlotCount};
 
 /// One minute.
 pub const MINUTE: u64 = 60_000;
@@ -68,27 +68,27 @@ impl Workload {
     }
 
     /// Returns the capacity of each limit.
-    pub fn capacities(&self) -> Vec<Units> {
+    pub fn capacities(&self) -> Vec<SlotCount> {
         self.limits.iter().map(|(_, spec)| spec.capacity).collect()
     }
 }
 
 impl Job {
-    /// Returns whether the job fits into the free units of each limit.
-    pub fn fits(&self, free: &[Units]) -> bool {
+    /// Returns whether the job fits into the free slots of each limit.
+    pub fn fits(&self, free: &[SlotCount]) -> bool {
         let mut demand = self.demand.iter();
         demand.all(|(limit, amount)| free[*limit] >= amount.held())
     }
 
-    /// Subtracts the job's demand from the free units.
-    pub fn acquire(&self, free: &mut [Units]) {
+    /// Subtracts the job's demand from the free slots.
+    pub fn acquire(&self, free: &mut [SlotCount]) {
         for (limit, amount) in &self.demand {
             free[*limit] = free[*limit].saturating_sub(amount.held());
         }
     }
 
-    /// Adds the job's demand to the free units.
-    pub fn release(&self, free: &mut [Units]) {
+    /// Adds the job's demand to the free slots.
+    pub fn release(&self, free: &mut [SlotCount]) {
         for (limit, amount) in &self.demand {
             free[*limit] += amount.held();
         }

@@ -13,7 +13,7 @@ use crate::cli::query::read::snapshot::{LimitLookup, Snapshot};
 use crate::cli::query::report::named_slots;
 use crate::cli::query::report::request_status::request_status;
 use crate::ledger::{
-    Amount, Ask, ClaimView, End, HolderKind, Lease, LimitKey, LimitObject, Mention, Mode, NO_PODS,
+    Amount, ClaimView, End, HolderKind, Lease, LimitKey, LimitObject, Mention, Mode, NO_PODS,
     Parsed, Reason, ReleasePolicy, RequestStatus, Uid,
 };
 
@@ -223,7 +223,7 @@ fn empty_or_released(
 /// Describes a pod or Job whose grant contains no lease.
 fn granted_without_lease(pod: &RequestInfo, snapshot: &Snapshot) -> StatusParts {
     let status = |reason: &'static str, text: String| (State::Held, reason.into(), text);
-    let Ask::Wants(wants) = &pod.view.ask else {
+    let Ok(wants) = &pod.view.parsed else {
         return status("SlotsGranted", "it holds nothing".to_owned());
     };
 

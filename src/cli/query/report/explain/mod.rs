@@ -26,7 +26,7 @@ use crate::cli::query::read::snapshot::Snapshot;
 use crate::cli::query::report::holds::{self, Hold};
 use crate::cli::query::report::overtaking::{Overtakable, is_blocked_by_holders};
 use crate::cli::query::report::{named_slots, rows, suggest};
-use crate::ledger::{Amount, Ask, HolderKind, LimitKey, Micros, Reason};
+use crate::ledger::{Amount, HolderKind, LimitKey, Micros, Reason};
 use classify::{classify, entries};
 pub(crate) use rollout::StuckRollout;
 pub(crate) use state::State;
@@ -312,7 +312,7 @@ fn limit_details(pod: &RequestInfo, snapshot: &Snapshot) -> Vec<LimitDetail> {
     let mut requested = snapshot.ledger.demand(uid);
     if requested.is_empty()
         && !pod.view.is_gate_open()
-        && let Ask::Wants(wants) = &pod.view.ask
+        && let Ok(wants) = &pod.view.parsed
     {
         requested = wants
             .mentions

@@ -29,7 +29,7 @@ pub(super) fn describe(limit: &LimitObject, pod: &RequestInfo, snapshot: &Snapsh
             clauses.push(format!(
                 "{held} of {slots} slots of {key} are held by {holders}"
             ));
-            let outside = limit.outside.map_or(0, |report| report.units);
+            let outside = limit.external_usage.map_or(0, |report| report.slots);
             let paused = spec.paused_names().count();
             clauses.extend((outside > 0).then(|| format!("outside usage is {outside}")));
             clauses.extend((paused > 0).then(|| format::counted(paused, "paused name")));

@@ -277,7 +277,7 @@ impl<'a> OwnWait<'a> {
         let demand = self.snapshot.ledger.demand(&self.pod.view.uid);
         let describe = |(key, amount): (LimitKey, Amount)| {
             let limit = self.snapshot.limits.get(&key)?;
-            let needed = limit.status.read()?.units().saturating_add(amount.units());
+            let needed = limit.status.read()?.slots().saturating_add(amount.slots());
             let is_full = key == self.cause
                 || needed > limit.spec.read()?.capacity
                 || self.shortages.iter().any(|shortage| shortage.key == key);

@@ -1,5 +1,5 @@
 //! Checks on claim leases: when a lease may be removed, which processes may work, and how many
-//! units claims actually hold.
+//! slots claims actually hold.
 
 use sluice::api::claim::ClaimPhase;
 use sluice::ledger::{
@@ -92,7 +92,7 @@ impl Checker {
         let used = recorded
             .next()
             .map(|it| in_use(it, seen, processes.uses(uid, at)));
-        if used.is_some_and(|used| used > lease.amount.units()) {
+        if used.is_some_and(|used| used > lease.amount.slots()) {
             let what = format!(
                 "{key} shrinks the lease to {:?} while {used:?} is in use",
                 lease.amount
@@ -171,7 +171,7 @@ impl Checker {
         counts && !status.entries().any(|it| it.uid == *uid)
     }
 
-    /// Returns the units of a limit in use by claims that are granted, or that a process still considers valid.
+    /// Returns the slots of a limit in use by claims that are granted, or that a process still considers valid.
     pub(in crate::check) fn claimed(&self, key: &LimitKey, processes: &Processes, at: u64) -> u64 {
         let granted = self
             .claims
@@ -198,8 +198,8 @@ impl Checker {
             let durable =
                 |it: &&GrantedLease| Some(&it.limit_uid) == present && it.token != Token(0);
             if let Some(lease) = of_key.filter(|it| stands || durable(it)) {
-                let units = in_use(lease, seen, processes.uses(uid, at));
-                holders.insert(uid.clone(), units);
+                let slots = in_use(lease, seen, processes.uses(uid, at));
+                holders.insert(uid.clone(), slots);
             }
         }
         holders.values().sum()
@@ -248,12 +248,12 @@ impl Checker {
     }
 }
 
-/// Returns how many units of a claim's lease are used by `uses` concurrent acquisitions. If their number is unknown,
+/// Returns how many slots of a claim's lease are used by `uses` concurrent acquisitions. If their number is unknown,
 /// everything counts that was granted and not released.
 fn in_use(lease: &GrantedLease, seen: &SeenClaim, uses: Option<u32>) -> u64 {
     let claim = &seen.claim;
     let copies = claim.spec.copies_in(&claim.status);
-    let each = lease.amount.units() / u64::from(copies);
+    let each = lease.amount.slots() / u64::from(copies);
     each.saturating_mul(u64::from(uses.unwrap_or(copies)))
 }
 

@@ -11,7 +11,7 @@ mod holds;
 use std::sync::Arc;
 
 use sluice::api::claim::{ClaimKind, ClaimPhase, SlotClaimStatus};
-use sluice::ledger::{Ask, LimitKey, ParsedRequest};
+use sluice::ledger::{LimitKey, ParsedRequest};
 
 pub(super) use self::holding::Capacity;
 pub use self::holds::Stability;
@@ -159,7 +159,7 @@ impl Checker {
             return Ok(());
         }
         let lasted = at.saturating_sub(times.ended) >= at_least(KEPT_SECONDS);
-        // A claim that took units from a rate limit has nothing to release, so it counts as finished.
+        // A claim that took slots from a rate limit has nothing to release, so it counts as finished.
         let over = claim.status.phase.is_final() || claim.is_taken();
         if claim.spec.release || over && lasted {
             return Ok(());
@@ -186,12 +186,12 @@ impl Checker {
         Ok(())
     }
 
-    /// Returns the units requested from each limit.
+    /// Returns the slots requested from each limit.
     fn demand(wants: &ParsedRequest) -> std::collections::BTreeMap<LimitKey, u64> {
         let mut demand = std::collections::BTreeMap::new();
         for mention in wants.mentions.iter() {
             let sum: &mut u64 = demand.entry(mention.limit.clone()).or_default();
-            *sum = sum.saturating_add(mention.amount.units());
+            *sum = sum.saturating_add(mention.amount.slots());
         }
         demand
     }
@@ -199,7 +199,7 @@ impl Checker {
     /// A claim may be denied only for a cause that existed at some moment since its creation: a limit was missing or too
     /// small, for example. A limit that was scaled to 0 is no cause.
     fn claim_denial(&self, now: &SeenClaim, times: ClaimTimes, at: u64) -> Result<(), Violation> {
-        let Ask::Wants(wants) = &now.view.ask else {
+        let Ok(wants) = &now.view.parsed else {
             return Ok(());
         };
         let is_for_rate = now.claim.spec.kind == ClaimKind::RateLimit;
@@ -218,7 +218,7 @@ impl Checker {
             return Ok(());
         }
 
-        let evidence = Self::demand(wants).into_iter().any(|(key, units)| {
+        let evidence = Self::demand(wants).into_iter().any(|(key, slots)| {
             let family = key.parent().map(|(family, _)| family);
             let keys = [Some(key), family];
             keys.into_iter().flatten().any(|key| {
@@ -227,7 +227,7 @@ impl Checker {
                     Some(Capacity {
                         is_family: true, ..
                     }) => true,
-                    Some(capacity) => capacity.slots > 0 && capacity.slots < units,
+                    Some(capacity) => capacity.slots > 0 && capacity.slots < slots,
                 })
             })
         });

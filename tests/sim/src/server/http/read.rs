@@ -222,8 +222,8 @@ pub(super) fn family_of(limit: &LimitObject) -> Option<FamilyRef> {
         name: limit.key.parent()?.0.name.clone(),
         uid: owner.uid.clone(),
         generation: owner.generation,
-        units: owner.units?,
-        manual_units: owner.manual_units,
+        slots: owner.slots?,
+        manual_slots: owner.manual_slots,
         is_overridden: owner.is_overridden?,
     })
 }

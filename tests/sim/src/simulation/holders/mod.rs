@@ -72,7 +72,7 @@ impl Simulation {
         let calm = self.calm;
         let clock = holder.clock(now);
         if holder.has_taken() {
-            // Units of a rate limit are not held, so they can neither be lost nor released.
+            // Slots of a rate limit are not held, so they can neither be lost nor released.
             holder.state = HolderState::Done;
             self.reach("claim: a process took for a rate");
             return;

@@ -41,10 +41,7 @@ fn refill_rate(harness: &Harness) -> u32 {
 fn allotment_takes_its_fraction_of_the_refill_rate() {
     let mut harness = harness(100, decay(50, 1));
     let one = create(&mut harness, allotment("one", "one", 30));
-    assert_eq!(
-        reuse(&harness, &one).unwrap().comes_back,
-        Some(decay(15, 1))
-    );
+    assert_eq!(reuse(&harness, &one).unwrap().refills, Some(decay(15, 1)));
     assert_eq!(refill_rate(&harness), 35);
     // The takes of other requests are refilled only at the remaining rate.
     submit(&mut harness, rate_pod("a", "api=70", ""));
@@ -159,10 +156,10 @@ fn allotment_beyond_its_namespace_share_is_denied() {
 /// parts, and the tick at which it was measured.
 fn take(view: &RequestView, used: &mut (u64, u64), now: u64) -> u64 {
     let reuse = view.claim.as_ref().unwrap().reuse.as_ref().unwrap();
-    let Some(rate) = reuse.comes_back else {
+    let Some(rate) = reuse.refills else {
         return 0;
     };
-    let held = view.granted.as_ref().unwrap().leases[0].amount.units();
+    let held = view.granted.as_ref().unwrap().leases[0].amount.slots();
     let refilled = u64::from(rate.slots) * (now - used.1);
     *used = (used.0.saturating_sub(refilled), now);
     let slots = held - used.0.div_ceil(rate.period.0);

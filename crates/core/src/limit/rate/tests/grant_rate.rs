@@ -71,7 +71,7 @@ fn undelivered_take_is_refunded_immediately() {
     harness.denied = vec![PatchKind::OpenGate];
     submit(&mut harness, rate_pod("refused", "api=5", ""));
     assert_eq!(
-        status(&harness).units(),
+        status(&harness).slots(),
         5,
         "it is taken while the gate is being opened"
     );

@@ -38,8 +38,8 @@ fn rated(capacity: u64, decay: Decay) -> LimitSpec {
 /// Returns a gated pod that takes from `rates` and holds `slots` (`"gpu=1, db=2"`).
 fn rate_pod(name: &str, rates: &str, slots: &str) -> RequestView {
     let mut view = pod(name, slots);
-    if let Ask::Wants(own) = &mut view.ask {
-        let takes = as_rate_takes(pod(name, rates).ask);
+    if let Ok(own) = &mut view.parsed {
+        let takes = as_rate_takes(pod(name, rates).parsed);
         own.mentions = own.mentions.iter().cloned().chain(takes).collect();
     }
     view.text = Arc::new(RequestText {
@@ -50,13 +50,11 @@ fn rate_pod(name: &str, rates: &str, slots: &str) -> RequestView {
     view
 }
 
-/// Converts the mentions in `ask` to takes from a rate limit.
-fn as_rate_takes(request: Ask) -> Vec<Mention> {
-    let Ask::Wants(wants) = request else {
-        unreachable!()
-    };
+/// Converts the mentions in `parsed` to takes from a rate limit.
+fn as_rate_takes(request: Result<ParsedRequest, InvalidRequest>) -> Vec<Mention> {
+    let Ok(wants) = request else { unreachable!() };
     let takes = wants.mentions.iter().map(|it| Mention {
-        amount: Amount::Rate(u32::try_from(it.amount.units()).unwrap()),
+        amount: Amount::Rate(u32::try_from(it.amount.slots()).unwrap()),
         ..it.clone()
     });
     takes.collect()
@@ -65,8 +63,8 @@ fn as_rate_takes(request: Ask) -> Vec<Mention> {
 /// Returns a claim of kind `RateLimit`.
 fn rate_claim(name: &str, rates: &str) -> RequestView {
     let mut view = claim_helpers::claim(name, rates, 15);
-    let takes = as_rate_takes(view.ask.clone());
-    if let Ask::Wants(wants) = &mut view.ask {
+    let takes = as_rate_takes(view.parsed.clone());
+    if let Ok(wants) = &mut view.parsed {
         wants.mentions = takes.into();
     }
     view
@@ -113,10 +111,10 @@ fn status(harness: &Harness) -> Arc<LimitState> {
         .unwrap()
 }
 
-/// Returns the leased units and the slots that await refill.
+/// Returns the leased slots and the slots that await refill.
 fn taken_and_used(harness: &Harness) -> (u64, Option<u64>) {
     let status = status(harness);
-    (status.units(), status.level.map(Level::slots))
+    (status.slots(), status.level.map(Level::slots))
 }
 
 fn terminate(harness: &mut Harness, name: &str) {

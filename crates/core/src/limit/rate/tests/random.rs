@@ -19,12 +19,12 @@ impl TakeLog {
             else {
                 continue;
             };
-            let Ask::Wants(wants) = &now.ask else {
+            let Ok(wants) = &now.parsed else {
                 continue;
             };
             if now.granted.is_some() && before.granted.is_none() && now.claim.is_none() {
                 let rates = wants.mentions.iter().filter(|it| it.amount.is_rate());
-                let slots = rates.map(|it| it.amount.units()).sum();
+                let slots = rates.map(|it| it.amount.slots()).sum();
                 self.takes.push((harness.tick, slots));
             }
         }
@@ -124,7 +124,7 @@ fn assert_rate_under_faults(seeds: u64, minimum: usize) {
             "seed {seed}: {names:?} still waiting\n{}",
             harness.server.format_log(20)
         );
-        assert_eq!(status(&harness).units(), 0, "seed {seed}");
+        assert_eq!(status(&harness).slots(), 0, "seed {seed}");
     }
     assert!(
         total_granted > minimum,

@@ -26,7 +26,7 @@ fn recount_does_not_count_running_pods_for_a_rate() {
         "the level is preserved"
     );
     let gpu = harness.server.limits[&limit("gpu")].status.read();
-    assert_eq!(gpu.unwrap().units(), 1);
+    assert_eq!(gpu.unwrap().slots(), 1);
 }
 
 #[test]
@@ -49,7 +49,7 @@ fn without_a_decay_a_claim_is_denied_and_a_pod_waits() {
     harness.server.create_limit(limit("api"), limit_spec(10));
     for wait in [false, true] {
         let mut claim = rate_claim(if wait { "waits" } else { "denies" }, "api=1");
-        if let Ask::Wants(wants) = &mut claim.ask {
+        if let Ok(wants) = &mut claim.parsed {
             wants.deny_missing = !wait;
         }
         submit(&mut harness, claim.clone());
@@ -64,7 +64,7 @@ fn without_a_decay_a_claim_is_denied_and_a_pod_waits() {
     );
     assert_eq!(
         (
-            status(&harness).units(),
+            status(&harness).slots(),
             status(&harness).last_token > Token(0)
         ),
         (0, true)
@@ -141,7 +141,7 @@ fn released_or_deleted_rate_claim_leaves_no_lease() {
     while !harness.server.pods[&uid("vanishes")].is_gate_open() {
         assert!(harness.step());
     }
-    assert_eq!(status(&harness).units(), 3);
+    assert_eq!(status(&harness).slots(), 3);
     harness.server.delete_pod(&uid("vanishes"));
     harness.settle_seconds(1);
     assert_eq!(taken_and_used(&harness), (0, Some(5)));

@@ -10,9 +10,9 @@ fn flexible(name: &str, least: u32, most: u32) -> RequestView {
     view
 }
 
-fn granted(harness: &Harness, name: &str) -> Option<Units> {
+fn granted(harness: &Harness, name: &str) -> Option<SlotCount> {
     let granted = harness.server.pods[&uid(name)].granted.as_ref()?;
-    Some(granted.leases[0].amount.units())
+    Some(granted.leases[0].amount.slots())
 }
 
 #[test]
