@@ -153,6 +153,7 @@ macro_rules! all_sdk_tests {
             any_process_of_a_holder_releases_its_lock,
             released_lock_goes_to_the_waiting_request, missing_locks_are_created_only_on_request,
             each_branch_gets_its_own_lock_in_one_step, advice_follows_from_the_cause,
+            another_holders_description_is_escaped_in_errors,
             name_belongs_to_one_holder_until_it_is_released,
             names_are_found_by_key_or_first_segment, template_creates_a_named_limit,
             loop_stops_using_a_paused_or_retired_name, wait_for_paused_names_reports_them,

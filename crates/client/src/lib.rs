@@ -117,7 +117,7 @@ pub use data::{ClaimRef, Explanation, Keys, LeaseState, Loss, Obstacles, Pod, Po
 #[doc(hidden)]
 pub use data::{
     Clock, SeededBug, Stamp, SystemClock, backoff, limit_entries, lock_entries, login_timed_out,
-    login_timeout, random,
+    login_timeout, printable, random,
 };
 #[cfg(feature = "cluster")]
 pub use data::{CredentialsError, KubeconfigError};

@@ -4,6 +4,8 @@
 
 use std::fmt::Write as _;
 
+use crate::client::printable::is_control;
+pub(crate) use crate::client::printable::printable;
 use anstyle::{AnsiColor, Style};
 use unicode_truncate::UnicodeTruncateStr as _;
 use unicode_width::UnicodeWidthStr as _;
@@ -70,20 +72,6 @@ pub(crate) fn truncate(text: &str, columns: usize) -> String {
     }
 }
 
-/// Makes untrusted text safe for a terminal by escaping control sequences, line breaks, invisible
-/// characters and bidirectional formatting characters.
-pub(crate) fn printable(text: &str) -> String {
-    let mut output = String::with_capacity(text.len());
-    for character in text.chars() {
-        if is_control(character) || is_invisible(character) {
-            output.extend(character.escape_default())
-        } else {
-            output.push(character)
-        }
-    }
-    output
-}
-
 /// Escapes the characters that a terminal interprets, other than `except`. JSON parses to the same
 /// value afterwards.
 pub(crate) fn escape_controls(text: &str, except: Option<char>) -> String {
@@ -97,19 +85,6 @@ pub(crate) fn escape_controls(text: &str, except: Option<char>) -> String {
         }
     }
     output
-}
-
-/// Returns `true` for characters that a terminal interprets: control characters, line and paragraph
-/// separators, and bidirectional formatting characters.
-fn is_control(character: char) -> bool {
-    character.is_control()
-        || matches!(character, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
-}
-
-/// Returns `true` for zero-width characters. Joiners are exempt, because some scripts and emoji
-/// need them.
-fn is_invisible(character: char) -> bool {
-    matches!(character, '\u{ad}' | '\u{200b}' | '\u{2060}' | '\u{feff}')
 }
 
 /// A table builder that declares each header together with the cells below it.

@@ -1,11 +1,13 @@
 //! Errors from acquiring slots, releasing them and running a body.
 //!
 //! A message names the request and the cause, including the usage and holders of each limit if they
-//! are readable. If the user can fix the problem, the message explains how.
+//! are readable. If the user can fix the problem, the message explains how. Text that another user
+//! may have written is escaped, line breaks included.
 
 use std::io;
 use std::time::Duration;
 
+use super::printable::printable;
 use super::{Denial, Loss};
 
 /// The error returned by a blocking wait on a client's I/O thread, which would deadlock.
@@ -48,7 +50,7 @@ pub struct WouldDeadlock;
 #[non_exhaustive]
 pub enum AcquireError {
     /// The request was not granted in time.
-    #[error("{request} was not granted within {}: {}", seconds(*.waited), without_subject(.request, .detail))]
+    #[error("{request} was not granted within {}: {}", seconds(*.waited), explanation(.request, .detail))]
     Timeout {
         /// A summary of the request.
         request: String,
@@ -66,7 +68,7 @@ pub enum AcquireError {
         detail: String,
     },
     /// The controller can never grant this request.
-    #[error("{request} was denied ({reason}): {detail}")]
+    #[error("{request} was denied ({reason}): {}", printable(.detail))]
     Denied {
         /// A summary of the request.
         request: String,
@@ -76,11 +78,12 @@ pub enum AcquireError {
         detail: String,
     },
     /// The request is invalid.
-    #[error("invalid request: {0}")]
+    #[error("invalid request: {}", printable(.0))]
     Invalid(String),
     /// A claim with this id already exists for a different request or user.
     #[error(
-        "claim {id} belongs to another request: {detail}; use a different id, or repeat the original request"
+        "claim {id} belongs to another request: {}; use a different id, or repeat the original request",
+        printable(.detail)
     )]
     IdConflict {
         /// The conflicting id.
@@ -160,7 +163,7 @@ impl From<AcquireError> for io::Error {
 #[non_exhaustive]
 pub enum TryAcquireError {
     /// The slots are in use.
-    #[error("{request} is not free: {}", without_subject(.request, .detail))]
+    #[error("{request} is not free: {}", explanation(.request, .detail))]
     Full {
         /// A summary of the request.
         request: String,
@@ -286,12 +289,12 @@ fn with_advice(message: &str) -> String {
     }
 }
 
-/// Removes the name of a lock from its explanation if the message already starts with it.
-fn without_subject<'a>(request: &str, detail: &'a str) -> &'a str {
-    detail
+/// Formats what blocked a request, without the name of a lock if the message already starts with it.
+fn explanation(request: &str, detail: &str) -> String {
+    let rest = detail
         .strip_prefix(request)
-        .and_then(|rest| rest.strip_prefix(": "))
-        .unwrap_or(detail)
+        .and_then(|rest| rest.strip_prefix(": "));
+    printable(rest.unwrap_or(detail))
 }
 
 /// Formats a duration as human-readable seconds.

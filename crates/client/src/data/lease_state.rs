@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use super::printable::printable;
+
 /// The state of a lease, as far as its holder knows.
 ///
 /// ```
@@ -58,7 +60,7 @@ impl fmt::Display for Loss {
             Self::Expired => {
                 f.write_str("lease expired: no renewal or read of the claim succeeded in time")
             }
-            Self::Revoked(reason) => write!(f, "revoked by the controller: {reason}"),
+            Self::Revoked(reason) => write!(f, "revoked by the controller: {}", printable(reason)),
             Self::Adopted => {
                 f.write_str("the claim was taken over by another acquisition with the same id")
             }

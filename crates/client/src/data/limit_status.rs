@@ -3,6 +3,7 @@
 use sluice_api::Decay;
 
 use super::AcquireError;
+use super::printable::printable;
 
 /// A limit or lock that a request refers to.
 ///
@@ -106,7 +107,7 @@ pub struct Found {
     pub is_family: bool,
 }
 
-/// A holder, displayed as `claim build-7 (nightly run on host-a)`.
+/// A holder, displayed as `claim build-7 (nightly run on host-a)`, with control characters escaped.
 ///
 /// ```
 /// # use sluice::client::{Client, Wait as _};
@@ -134,11 +135,11 @@ impl std::fmt::Display for HeldBy {
             .who
             .strip_prefix("claim ")
             .filter(|name| name.starts_with("claim-"));
-        f.write_str(generated.unwrap_or(&self.who))?;
+        f.write_str(&printable(generated.unwrap_or(&self.who)))?;
 
         if self.holder.is_empty() {
             return Ok(());
         }
-        write!(f, " ({})", self.holder)
+        write!(f, " ({})", printable(&self.holder))
     }
 }

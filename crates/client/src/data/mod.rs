@@ -10,6 +10,7 @@
 //! | `error`, `connect_error`, `access_error` | error types |
 //! | `advice`, `denial` | the typed cause of an error, and its fix |
 //! | `clock`, `backoff`, `random`, `host_name` | time, retry delays, unique names and the host's name |
+//! | `printable` | escaping of users' text |
 //! | `login` | how long a credential plugin may take |
 //! | `seeded_bug` | the names of the deliberate bugs for `tests/sdk-sim` |
 
@@ -32,6 +33,7 @@ mod on_demand;
 mod outage;
 mod plan;
 mod pod;
+pub mod printable;
 pub mod random;
 mod seeded_bug;
 mod slot_names;

@@ -1,5 +1,6 @@
 //! Lock manager errors.
 
+use crate::data::printable::printable;
 use crate::data::{AcquireError, WouldDeadlock};
 use crate::store::StoreError;
 
@@ -25,7 +26,7 @@ use crate::store::StoreError;
 #[non_exhaustive]
 pub enum LockError {
     /// The given holder does not hold the lock. Nothing was changed.
-    #[error("lock {key} is not held by {holder}: {detail}")]
+    #[error("lock {} is not held by {}: {detail}", printable(.key), printable(.holder))]
     NotHolder {
         /// The key of the lock.
         key: String,
@@ -38,7 +39,7 @@ pub enum LockError {
         held_by: Option<String>,
     },
     /// The request was denied, or the server could not be reached.
-    #[error("lock {key}: {error}")]
+    #[error("lock {}: {error}", printable(.key))]
     Acquire {
         /// The key of the lock.
         key: String,
@@ -46,7 +47,7 @@ pub enum LockError {
         error: AcquireError,
     },
     /// The state of the lock could not be determined.
-    #[error("failed to determine the state of lock {key}: {detail}")]
+    #[error("failed to determine the state of lock {}: {detail}", printable(.key))]
     Unknown {
         /// The key of the lock.
         key: String,
@@ -55,8 +56,9 @@ pub enum LockError {
     },
     /// The release was sent, but the controller has not freed the lock in time.
     #[error(
-        "failed to release lock {key}: it is still held, and is freed when a controller processes the release; \
-         run `sluice check` for details"
+        "failed to release lock {}: it is still held, and is freed when a controller processes the release; \
+         run `sluice check` for details",
+        printable(.key)
     )]
     StillHeld {
         /// The key of the lock.
