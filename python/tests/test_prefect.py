@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import copy
+import gc
 import importlib
 import inspect
 import logging
@@ -39,7 +40,7 @@ from prefect.transactions import IsolationLevel, transaction
 import sluice
 from conftest import TIMEOUT, TRIPWIRE, Interrupted, wait_for_usage
 from losing import CONTINUES, LEASE, NAP, RAISES_AT_ITS_END, STOPPED, Outcome, Work, outcomes
-from sluice.prefect import SluiceLockManager, _common, limit_id, sync
+from sluice.prefect import SluiceLockManager, _common, _terms, limit_id, sync
 from sluice.prefect import asyncio as drop_in_async
 from sluice.prefect.v1 import asyncio as v1_async
 from sluice.prefect.v1 import sync as v1_sync
@@ -101,6 +102,29 @@ def test_create_if_missing_warns_without_permission(
     monkeypatch.setattr(sluice.Client, "concurrency", deny_creation)
     with sync.concurrency("denied", create_if_missing=True):
         assert "['denied'] do not exist" in caplog.text
+
+
+def test_old_names_are_forgotten_while_a_block_is_open(
+    sluice_limits: SetLimits, events: list[tuple[str, dict[str, str]]]
+) -> None:
+    def count_entries() -> int:
+        gc.collect()
+        return sum(type(value) is _terms.Terms for value in gc.get_objects())
+
+    sluice_limits({"long-running": 3})
+    before = count_entries()
+    with sync.concurrency("Long_Running"):
+        for number in range(2 * _terms.KEYS_MAX):
+            call = _common.Call(f"customer-{number}", None, {})
+            call.resolve_keys()
+            assert call.uncached() == [f"customer-{number}"]
+        # The open block retains its own entry.
+        assert count_entries() <= before + _terms.KEYS_MAX + 1
+        assert _common._first_name.cache_info().currsize == _terms.KEYS_MAX
+
+    (_, acquired), (_, released) = events
+    assert released == acquired
+    assert released["limit"] == "3"
 
 
 def test_worker_name_is_passed_unchanged(sluice_limits: SetLimits, caplog: pytest.LogCaptureFixture) -> None:

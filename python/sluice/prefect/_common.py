@@ -2,15 +2,16 @@
 
 from __future__ import annotations
 
+import functools
 import inspect
 import json
+import math
 import re
 import time
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from typing import TYPE_CHECKING, Literal, NamedTuple, TypeVar
 from uuid import UUID
-from weakref import WeakKeyDictionary
 
 from prefect.concurrency.asyncio import AcquireConcurrencySlotTimeoutError, ConcurrencySlotAcquisitionError
 from prefect.context import FlowRunContext, TaskRunContext
@@ -23,7 +24,7 @@ from sluice._limits import uid
 from sluice._sluice import _has_lease, _key_like
 from sluice._waiting import reporting
 
-from ._terms import Terms, terms_of
+from ._terms import KEYS_MAX, Terms, terms_of
 
 if TYPE_CHECKING:
     from logging import Logger, LoggerAdapter
@@ -54,10 +55,6 @@ NOT_ENFORCED = {"slots": 1, "mode": "Disabled"}
 """The spec for `create_if_missing`. Prefect creates an inactive limit of one slot."""
 WORKER_NAME = re.compile(r"[A-Za-z0-9]([A-Za-z0-9._-]{0,61}[A-Za-z0-9])?")
 
-_names: dict[str, str] = {}
-_creation_attempts: WeakKeyDictionary[sluice.Client, dict[str, float]] = WeakKeyDictionary()
-_sizes: WeakKeyDictionary[sluice.Client, dict[str, tuple[float, str | None]]] = WeakKeyDictionary()
-
 F = TypeVar("F", bound=Callable[..., object])
 
 
@@ -81,9 +78,15 @@ def mapped(name: str) -> str:
     return namespace + slash + like
 
 
+@functools.lru_cache(KEYS_MAX)
+def _first_name(key: str) -> dict[str, str]:
+    """Returns the entry that maps a recently used key to its first name. It is empty for a new key."""
+    return {}
+
+
 def unique(key: str, name: str) -> str:
-    """Returns the key of a name. Raises if another name has the same key, rather than merging their limits."""
-    known = _names.setdefault(key, name)
+    """Returns the key of a name. Raises if another recent name has the same key, rather than merging their limits."""
+    known = _first_name(key).setdefault(key, name)
     if known != name:
         raise ConcurrencySlotAcquisitionError(f"limits {known!r} and {name!r} both map to the key {key!r}; rename one")
     return key
@@ -162,6 +165,8 @@ class Call:
         self._names = [names] if isinstance(names, str) else list(names)
         self.keys: dict[str, str] = {}
         """The name of each key. Set by `resolve_keys` or `map_keys`."""
+        self._prefix = ""
+        self._entries: dict[str, Terms] = {}
         self._has_read_failed = False
         self._timeout = timeout
         self.remaining = timeout
@@ -170,8 +175,15 @@ class Call:
         self._kind = kind
         self._client = sluice.client()
 
+    def _terms(self, key: str) -> Terms:
+        """Returns the cache entry of a limit, which stays the same for the whole call."""
+        if key not in self._entries:
+            self._entries[key] = terms_of(self._client, key)
+        return self._entries[key]
+
     def map_keys(self, prefix: str) -> None:
         """Maps every name to its closest key, after adding a prefix."""
+        self._prefix = prefix
         self.keys = {unique(mapped(prefix + name), prefix + name): name for name in self._names}
 
     def resolve_keys(self) -> None:
@@ -182,20 +194,20 @@ class Call:
     def _key_of(self, name: str) -> str:
         family, worker = family_of(name), changed_worker(name)
         # If the read has failed, a missing limit is safer than a second worker for the same name.
-        if family and worker and terms_of(self._client, family).is_family is not False:
+        if family and worker and self._terms(family).is_family is not False:
             return f"{family}:{self._client._worker(worker)[1]}"
         return mapped(name)
 
     def _terms_key(self, name: str) -> str:
         """Returns the key of the limit or family whose settings apply to a name."""
         family = family_of(name)
-        return family if family and terms_of(self._client, family).is_family else mapped(name)
+        return family if family and self._terms(family).is_family else mapped(name)
 
     def lease(self, lease_duration: float) -> float | None:
         """Returns the lease to request. Prefect's default yields to that of the client or a limit."""
         if lease_duration != PREFECT_LEASE:
             return lease_duration
-        has_lease = any(terms_of(self._client, self._terms_key(name)).has_lease for name in self._names)
+        has_lease = any(self._terms(self._terms_key(name)).has_lease for name in self._names)
         return None if has_lease or _has_lease(self._client) else PREFECT_LEASE
 
     def stale_terms(self, lease_duration: float | None) -> Iterator[tuple[str, float]]:
@@ -209,7 +221,7 @@ class Call:
                 yield self._terms_key(name), self._lease_read_timeout()
 
     def _must_read(self, key: str) -> bool:
-        if self._has_read_failed or terms_of(self._client, key).is_current():
+        if self._has_read_failed or self._terms(key).is_current():
             return False
         with self.converting_errors():
             return self._client.health != "server unreachable"
@@ -221,7 +233,7 @@ class Call:
     @contextmanager
     def caching_terms(self, key: str) -> Iterator[Terms]:
         """Yields the cache entry that the body reads. If that fails, the acquisition reports the cause."""
-        terms = terms_of(self._client, key)
+        terms = self._terms(key)
         try:
             yield terms
         except (sluice.Unavailable, sluice.ClientClosed):
@@ -244,7 +256,7 @@ class Call:
         """Prepares for a retry after the user has created the limits."""
         for name in self._names:
             for key in filter(None, [family_of(name), mapped(name)]):
-                terms_of(self._client, key).expire()
+                self._terms(key).expire()
 
     @contextmanager
     def preparing(self) -> Iterator[None]:
@@ -294,14 +306,12 @@ class Call:
 
     def uncached(self) -> list[str]:
         """Returns the limits whose size is not cached or is stale."""
-        known = _sizes.setdefault(self._client, {})
-        return [key for key in self.keys if key not in known or known[key][0] < time.monotonic() - SIZE_TTL]
+        return [key for key in self.keys if self._terms(key).size_read_at < time.monotonic() - SIZE_TTL]
 
     def to_create(self) -> list[str]:
         """Returns the missing limits whose creation has not failed recently. Needs the cached sizes."""
-        attempts = _creation_attempts.setdefault(self._client, {})
-        missing = [key for key in self.keys if _sizes[self._client][key][1] is None]
-        return [key for key in missing if key not in attempts or attempts[key] < time.monotonic() - SIZE_TTL]
+        missing = [key for key in self.keys if self._terms(key).size is None]
+        return [key for key in missing if self._terms(key).creation_attempted_at < time.monotonic() - SIZE_TTL]
 
     def create(self, key: str, occupy: int, *, is_rate: bool) -> None:
         """Creates a limit that is not enforced. Without permission, the limit remains missing."""
@@ -319,9 +329,11 @@ class Call:
                     f"To enforce it, adjust the numbers and run `kubectl patch climit {key.replace(':', '--')} "
                     f"-n {self._client._namespace} --type=merge -p '{json.dumps({'spec': spec})}'`."
                 )
-        _creation_attempts[self._client][key] = time.monotonic()
+        terms = self._terms(key)
+        terms.creation_attempted_at = time.monotonic()
         # The size is read again after the acquisition.
-        _sizes[self._client][key] = float("-inf"), None
+        terms.size = None
+        terms.size_read_at = -math.inf
 
     @contextmanager
     def caching_size(self, key: str) -> Iterator[list[sluice.Limit | None]]:
@@ -330,18 +342,19 @@ class Call:
         # Without permission to read limits, events are emitted without sizes.
         with suppress(sluice.AcquireError):
             yield found
-        size = "unknown" if not found else str(found[0].slots) if found[0] else None
-        _sizes[self._client][key] = time.monotonic(), size
+        terms = self._terms(key)
+        terms.size = "unknown" if not found else str(found[0].slots) if found[0] else None
+        terms.size_read_at = time.monotonic()
 
     def existing(self) -> list[str]:
         """Returns the limits that exist."""
-        return [key for key in self.keys if _sizes[self._client][key][1] is not None]
+        return [key for key in self.keys if self._terms(key).size is not None]
 
     def emit(
         self, phase: str, keys: Iterable[str], follows: Mapping[str, Event | None] | None = None
     ) -> dict[str, Event | None]:
         """Emits one Prefect event per limit, for Prefect's UI and automations."""
-        ids = {key: f"{self._kind.events}.{limit_id(_names[key])}" for key in keys}
+        ids = {key: f"{self._kind.events}.{limit_id(self._prefix + self.keys[key])}" for key in keys}
         emitted = {}
         for key, own in ids.items():
             role = {"prefect.resource.role": "concurrency-limit"}
@@ -351,7 +364,7 @@ class Call:
                     "prefect.resource.id": own,
                     "prefect.resource.name": self.keys[key],
                     **self._labels,
-                    "limit": _sizes[self._client][key][1] or "unknown",
+                    "limit": self._terms(key).size or "unknown",
                 },
                 related=[RelatedResource({"prefect.resource.id": id, **role}) for id in ids.values() if id != own],
                 follows=(follows or {}).get(key),

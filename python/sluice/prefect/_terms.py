@@ -1,9 +1,11 @@
-"""A cache of the settings of limits that a request depends on. Concurrent calls share one read of each limit."""
+"""An LRU cache of what is known about each limit. Concurrent calls share one read of its settings."""
 
 from __future__ import annotations
 
+import functools
 import math
 import time
+from collections.abc import Callable
 from weakref import WeakKeyDictionary
 
 import sluice
@@ -11,6 +13,8 @@ from sluice._sluice import Pending, TermsRead
 
 TTL = 60.0
 """How long the settings are cached, in seconds."""
+KEYS_MAX = 4_096
+"""The number of recently used keys that are cached. Older ones are read again."""
 
 
 class Terms:
@@ -21,6 +25,10 @@ class Terms:
         """Whether it has `perWorker`. `None` until a read has succeeded or was forbidden."""
         self.has_lease = False
         """Whether it has `leaseDurationSeconds`."""
+        self.size: str | None = None
+        """Its slots, for events. `None` if it is missing or has not been read."""
+        self.size_read_at = -math.inf
+        self.creation_attempted_at = -math.inf
         self._read: TermsRead | None = None
         self._expires = -math.inf
 
@@ -45,9 +53,10 @@ class Terms:
         self._expires = -math.inf
 
 
-_cache: WeakKeyDictionary[sluice.Client, dict[str, Terms]] = WeakKeyDictionary()
+_cache: WeakKeyDictionary[sluice.Client, Callable[[str], Terms]] = WeakKeyDictionary()
 
 
 def terms_of(client: sluice.Client, key: str) -> Terms:
-    """Returns the cache entry of a limit."""
-    return _cache.setdefault(client, {}).setdefault(key, Terms())
+    """Returns the cache entry of a limit. A caller must retain it, because the cache may evict it."""
+    entries = _cache.get(client) or _cache.setdefault(client, functools.lru_cache(KEYS_MAX)(lambda _: Terms()))
+    return entries(key)
