@@ -9,6 +9,7 @@ use pyo3::exceptions::PyTypeError;
 use pyo3::prelude::*;
 use pyo3::sync::PyOnceLock;
 use pyo3::types::{PyDict, PyMapping, PyString};
+use sluice_api::request::MAX_ENTRIES;
 use sluice_api::{ClaimIfMissing, LockMode, Rate};
 use sluice_client::{
     self as client, AcquireError, Acquisition, Explanation, IfUnavailable, LimitTemplate,
@@ -109,7 +110,8 @@ fn wanted(names: &Bound<'_, PyAny>, occupy: u32) -> PyResult<Vec<(String, u32)>>
         .into_iter()
         .flat_map(|name| limit_entries(name, occupy))
     {
-        if !wanted.contains(&entry) {
+        // Too many entries are rejected anyway, and searching them would take quadratic time.
+        if wanted.len() > MAX_ENTRIES || !wanted.contains(&entry) {
             wanted.push(entry);
         }
     }

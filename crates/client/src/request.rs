@@ -14,6 +14,7 @@ use crate::data::{
 use crate::holder::ScopeTracker;
 use sluice_api::claim::ClaimIfMissing;
 use sluice_api::limit::ConcurrencyLimitSpec;
+use sluice_api::request::MAX_ENTRIES;
 use sluice_api::status::LockMode;
 
 /// The spec from which [`Request::create_if_missing`] creates missing limits.
@@ -105,7 +106,8 @@ impl Request {
             .into_iter()
             .flat_map(|key| limit_entries(key, 1))
         {
-            if !draft.slots.contains(&entry) {
+            // Too many entries are rejected anyway, and searching them would take quadratic time.
+            if draft.slots.len() > MAX_ENTRIES || !draft.slots.contains(&entry) {
                 draft.slots.push(entry);
             }
         }
