@@ -11,6 +11,10 @@
 //! within a second. An allotment that other requests are waiting for is used or released. A client
 //! that has lost its last one in that way, or cannot get another, uses ordinary claims for a while.
 //!
+//! Allotments are requested one at a time. While a limit has plenty of free slots, each is as large
+//! as the pool's previous ones together, as in TCP's slow start. With a fixed size, a busy client
+//! would need a hundred claims, and so seconds, to reach the limit's rate.
+//!
 //! `U` is the claim of an allotment.
 
 use std::collections::BTreeMap;
@@ -97,6 +101,8 @@ struct AllotmentPool<U> {
     /// Takes of this size or more need an ordinary claim, because an allotment would cover too much
     /// of the limit.
     too_large: Option<u32>,
+    /// Whether an enlarged allotment was not granted promptly, so that no other is requested.
+    has_stopped_growing: bool,
 }
 
 impl<U> Allotment<U> {
@@ -254,6 +260,24 @@ impl<U> Allotments<U> {
         }
     }
 
+    /// Returns how many slots the next allotment of a limit may have, if that exceeds its usual size.
+    pub(super) fn growth(&self, limit: &str) -> u32 {
+        self.pools
+            .get(limit)
+            .filter(|pool| !pool.has_stopped_growing)
+            .into_iter()
+            .flat_map(|pool| &pool.allotments)
+            .map(|allotment| allotment.bucket.slots())
+            .sum()
+    }
+
+    /// Requests only allotments of the usual size, until the pool is removed.
+    pub(super) fn stop_growth(&mut self, limit: &str) {
+        if let Some(pool) = self.pools.get_mut(limit) {
+            pool.has_stopped_growing = true;
+        }
+    }
+
     /// Records that no allotment can serve takes of this size.
     pub(super) fn mark_too_large(&mut self, limit: &str, slots: u32) {
         if let Some(pool) = self.pools.get_mut(limit) {
@@ -329,6 +353,7 @@ impl<U> AllotmentPool<U> {
             last_used: now,
             suspended_at: None,
             too_large: None,
+            has_stopped_growing: false,
         }
     }
 

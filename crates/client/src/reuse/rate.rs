@@ -25,6 +25,11 @@ const ORDER_AFTER: Duration = Duration::from_millis(2);
 /// The longest interval between two checks of the waiting takes, and of whether a requested
 /// allotment is still needed.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// An enlarged allotment has at most the limit's slots divided by this, which bounds how unequal
+/// the shares of clients can become.
+const ENLARGED_PER_LIMIT: u32 = 8;
+/// It also has at most the free slots divided by this, so that those of several clients fit.
+const ENLARGED_PER_FREE_SLOTS: u32 = 4;
 
 /// The claim of an allotment. Dropping it releases the claim.
 #[derive(Debug)]
@@ -33,11 +38,31 @@ pub(crate) struct AllotmentClaim {
     _slots: Slots,
 }
 
-/// The burst and refill of a limit.
+/// The burst, refill and free slots of a limit.
 #[derive(Clone, Copy, Debug, PartialEq)]
 struct LimitRate {
     slots: u32,
     decay: Decay,
+    /// The slots that were free at the last status write, or zero if a request was waiting.
+    uncontended: u32,
+}
+
+/// The size of an allotment to request, in slots.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum OrderSize {
+    /// The smallest suitable size, which waits in the limit's queue.
+    Usual(u32),
+    /// A multiple of that size. It is withdrawn unless it is granted promptly, because it may never
+    /// fit.
+    Enlarged(u32),
+}
+
+impl OrderSize {
+    fn slots(self) -> u32 {
+        match self {
+            Self::Usual(slots) | Self::Enlarged(slots) => slots,
+        }
+    }
 }
 
 /// A client's allotments, and the takes that are waiting for them.
@@ -81,11 +106,35 @@ impl LimitRate {
     fn of(limit: &Found) -> Option<Self> {
         let slots = u32::try_from(limit.slots?).ok()?;
         let decay = limit.decay?;
-        Some(Self { slots, decay })
+        let used = limit.held.saturating_add(limit.coming_back);
+        let uncontended = match limit.waiting {
+            0 => slots.saturating_sub(u32::try_from(used).unwrap_or(u32::MAX)),
+            _ => 0,
+        };
+        Some(Self {
+            slots,
+            decay,
+            uncontended,
+        })
     }
 
     fn allotment_size(self, take: u32) -> Option<u32> {
         allotment_size(self.slots, self.decay, take)
+    }
+
+    /// Returns the size to request for takes of this size, from a pool that may grow by `growth`
+    /// slots.
+    fn order_size(self, take: u32, growth: u32) -> Option<OrderSize> {
+        let usual = self.allotment_size(take)?;
+        let largest = growth
+            .min(self.slots / ENLARGED_PER_LIMIT)
+            .min(self.uncontended / ENLARGED_PER_FREE_SLOTS);
+
+        // A multiple loses no more of its refill to rounding than the usual size.
+        Some(match largest / usual {
+            0 | 1 => OrderSize::Usual(usual),
+            factor => OrderSize::Enlarged(factor * usual),
+        })
     }
 }
 
@@ -288,13 +337,13 @@ impl ReuseCache {
         let mut allotment = None;
         if let Some(size) = sizes.and_then(|sizes| sizes.get(index).copied()) {
             let granted = self
-                .claim_allotment(plan.allotment(index, size), limit)
+                .claim_allotment(plan.allotment(index, size.slots()), limit, size)
                 .await;
             if let Some(granted) = granted.transpose() {
                 let now = self.engine.now();
                 allotment = granted
                     .ok()
-                    .and_then(|slots| AllotmentClaim::allotment(slots, size, now));
+                    .and_then(|slots| AllotmentClaim::allotment(slots, size.slots(), now));
                 if allotment.is_none() {
                     // Ordinary claims work with any controller, and report an error to each caller.
                     self.suspend_orders(limit);
@@ -323,7 +372,7 @@ impl ReuseCache {
 
     /// Reads all limits of a take, and returns the allotment size for each. Returns `None` if one
     /// has no suitable size, because the take then needs an ordinary claim for all of them.
-    async fn read_allotment_sizes(&self, plan: &Plan, take: &Take) -> Option<Vec<u32>> {
+    async fn read_allotment_sizes(&self, plan: &Plan, take: &Take) -> Option<Vec<OrderSize>> {
         let statuses = self.engine.store().limit_statuses(&plan.wanted()).await;
         let mut sizes = Vec::new();
         for (index, (limit, slots)) in take.slots.iter().enumerate() {
@@ -331,9 +380,10 @@ impl ReuseCache {
                 .get(index)
                 .and_then(|status| status.found.as_ref())
                 .and_then(LimitRate::of);
+            let growth = self.rate_state().allotments.growth(limit);
             match rate.filter(|rate| rate.allotment_size(1).is_some()) {
                 None => self.suspend_orders(limit),
-                Some(rate) => match rate.allotment_size(*slots) {
+                Some(rate) => match rate.order_size(*slots, growth) {
                     Some(size) => sizes.push(size),
                     None => self.rate_state().allotments.mark_too_large(limit, *slots),
                 },
@@ -344,11 +394,12 @@ impl ReuseCache {
     }
 
     /// Waits for the grant of an allotment's claim. Returns `None` once no take is waiting for the
-    /// limit.
+    /// limit, or if an enlarged allotment is not granted promptly.
     async fn claim_allotment(
         self: &Arc<Self>,
         plan: Plan,
         limit: &str,
+        size: OrderSize,
     ) -> Result<Option<Slots>, AcquireError> {
         let submission = Submission::background(plan, Some(self.recall_callback()));
         let mut held = std::pin::pin!(begin_dedicated(&self.engine, submission)?.held());
@@ -356,8 +407,14 @@ impl ReuseCache {
             if let Ok(granted) = tokio::time::timeout(POLL_INTERVAL, &mut held).await {
                 return granted.map(Some);
             }
-            if !self.rate_state().allotments.is_waited_for(limit) {
-                // Dropping `held` withdraws the claim.
+
+            // Dropping `held` withdraws the claim.
+            let allotments = &mut self.rate_state().allotments;
+            if matches!(size, OrderSize::Enlarged(_)) {
+                allotments.stop_growth(limit);
+                return Ok(None);
+            }
+            if !allotments.is_waited_for(limit) {
                 return Ok(None);
             }
         }
@@ -387,5 +444,38 @@ impl ReuseCache {
             .iter()
             .map(|claim| Arc::clone(&claim.holder_state))
             .collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::OrderSize::{Enlarged, Usual};
+    use super::*;
+
+    #[test]
+    fn allotments_are_enlarged_only_while_the_limit_is_uncontended() {
+        // The slots that the pool has, the limit's used slots, and its waiting requests.
+        for (growth, held, waiting, expected) in [
+            (0, 0, 0, Usual(1)),
+            (4, 4, 0, Enlarged(4)),
+            (40, 40, 0, Enlarged(12)),
+            (40, 80, 0, Enlarged(5)),
+            (40, 95, 0, Usual(1)),
+            (40, 120, 0, Usual(1)),
+            (40, 40, 1, Usual(1)),
+        ] {
+            let limit = Found {
+                slots: Some(100),
+                decay: Some(Decay {
+                    slots: 1_000,
+                    per_seconds: 1,
+                }),
+                held,
+                waiting,
+                ..Found::default()
+            };
+            let size = LimitRate::of(&limit).unwrap().order_size(1, growth);
+            assert_eq!(size, Some(expected), "{growth} {held} {waiting}");
+        }
     }
 }
