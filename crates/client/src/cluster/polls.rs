@@ -14,8 +14,10 @@ use futures::future::{BoxFuture, Shared, WeakShared};
 use crate::data::locked;
 use crate::store::{ClaimVersion, StoreError};
 
-/// How long a list waits for further polls. Their timers expire together.
-const BATCH_DELAY: Duration = Duration::from_millis(50);
+/// A list is sent once no poll has joined it for this long. The timers of polls expire together.
+const QUIET_PERIOD: Duration = Duration::from_millis(3);
+/// The most quiet periods that a list waits for while polls keep joining it.
+const QUIET_PERIODS_MAX: usize = 16;
 
 /// The listed claims, by name.
 type Listed = Result<Arc<HashMap<String, ClaimVersion>>, StoreError>;
@@ -62,7 +64,7 @@ impl Polls {
         self: Arc<Self>,
         list: impl Future<Output = Result<Vec<ClaimVersion>, StoreError>>,
     ) -> Listed {
-        tokio::time::sleep(BATCH_DELAY).await;
+        self.wait_for_polls().await;
         let _in_flight = self.in_flight.lock().await;
 
         // The server scans a whole namespace for a list, so one claim is cheaper to read.
@@ -71,6 +73,17 @@ impl Polls {
         }
         let by_name = |claim: ClaimVersion| (claim.name.clone(), claim);
         Ok(Arc::new(list.await?.into_iter().map(by_name).collect()))
+    }
+
+    /// Waits until the batch has stopped growing.
+    async fn wait_for_polls(&self) {
+        for _ in 0..QUIET_PERIODS_MAX {
+            let joined = self.joined.load(Relaxed);
+            tokio::time::sleep(QUIET_PERIOD).await;
+            if self.joined.load(Relaxed) == joined {
+                return;
+            }
+        }
     }
 
     /// Directs further polls to a new batch, and returns the size of this one.
@@ -83,8 +96,11 @@ impl Polls {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use serde_json::json;
     use sluice_api::names;
+    use tokio::time::Instant;
 
     use crate::cluster::Cluster;
     use crate::cluster::mock::mock_client;
@@ -118,6 +134,13 @@ mod tests {
             assert_eq!(polled.unwrap().unwrap().name, *name);
         }
         requests.try_iter().collect()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn single_poll_does_not_wait_for_a_batch() {
+        let started = Instant::now();
+        assert_eq!(requests_for(&["a"]).await, ["a"]);
+        assert!(started.elapsed() < Duration::from_millis(5));
     }
 
     #[tokio::test(start_paused = true)]

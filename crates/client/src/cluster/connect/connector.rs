@@ -35,6 +35,8 @@ type Transport = BoxCloneService<Request<Body>, HttpResponse, BoxError>;
 pub(super) fn connect(config: &Config, tls: &Tls, idle_max: usize) -> kube::Result<HttpService> {
     let mut tcp = HttpConnector::new();
     tcp.enforce_http(false);
+    // As in kubectl. Nagle's algorithm would delay a request until the previous write is acknowledged.
+    tcp.set_nodelay(true);
 
     let transport = match &config.proxy_url {
         None => pool(config, idle_max, tls.wrap(tcp)),
