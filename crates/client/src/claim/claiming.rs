@@ -33,6 +33,8 @@ use sluice_api::claim::{ClaimPhase, PodReference, SlotClaimSpec};
 const TRY_ONCE_NO_RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long to wait for a finished claim to be deleted, which frees its name.
 const NAME_FREE_TIMEOUT: Duration = Duration::from_secs(120);
+/// The longest delay between two attempts in that time.
+const NAME_FREE_INTERVAL_MAX: Duration = Duration::from_millis(2_500);
 
 /// The immutable parameters of an acquisition.
 #[derive(Clone, Debug, Default)]
@@ -77,6 +79,8 @@ pub(super) struct Claiming {
     /// The delay before the next request.
     delay: Countdown,
     backoff: Backoff,
+    /// The delays while the name is becoming free, which usually takes one write.
+    name_backoff: Backoff,
     /// The authenticated user name, once it has been queried.
     user: Option<String>,
     /// Limits that may have to be created first.
@@ -139,6 +143,7 @@ impl Claiming {
             next: None,
             delay: Countdown::default(),
             backoff: RETRY_BACKOFF,
+            name_backoff: Backoff::for_polls(NAME_FREE_INTERVAL_MAX),
             user: None,
             limits,
             failing_since: None,
@@ -254,7 +259,7 @@ impl Claiming {
                 StoreCall::TakeOver(_) | StoreCall::Delete(_) | StoreCall::Release(..),
                 Err(StoreError::NotFound(_) | StoreError::Refused(_)),
             )
-            | (_, Ok(_)) => self.back_off(cx),
+            | (_, Ok(_)) => self.wait_for_name(cx),
             (_, Err(error)) if error.is_outage() => {
                 self.in_doubt |= matches!(request, StoreCall::Create(_));
                 self.follows_outage = true;
@@ -509,7 +514,7 @@ impl Claiming {
         if found.status.phase.is_final() && !found.deleting {
             return self.send_next(StoreCall::Delete(found.uid.clone()));
         }
-        self.back_off(cx)
+        self.wait_for_name(cx)
     }
 
     /// Takes over `found` by replacing its session with ours.
@@ -586,6 +591,12 @@ impl Claiming {
     /// Schedules a retry with backoff.
     fn back_off(&mut self, cx: &EventContext) -> Step {
         self.delay = Countdown::new(cx.now, self.backoff.pause(cx.jitter));
+        Ok(None)
+    }
+
+    /// Schedules the next attempt to use a name whose claim is changing.
+    fn wait_for_name(&mut self, cx: &EventContext) -> Step {
+        self.delay = Countdown::new(cx.now, self.name_backoff.pause(cx.jitter));
         Ok(None)
     }
 

@@ -5,6 +5,9 @@
 
 use std::time::Duration;
 
+/// The first delay of a poll. An API server needs a few milliseconds for the awaited write.
+const POLL_DELAY_MIN: Duration = Duration::from_millis(2);
+
 /// The sequence of delays after consecutive failures. After a success, start over with a new
 /// `Backoff`.
 #[derive(Clone, Debug)]
@@ -20,6 +23,11 @@ impl Backoff {
             longest,
             next: first,
         }
+    }
+
+    /// Creates the backoff for polling a state that usually changes within a few writes.
+    pub const fn for_polls(longest: Duration) -> Self {
+        Self::new(POLL_DELAY_MIN, longest)
     }
 
     /// Returns the next delay, scaled by a factor of 0.5 to 1.5. `roll` is a random number from 0

@@ -23,7 +23,9 @@ use async_trait::async_trait;
 use tokio::sync::Mutex as AsyncMutex;
 
 use crate::client::Client;
-use crate::data::{AcquireError, Stamp, finite, lock_named, lock_of, locked, with_idle_default};
+use crate::data::{
+    AcquireError, Backoff, Stamp, finite, lock_named, lock_of, locked, with_idle_default,
+};
 use crate::store::{ClaimVersion, Priority, Retry, Store, StoreError};
 use sluice_api::lock::LockSpec;
 
@@ -35,6 +37,8 @@ use shared::SharedClaim;
 
 /// The cause of a request that could not be started.
 const THREAD_STOPPED: &str = "the client's I/O thread has stopped";
+/// The delays between reads of a lock that is not watched.
+const POLL_BACKOFF: Backoff = Backoff::for_polls(Duration::from_millis(600));
 
 /// An interface for locks identified by a key and a holder name, modelled on Prefect's lock
 /// managers.
@@ -307,8 +311,8 @@ impl Locks {
         timeout.saturating_sub(self.client.engine().now().at_least_since(started))
     }
 
-    async fn back_off(&self) {
-        let delay = self.client.engine().store().look_pause();
+    async fn back_off(&self, backoff: &mut Backoff) {
+        let delay = backoff.pause(fastrand::f64());
         self.client.engine().sleep(delay).await;
     }
 }
@@ -379,6 +383,7 @@ impl LockManager for Locks {
         let first = self.with_login(key, timeout, read).await?;
 
         let mut now = first.clone();
+        let mut backoff = POLL_BACKOFF;
         loop {
             let same = now.tokens.iter().any(|token| first.tokens.contains(token));
             if now.held == 0 || !same {
@@ -389,7 +394,7 @@ impl LockManager for Locks {
             if remaining.is_zero() {
                 return Ok(false);
             }
-            self.back_off().await;
+            self.back_off(&mut backoff).await;
             let retry = Retry::for_all_of(remaining).with_priority(Priority::Poll);
             now = match self.lock_status(key, retry).await {
                 // The timeout has expired, and the lock was held at the last read.

@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::error::{read_failed, unknown};
 use super::guard::Guard;
 use super::key_holder::KeyHolder;
-use super::{LockError, Locks, THREAD_STOPPED};
+use super::{LockError, Locks, POLL_BACKOFF, THREAD_STOPPED};
 use crate::claim::Slots;
 use crate::data::{AcquireError, Found, HeldBy, LimitStatus, Loss, ReleaseError, Wanted};
 use crate::store::{Priority, Retry, StoreError, explain};
@@ -133,6 +133,7 @@ impl Locks {
         let retry = Retry::SHORT
             .without_deadline()
             .with_priority(Priority::Release);
+        let mut backoff = POLL_BACKOFF;
         loop {
             match self.read_lock(key_holder.key, retry).await {
                 Ok(found) if found.tokens.iter().any(|token| tokens.contains(token)) => {}
@@ -144,7 +145,7 @@ impl Locks {
                 let key = key_holder.key.to_owned();
                 return Err(LockError::StillHeld { key });
             }
-            self.back_off().await;
+            self.back_off(&mut backoff).await;
         }
     }
 

@@ -10,10 +10,10 @@ use sluice_api::status::LockMode;
 use sluice_core::Reason;
 
 use super::{ClaimVersion, DECISION_TIMEOUT, NewClaim, Priority, Retry, Store, StoreError};
-use crate::data::random;
+use crate::data::{Backoff, random};
 
-/// Poll interval for the controller's decision.
-const POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// The delays between polls for the controller's decision.
+const POLL_BACKOFF: Backoff = Backoff::for_polls(Duration::from_millis(200));
 
 /// Returns whether a lock exists and serves the store's namespace.
 pub(super) async fn is_available(
@@ -83,8 +83,9 @@ async fn wait_for_decision(
     claim: &mut ClaimVersion,
     retry: Retry,
 ) -> Result<(), StoreError> {
+    let mut backoff = POLL_BACKOFF;
     while claim.status.phase == ClaimPhase::Pending {
-        tokio::time::sleep(POLL_INTERVAL).await;
+        tokio::time::sleep(backoff.pause(fastrand::f64())).await;
         *claim = read(store, &claim.name, retry).await?;
     }
     Ok(())
