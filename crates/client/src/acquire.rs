@@ -369,6 +369,7 @@ fn submit(
     spent: Duration,
 ) -> Result<PendingAcquire, AcquireError> {
     request.client.resolve(&mut request.draft);
+    let follows_denial = request.draft.follows_denial;
     let Some(plan) = request.draft.plan()? else {
         return Ok(PendingAcquire::ready(Slots::empty()));
     };
@@ -401,7 +402,7 @@ fn submit(
         },
     };
 
-    let pending = route(cache, submission)?;
+    let pending = route(cache, submission, follows_denial)?;
     if let (Some(tracker), Some(holder_state)) = (&request.tracker, pending.slots.holder_state()) {
         tracker.add(holder_state);
     }
@@ -413,6 +414,7 @@ fn submit(
 fn route(
     cache: &Arc<ReuseCache>,
     mut submission: Submission,
+    follows_denial: bool,
 ) -> Result<PendingAcquire, AcquireError> {
     let engine = cache.engine();
     if submission.plan.id.is_none()
@@ -426,7 +428,9 @@ fn route(
         return cache.begin_take(submission, takes);
     }
 
-    submission.plan.name_pool();
+    if !follows_denial {
+        submission.plan.name_pool();
+    }
     match cache.check_out(&submission.plan) {
         Checkout::Claim(pooled) => cache.lend(pooled, submission.plan.summary),
         Checkout::Wait if submission.plan.may_wait() => cache.begin_pooled(submission),

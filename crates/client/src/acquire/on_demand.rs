@@ -1,11 +1,15 @@
 //! Acquires locks that are created on demand.
 //!
-//! The claim comes first, so an existing lock costs no extra request and no extra permission.
+//! A lock is created if a read or a denied claim finds it missing, so an existing lock needs no extra
+//! permission. A client reads each lock only before its first claim.
 
 use std::sync::Arc;
+use std::time::Duration;
 
+use futures::future::join_all;
 use sluice_api::claim::ClaimIfMissing;
 use sluice_api::key::quoted;
+use sluice_api::request::MAX_ENTRIES;
 use tokio_util::sync::CancellationToken;
 
 use super::acquire_existing;
@@ -15,11 +19,11 @@ use crate::engine::Engine;
 use crate::request::Request;
 use crate::store::{Retry, Store, create_on_demand};
 
-/// How often the locks are created for one acquisition. The controller can delete an idle lock
-/// between the check that it exists and the claim.
-const CREATIONS_MAX: usize = 2;
+/// How often a denied claim makes one acquisition create its locks. The controller can delete an idle
+/// lock between the check that it exists and the claim.
+const DENIALS_MAX: usize = 2;
 
-/// Acquires, and creates the request's on-demand locks if the claim is denied as missing.
+/// Acquires, and creates the request's on-demand locks if they are missing.
 pub(super) async fn acquire_creating_locks(mut request: Request) -> Result<Slots, AcquireError> {
     if request.draft.if_missing != ClaimIfMissing::Deny {
         return Err(AcquireError::Invalid(
@@ -42,29 +46,45 @@ pub(super) async fn acquire_creating_locks(mut request: Request) -> Result<Slots
 async fn create_and_retry(request: Request, locks: &[OnDemandLock]) -> Result<Slots, AcquireError> {
     let engine = Arc::clone(request.client.engine());
     let started = engine.now();
-    let mut result = acquire_existing(request.clone()).await;
-    for _ in 0..CREATIONS_MAX {
-        if !matches!(result, Err(AcquireError::Missing { .. })) {
-            break;
+    let elapsed = || engine.now().at_most_since(started);
+
+    let mut is_missing = find_any_missing(&engine, &request, locks).await;
+    let mut denials = 0;
+    loop {
+        let mut remaining = request.clone();
+        let mut spent = Duration::ZERO;
+        if is_missing {
+            let timeout = request.draft.timeout;
+            let retry = Retry::within(timeout.map(|timeout| timeout.saturating_sub(elapsed())));
+            create_unless_abandoned(&engine, locks, retry).await?;
+            spent = elapsed();
+            remaining.draft.deduct(spent);
         }
 
-        let spent = engine.now().at_most_since(started);
-        let retry = Retry::within(
-            request
-                .draft
-                .timeout
-                .map(|timeout| timeout.saturating_sub(spent)),
-        );
-        create_unless_abandoned(&engine, locks, retry).await?;
+        remaining.draft.follows_denial = denials > 0;
+        let result = acquire_existing(remaining).await;
 
-        let spent = engine.now().at_most_since(started);
-        let mut remaining = request.clone();
-        remaining.draft.deduct(spent);
-        result = acquire_existing(remaining)
-            .await
-            .map_err(|error| error.after_waiting(spent));
+        is_missing = matches!(result, Err(AcquireError::Missing { .. }));
+        if !is_missing || denials == DENIALS_MAX {
+            return result.map_err(|error| error.after_waiting(spent));
+        }
+        denials += 1;
     }
-    result
+}
+
+/// Returns whether a read finds one of the locks missing, and the request would be submitted.
+async fn find_any_missing(engine: &Arc<Engine>, request: &Request, locks: &[OnDemandLock]) -> bool {
+    let keys: Vec<String> = locks.iter().flat_map(OnDemandLock::key).collect();
+    if keys.len() > MAX_ENTRIES {
+        return false;
+    }
+    let found = join_all(keys.iter().map(|key| engine.find_lock_missing(key))).await;
+
+    let is_cancelled = request
+        .cancel
+        .as_ref()
+        .is_some_and(CancellationToken::is_cancelled);
+    found.contains(&true) && !is_cancelled && request.draft.clone().plan().is_ok()
 }
 
 /// Creates the locks, which can wait long for a permit. Stops if the future is dropped or the

@@ -60,6 +60,8 @@ pub(crate) struct Draft {
     pub(crate) pod: Option<Pod>,
     /// Prevents other acquisitions from using the claim.
     pub(crate) own_claim: bool,
+    /// Whether the request is repeated after a denial, which must not count as a second acquisition.
+    pub(crate) follows_denial: bool,
     /// The fewest slots that a take accepts of each limit, if that is less than `slots`.
     pub(crate) min_slots: Vec<(String, u32)>,
     /// Whether the claim suspends its limits instead of taking slots.

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::{Either, select};
+use futures::future::{Either, join, select};
 use tokio::sync::MutexGuard;
 
 use super::error::read_failed;
@@ -12,7 +12,7 @@ use super::guard::{Guard, Tenure};
 use super::key_holder::KeyHolder;
 use super::{Entry, LockError, Locks};
 use crate::claim::Slots;
-use crate::data::{AcquireError, Explanation, HeldBy, OnDemandLock, Stamp, whole_seconds};
+use crate::data::{AcquireError, Backoff, Explanation, HeldBy, OnDemandLock, Stamp, whole_seconds};
 use crate::store::explain;
 use crate::store::{
     ClaimVersion, DECISION_TIMEOUT, Retry, Store, StoreError, create_lock, create_on_demand,
@@ -20,8 +20,8 @@ use crate::store::{
 use sluice_api::claim::MAX_HOLDER_LENGTH;
 use sluice_api::status::LockMode;
 
-/// Retry interval while the same holder is waiting for the lock in another process.
-const RETRY_INTERVAL: Duration = Duration::from_millis(250);
+/// The longest retry interval while the same holder is waiting for the lock in another process.
+const RETRY_INTERVAL: Duration = Duration::from_millis(300);
 
 /// The state of a call that is waiting for another acquisition by its holder.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -67,11 +67,18 @@ impl Locks {
 
         // Drop a lost guard before requesting the lock again.
         *guard = None;
-        loop {
-            *guard = self.join(key_holder, retry()).await?;
-            if guard.is_some() {
-                return Ok(true);
-            }
+        let find_missing = async {
+            let engine = self.client.engine();
+            self.template.is_some() && engine.find_lock_missing(&key_holder.lock).await
+        };
+        let (joined, is_missing) = join(self.join(key_holder, retry()), find_missing).await;
+        *guard = joined?;
+        if guard.is_none() && is_missing {
+            self.create(key_holder, retry()).await?;
+        }
+
+        let mut backoff = Backoff::for_polls(RETRY_INTERVAL);
+        while guard.is_none() {
             match self.request_lock(key_holder, started, timeout, hold).await {
                 Ok(slots) => {
                     let claim = self.shared_claim(key_holder, slots.uid().unwrap_or_default());
@@ -86,7 +93,7 @@ impl Locks {
                     if self.check_wait(key_holder, started, timeout).await? == WaitState::Busy {
                         return Ok(false);
                     }
-                    self.client.engine().sleep(RETRY_INTERVAL).await;
+                    self.back_off(&mut backoff).await;
                 }
                 // Another process of the holder may have renewed the claim before this one was
                 // notified of the grant.
@@ -99,7 +106,9 @@ impl Locks {
                 }
                 Err(error) => return Err(key_holder.failed(error)),
             }
+            *guard = self.join(key_holder, retry()).await?;
         }
+        Ok(true)
     }
 
     /// Waits while another thread is acquiring the lock for the same holder. Returns `None` if the
