@@ -5,10 +5,11 @@ use std::time::{Duration, Instant};
 
 use crate::cli::error::CliError;
 use crate::cli::output;
+use crate::client::backoff::Backoff;
 use crate::client::store::{Retry, Retryable as _};
 
-/// Interval between polls.
-const POLL_INTERVAL: Duration = Duration::from_millis(300);
+/// The longest interval between polls.
+const POLL_INTERVAL_MAX: Duration = Duration::from_millis(400);
 /// The longest that a waiting command stays silent. CI systems kill jobs that print nothing for a
 /// few minutes.
 const SILENCE_MAX: Duration = Duration::from_secs(60);
@@ -18,6 +19,20 @@ pub(super) fn deadline(seconds: u64) -> Instant {
     Instant::now() + Duration::from_secs(seconds.min(u64::from(u32::MAX)))
 }
 
+/// The delays between polls for a change that usually takes the controller a few writes.
+pub(super) struct PollDelays(Backoff);
+
+impl PollDelays {
+    pub(super) fn new() -> Self {
+        Self(Backoff::for_polls(POLL_INTERVAL_MAX))
+    }
+
+    /// Sleeps until the next poll is due.
+    pub(super) async fn sleep(&mut self) {
+        tokio::time::sleep(self.0.pause(fastrand::f64())).await;
+    }
+}
+
 /// Calls `poll` until it returns a value. Returns `None` if the deadline passes first.
 pub(super) async fn poll_until<T, E>(
     deadline: Instant,
@@ -25,6 +40,7 @@ pub(super) async fn poll_until<T, E>(
 ) -> Result<Option<T>, E> {
     let since = Instant::now();
     let mut log = WaitLog::default();
+    let mut delays = PollDelays::new();
     loop {
         let value = poll().await?;
         if value.is_some() || Instant::now() > deadline {
@@ -34,7 +50,7 @@ pub(super) async fn poll_until<T, E>(
         if let Some(line) = log.reminder("waiting for a controller", since.elapsed()) {
             output::print_stderr(line);
         }
-        tokio::time::sleep(POLL_INTERVAL).await;
+        delays.sleep().await;
     }
 }
 
@@ -95,6 +111,26 @@ impl WaitLog {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// Returns after how long, and with how many polls, `poll_until` observes a change at `after`.
+    async fn observe_change(after: Duration) -> (Duration, u32) {
+        let started = tokio::time::Instant::now();
+        let polls = Cell::new(0);
+        let poll = async || {
+            polls.set(polls.get() + 1);
+            Ok::<_, ()>((started.elapsed() >= after).then_some(()))
+        };
+        assert_eq!(poll_until(deadline(60), poll).await, Ok(Some(())));
+        (started.elapsed(), polls.get())
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn polls_are_frequent_only_at_first() {
+        let (waited, _) = observe_change(Duration::from_millis(10)).await;
+        assert!(waited < Duration::from_millis(50), "{waited:?}");
+        let (_, polls) = observe_change(Duration::from_secs(60)).await;
+        assert!(polls <= 3 * 60, "{polls}");
+    }
 
     #[test]
     fn wait_reason_is_printed_on_change_and_every_minute() {

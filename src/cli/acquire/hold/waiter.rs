@@ -24,6 +24,7 @@ use crate::cli::args::{ObjectName, Scope};
 use crate::cli::command_line::changes;
 use crate::cli::error::{CliError, with_exit_code};
 use crate::cli::exit;
+use crate::cli::poll::PollDelays;
 use crate::cli::query::read::limits;
 use crate::cli::query::report::mode::Inactive;
 use crate::client::external::{Expiry, Response};
@@ -31,8 +32,6 @@ use crate::client::store::{ClaimVersion, NewClaim, Retry, Retryable as _, StoreE
 use crate::client::{AcquireError, Store as _, TryAcquireError, external, random};
 use crate::ledger::{Micros, Reason};
 
-/// Delay before reading a claim again that another client or the controller is changing.
-const CONFLICT_DELAY: Duration = Duration::from_millis(300);
 /// How often a lock that is created on demand may be deleted as idle before the claim finds it.
 const RECREATIONS_MAX: usize = 3;
 
@@ -251,13 +250,15 @@ impl<'a> Waiter<'a> {
             spec: Box::new(spec),
         };
 
+        let mut delays = PollDelays::new();
         loop {
             match claims.get(&self.name).await? {
                 // The response to an earlier create was lost.
                 Some(claim) if claim.spec.session == new.spec.session => {
                     return Ok(claim);
                 }
-                Some(claim) if claim.is_ending() => remove_ended(claims, &claim).await?,
+                Some(claim) if is_removable(&claim) => remove_ended(claims, &claim).await?,
+                Some(claim) if claim.is_ending() => delays.sleep().await,
                 Some(_) if !self.has_id => {
                     let message =
                         format!("claim/{} already exists; run the command again", self.name);
@@ -465,13 +466,14 @@ impl<'a> Waiter<'a> {
 
     /// Releases the claim if it has this session. Returns `false` if it may remain.
     async fn release(&self, claims: &Claims, session: &str) -> bool {
+        let mut delays = PollDelays::new();
         loop {
             let claim = match claims.retry(|| claims.store.get(&self.name)).await {
                 Ok(Some(claim)) if claim.spec.session == session => claim,
                 Ok(_) => return true,
                 Err(_) => return false,
             };
-            if claim.status.phase == ClaimPhase::TimedOut {
+            if claim.status.phase == ClaimPhase::TimedOut && is_removable(&claim) {
                 // If this fails, the controller deletes the claim later.
                 let _ = remove_ended(claims, &claim).await;
             }
@@ -489,7 +491,7 @@ impl<'a> Waiter<'a> {
             match claims.retry(|| claims.store.release_after(&at, seq)).await {
                 Ok(claim) if claim.status.phase == ClaimPhase::TimedOut => {}
                 Ok(_) | Err(StoreError::NotFound(_)) => return true,
-                Err(StoreError::Refused(_)) => tokio::time::sleep(CONFLICT_DELAY).await,
+                Err(StoreError::Refused(_)) => delays.sleep().await,
                 Err(_) => return false,
             }
         }
@@ -534,15 +536,14 @@ async fn check_limits(
     Ok(())
 }
 
-/// Deletes a claim that has ended, to free its name.
-async fn remove_ended(claims: &Claims, claim: &ClaimVersion) -> Result<(), CliError> {
-    // A controller that misses the release would treat the deleted claim as a holder that has
-    // vanished, and retain its slots for a whole lease.
-    if !claim.status.phase.is_final() || claim.deleting {
-        tokio::time::sleep(CONFLICT_DELAY).await;
-        return Ok(());
-    }
+/// Returns whether a command may delete the claim. A release is not enough: a controller that misses
+/// it would treat the deleted claim as a vanished holder, and retain its slots for a whole lease.
+fn is_removable(claim: &ClaimVersion) -> bool {
+    claim.status.phase.is_final() && !claim.deleting
+}
 
+/// Deletes a removable claim, to free its name.
+async fn remove_ended(claims: &Claims, claim: &ClaimVersion) -> Result<(), CliError> {
     match claims
         .retry(|| claims.store.delete(&claim.name, &claim.uid))
         .await
