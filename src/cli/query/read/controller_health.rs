@@ -60,7 +60,11 @@ pub(crate) struct Controllers {
 impl Controllers {
     /// Discovers the controllers of a cluster. Read errors result in unknown health.
     pub(crate) async fn read(client: &Client, clock: &ServerClock) -> Self {
-        let found = releases(client, None).await.unwrap_or_default();
+        // A consistent list of a kind that rarely changes waits up to 100 ms for the server's cache.
+        let cached = ListParams::default().match_any();
+        let found = list_releases(client, None, cached)
+            .await
+            .unwrap_or_default();
         if found.is_empty() {
             let health = default_health(client, clock).await;
             let health = health.ok().flatten().unwrap_or_default();
@@ -179,12 +183,19 @@ pub(crate) async fn releases(
     client: &Client,
     namespace: Option<&str>,
 ) -> kube::Result<Vec<Release>> {
+    list_releases(client, namespace, ListParams::default()).await
+}
+
+async fn list_releases(
+    client: &Client,
+    namespace: Option<&str>,
+    params: ListParams,
+) -> kube::Result<Vec<Release>> {
     let deployments: Api<Deployment> = match namespace {
         Some(namespace) => Api::namespaced(client.clone(), namespace),
         None => Api::all(client.clone()),
     };
-    let labelled = ListParams::default().labels(LABELS);
-    let found = deployments.list(&labelled).await?;
+    let found = deployments.list(&params.labels(LABELS)).await?;
     Ok(found
         .items
         .into_iter()
