@@ -4,7 +4,7 @@
 //! [`GaugeSnapshot`] atomically, so a scrape never misses a series during an update. Tested by
 //! `tests/it/scenarios/observability.rs`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -31,6 +31,8 @@ pub(super) struct LimitCollector(Arc<Mutex<Arc<GaugeSnapshot>>>);
 #[derive(Debug, Default)]
 pub(super) struct GaugeSnapshot {
     limits: Vec<LimitSummary>,
+    /// The locks on demand that are active and unused. They have no series.
+    idle_locks: Vec<LimitSummary>,
     /// Number of waiting requests by reason.
     waiting: BTreeMap<&'static str, usize>,
     /// The requests blocked on each limit.
@@ -61,19 +63,27 @@ impl GaugeSnapshot {
             .iter()
             .map(|(key, wait)| (key.clone(), ledger.missing_slots(key, wait)))
             .collect();
-        // Each lock on demand has a new name, so only a paused or disabled one gets series.
-        let modes = ledger.modes().filter(|limit| {
-            limit.mode != Mode::Active
-                || matches!(ledger.limit_group(&limit.key), LimitGroup::Limit(_))
+
+        // Each lock on demand has a new name, so an active one has no series for its mode, and none
+        // at all while it is unused.
+        let (active_on_demand, modes): (Vec<_>, Vec<_>) = ledger.modes().partition(|limit| {
+            limit.mode == Mode::Active
+                && matches!(ledger.limit_group(&limit.key), LimitGroup::LocksOnDemand(_))
+        });
+        let active_on_demand: BTreeSet<&LimitKey> =
+            active_on_demand.iter().map(|lock| &lock.key).collect();
+        let (idle_locks, limits) = ledger.limits().partition(|limit| {
+            active_on_demand.contains(&limit.key) && !is_busy(limit) && !limit.quarantined
         });
 
         let held = ledger.held_by_namespace().into_iter();
         Self {
-            limits: ledger.limits().collect(),
+            limits,
+            idle_locks,
             waiting: ledger.waiting_by_reason(),
             waits,
             missing,
-            modes: modes.collect(),
+            modes,
             stuck_holders: ledger.stuck_holders(),
             stuck: stuck
                 .into_iter()
@@ -88,9 +98,10 @@ impl GaugeSnapshot {
     /// Returns the group of every limit and lock, and whether it has holders or waiting requests.
     pub(super) fn groups(&self, ledger: &Ledger) -> BTreeMap<LimitGroup, bool> {
         let mut groups = BTreeMap::new();
-        for limit in &self.limits {
-            let is_busy: &mut bool = groups.entry(ledger.limit_group(&limit.key)).or_default();
-            *is_busy |= limit.in_use > 0 || limit.waiting > 0;
+        for limit in self.limits.iter().chain(&self.idle_locks) {
+            let is_group_busy: &mut bool =
+                groups.entry(ledger.limit_group(&limit.key)).or_default();
+            *is_group_busy |= is_busy(limit);
         }
         groups
     }
@@ -132,6 +143,7 @@ impl GaugeSnapshot {
         Self {
             stuck_holders: [((key.clone(), Stall::NodeLost), stuck_holders)].into(),
             limits: vec![limit],
+            idle_locks: Vec::new(),
             waiting: [("", 0)].into(),
             waits: [(key.clone(), wait)].into(),
             missing: BTreeMap::new(),
@@ -360,6 +372,11 @@ impl Scrape<'_, '_> {
     }
 }
 
+/// Returns whether `limit` has holders or waiting requests.
+fn is_busy(limit: &LimitSummary) -> bool {
+    limit.in_use > 0 || limit.waiting > 0
+}
+
 /// Returns whether `limit` has a slot capacity, which locks and per-worker families do not.
 fn has_slots(limit: &LimitSummary) -> bool {
     limit.key.kind == LimitKind::Limit && !limit.per_worker
@@ -391,7 +408,46 @@ mod tests {
     use prometheus_client::registry::Registry;
 
     use super::*;
-    use crate::ledger::Micros;
+    use crate::ledger::server::created;
+    use crate::ledger::testing::{limit_spec, lock, options};
+    use crate::ledger::{Command, LimitSpec, LimitState, Micros, Now, Parsed, Span, Version};
+
+    #[test]
+    fn lock_on_demand_has_series_only_while_it_is_used_or_not_active() {
+        let on_demand = Some(Span::seconds(3_600));
+        for (idle, mode, in_use, has_series) in [
+            (on_demand, Mode::Active, 0, false),
+            (on_demand, Mode::Active, 1, true),
+            (on_demand, Mode::Paused, 0, true),
+            (on_demand, Mode::Disabled, 0, true),
+            (None, Mode::Active, 0, true),
+        ] {
+            let spec = LimitSpec {
+                idle,
+                mode,
+                ..limit_spec(1)
+            };
+            let mut object = created(lock("customer"), "uid".into(), Version(1), spec);
+            let status = LimitState {
+                in_use,
+                ..LimitState::default()
+            };
+            object.status = Parsed::Read(status.into());
+            let mut ledger = Ledger::new(options("a"));
+            ledger.handle(Now::default(), Command::LimitSeen(Box::new(object)));
+
+            let snapshot = GaugeSnapshot::from_ledger(&ledger);
+            // Without its group, the histograms of a namespace's locks would be reset.
+            assert_eq!(snapshot.groups(&ledger).len(), 1);
+            let collector = LimitCollector::default();
+            collector.publish(snapshot);
+            let mut registry = Registry::default();
+            registry.register_collector(Box::new(collector));
+            let mut text = String::new();
+            encode(&mut text, &registry).unwrap();
+            assert_eq!(text.contains("customer"), has_series, "{mode:?}: {text}");
+        }
+    }
 
     fn limit(kind: LimitKind, name: &str, capacity: u64, in_use: i64) -> LimitSummary {
         LimitSummary {
@@ -444,6 +500,7 @@ mod tests {
             ..limit(LimitKind::Limit, "pool", 3, 0)
         };
         limits.publish(GaugeSnapshot {
+            idle_locks: Vec::new(),
             stuck_holders: BTreeMap::new(),
             limits: vec![
                 family,
