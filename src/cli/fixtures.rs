@@ -10,8 +10,8 @@ use crate::cli::args::kind;
 use crate::cli::live::history::History;
 use crate::cli::live::live_snapshot::LiveSnapshot;
 use crate::cli::query::model::request::RequestInfo;
-use crate::cli::query::model::visibility::{Coverage, HiddenRequests, Listing, Visibility};
-use crate::cli::query::read::snapshot::Snapshot;
+use crate::cli::query::model::visibility::{Coverage, HiddenRequests, Listing, Part, Visibility};
+use crate::cli::query::read::snapshot::{Observed, Snapshot};
 use crate::cli::query::read::{claims, jobs, pods};
 use crate::controller::translate;
 use crate::ledger::{LimitObject, Micros};
@@ -184,24 +184,31 @@ pub(crate) fn request(object: &DynamicObject) -> RequestInfo {
 
 /// Builds the snapshot that a command would read for these limits, locks, pods and claims.
 pub(crate) fn snapshot(objects: &[DynamicObject], waiting: &[DynamicObject]) -> Snapshot {
-    let found = objects.iter().map(read);
-    let reads: Vec<Arc<RequestInfo>> = waiting.iter().map(request).map(Arc::new).collect();
-    let views = reads.iter().map(|it| it.view.clone());
-    let mut snapshot = Snapshot::of(found.collect(), views.collect(), Vec::new(), NOW);
-    let by_uid = reads.into_iter().map(|it| (it.view.uid.clone(), it));
-    snapshot.requests = by_uid.collect();
-    snapshot
+    Snapshot::new(Observed {
+        limits: objects.iter().map(read).collect(),
+        requests: waiting.iter().map(request).map(Arc::new).collect(),
+        visibility: Visibility::complete(),
+        now: NOW,
+        ..Observed::default()
+    })
 }
 
 /// Restricts a snapshot to what a member of `team` has listed.
 pub(crate) fn restrict(snapshot: &mut Snapshot, listings: &[(&str, Listing)]) {
     let listings = listings
         .iter()
-        .map(|(namespace, listing)| ((*namespace).into(), *listing));
-    snapshot.set_visibility(Visibility {
-        limits: Coverage::Namespaces(listings.collect()),
-        hidden: HiddenRequests::OtherNamespaces,
-        ..Visibility::default()
+        .map(|(namespace, listing)| (Part::Namespace((*namespace).into()), *listing));
+    *snapshot = Snapshot::new(Observed {
+        limits: snapshot.limits.values().cloned().collect(),
+        requests: snapshot.requests.values().cloned().collect(),
+        events: snapshot.events.clone(),
+        visibility: Visibility {
+            limits: Coverage::Parts(listings.collect()),
+            hidden: HiddenRequests::OtherNamespaces,
+            ..Visibility::default()
+        },
+        now: NOW,
+        ..Observed::default()
     });
 }
 

@@ -1,5 +1,7 @@
 //! `sluice limits`: lists limits and locks with the usage recorded in their status.
 
+use kube::api::ListParams;
+
 use crate::cli::args::{Scope, Server, kind};
 use crate::cli::command_line::changes;
 use crate::cli::error::CliError;
@@ -41,6 +43,10 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), CliError> {
 
     let mut names = LockNames::default();
     let selector = arguments.selector.as_deref();
+    let params = ListParams {
+        label_selector: arguments.selector.clone(),
+        ..ListParams::default()
+    };
     let mut found = Vec::new();
     for kind in kind::ALL {
         let listed = limits::list_selected(
@@ -48,7 +54,7 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), CliError> {
             &server.clock,
             kind,
             namespace,
-            selector,
+            params.clone(),
             &mut names,
         );
         found.extend(listed.await?);

@@ -125,7 +125,7 @@ pub(crate) struct QueueRow {
 pub(crate) async fn run(arguments: Arguments) -> Result<(), CliError> {
     let (server, key) = arguments.named.open(&arguments.scope).await?;
     let snapshot = Snapshot::read_queue(&server, &key, arguments.max_priority).await?;
-    let waiters = snapshot.ledger.waiters(&key);
+    let waiters = snapshot.waiters(&key);
     let mut items = queue(&snapshot, &waiters);
     let label = snapshot.lock_names.label(&key);
     if snapshot.unread(&key) == Some(Unread::Denied) {
@@ -210,7 +210,7 @@ fn halted_note(snapshot: &Snapshot, key: &LimitKey, label: &str) -> Option<Strin
 
 /// Returns one row per waiting request.
 pub(crate) fn queue(snapshot: &Snapshot, waiters: &[Waiter]) -> Vec<QueueRow> {
-    let mut reader = snapshot.ledger.status_reader();
+    let mut reader = snapshot.status_reader();
     let rows = waiters.iter().map(|waiter| {
         let status = read_status(snapshot, &mut reader, &waiter.uid);
         row(
@@ -227,11 +227,7 @@ fn row(snapshot: &Snapshot, waiter: &Waiter, status: RequestStatus) -> QueueRow 
     let request = snapshot.requests.get(&waiter.uid);
 
     QueueRow {
-        position: if snapshot.is_partly_read(&waiter.limit) {
-            None
-        } else {
-            waiter.position
-        },
+        position: waiter.position,
         kind: request::kind(waiter.kind),
         namespace: waiter.namespace.to_string(),
         name: waiter.name.to_string(),

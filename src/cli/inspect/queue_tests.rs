@@ -13,13 +13,13 @@ fn slots(text: &str) -> Value {
 
 fn rows_of(snapshot: &Snapshot, key: &str) -> Vec<QueueRow> {
     let key = target::parse(key, false, "team").unwrap();
-    queue(snapshot, &snapshot.ledger.waiters(&key))
+    queue(snapshot, &snapshot.waiters(&key))
 }
 
 /// Renders the queue of `gpu` without colours.
 fn table_at(snapshot: &Snapshot, width: Option<usize>) -> String {
     let key = target::parse("gpu", false, "team").unwrap();
-    let waiters = snapshot.ledger.waiters(&key);
+    let waiters = snapshot.waiters(&key);
     let items = queue(snapshot, &waiters);
     let rows: Vec<_> = items.iter().zip(&waiters).collect();
     anstream::adapter::strip_str(&table(snapshot.now, &key, &rows, width)).to_string()
@@ -194,7 +194,7 @@ fn request_counts_only_towards_blocking_limit() {
         waiting("calm", 4, slots("still=3, arnold")),
     ];
     let found = snapshot(&[gpu, idle, paused], &pods);
-    let waits = found.ledger.waits();
+    let waits = found.waits();
     let totals: Vec<_> = waits
         .iter()
         .map(|(key, it)| (key.text(), it.requests, it.slots))
@@ -223,22 +223,21 @@ fn client_with_pooled_slots_queues_behind_later_pod() {
             Vec::new()
         };
         let status = json!({"phase": phase, "attempt": 0, "copies": 1, "grants": grants});
-        claims::read(fixtures::claim(name, minute, spec, status), None).view
+        fixtures::claim(name, minute, spec, status)
     };
     let mut gpu = limit("gpu", json!({"slots": 1}), &[("keeps", 1)]);
     gpu.data["status"]["leases"][0]["kind"] = "Claim".into();
-    let gpu = fixtures::read(&gpu);
-    let views = vec![
+    let requests = [
         pooled("keeps", 1, "Granted"),
         pooled("wants-more", 2, "Pending"),
-        fixtures::pod(&waiting("pod", 3, slots("gpu"))).view,
+        waiting("pod", 3, slots("gpu")),
     ];
-    assert!(
-        views
-            .iter()
-            .all(crate::cli::query::model::request::affects_order)
-    );
-    let found = Snapshot::of(vec![gpu], views, Vec::new(), fixtures::NOW);
+    for claim in &requests[..2] {
+        assert!(request::affects_order(
+            &claims::read(claim.clone(), None).view
+        ));
+    }
+    let found = snapshot(&[gpu], &requests);
     let names = rows_of(&found, "gpu").into_iter().map(|it| it.name);
     assert_eq!(names.collect::<Vec<_>>(), ["pod", "wants-more"]);
 }
@@ -263,7 +262,7 @@ fn overtakable_request_shows_overtakers_and_deadline() {
         ("gpu, db", 8, json!("AnyPriority"), Value::Null),
     ] {
         let found = snapshot(&limits, &[waiting("pod", minute, slots(requested))]);
-        let waiters = found.ledger.waiters(&key);
+        let waiters = found.waiters(&key);
         let rows = queue(&found, &waiters);
         let row = json!(rows[0]);
         assert_eq!(

@@ -18,14 +18,14 @@ use super::history::History;
 use super::watches::Live;
 use crate::cli::output::format;
 use crate::cli::query::model::diagnosis::Diagnosis;
-use crate::cli::query::model::request::{RequestInfo, affects_order};
+use crate::cli::query::model::request::RequestInfo;
 use crate::cli::query::model::visibility::HiddenRequests;
 use crate::cli::query::model::{health, leases};
 use crate::cli::query::read::basis::{Basis, Gap};
 use crate::cli::query::read::controller_health::ControllerHealth;
 use crate::cli::query::read::events;
 use crate::cli::query::read::limits::has_namespace_selector;
-use crate::cli::query::read::snapshot::Snapshot;
+use crate::cli::query::read::snapshot::{Observed, Snapshot};
 use crate::cli::query::read::unhealthy::Unhealthy;
 use crate::cli::query::report::explain::StuckRollout;
 use crate::cli::query::report::explain::advice::Advice;
@@ -189,27 +189,16 @@ impl LiveSnapshot {
             );
         }
 
-        // A finished holder counts by its lease, until the controller has removed that.
-        let leases = limits
-            .iter()
-            .filter_map(|limit| limit.status.read())
-            .flat_map(|status| status.entries());
-        let counted: BTreeSet<&Uid> = leases.map(|lease| &lease.uid).collect();
-        let matters = |request: &&Arc<RequestInfo>| {
-            affects_order(&request.view) || !counted.contains(&request.view.uid)
-        };
-        let views = requests
-            .values()
-            .filter(matters)
-            .map(|request| request.view.clone())
-            .collect();
-
-        let mut cluster = Snapshot::of(limits, views, labels, now);
-        cluster.lock_names = lock_names;
-        cluster.controllers = controllers;
-        cluster.requests = requests;
-        cluster.events = events;
-        cluster.set_visibility(visibility);
+        let cluster = Snapshot::new(Observed {
+            limits,
+            lock_names,
+            labels,
+            requests,
+            events,
+            controllers,
+            visibility,
+            now,
+        });
         Self {
             staleness,
             advice,
@@ -294,11 +283,11 @@ impl LiveSnapshot {
     /// Iterates over the waiting requests, with the limit or lock that blocks each if that is known.
     pub(super) fn waiting(&self) -> impl Iterator<Item = (&RequestView, Option<LimitKey>)> {
         let cluster = &self.cluster;
-        cluster.ledger.waiting_requests().chain(held_back(cluster))
+        cluster.waiting_requests().chain(held_back(cluster))
     }
 
     pub(crate) fn new(mut cluster: Snapshot, history: History) -> Self {
-        let mut waits = cluster.ledger.waits();
+        let mut waits = cluster.waits();
         for (view, key) in held_back(&cluster) {
             let Some(key) = key else { continue };
             let wait = waits.entry(key).or_insert(Wait {
@@ -363,12 +352,12 @@ fn staleness(cache: &ObjectCache) -> Option<Staleness> {
         .then(|| Staleness::Partial(format!("{} may be out of date", broken.join(", "))))
 }
 
-fn requests(cache: &ObjectCache) -> BTreeMap<Uid, Arc<RequestInfo>> {
+fn requests(cache: &ObjectCache) -> Vec<Arc<RequestInfo>> {
     // Watched pods come after individually read ones, so that their newer versions win.
     cache
         .details
         .unmanaged()
         .chain(cache.requests())
-        .map(|request| (request.view.uid.clone(), Arc::clone(request)))
+        .cloned()
         .collect()
 }

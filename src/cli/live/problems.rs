@@ -131,7 +131,7 @@ pub(super) fn watched_holders(snapshot: &LiveSnapshot) -> Vec<Unhealthy> {
 fn pauses(snapshot: &LiveSnapshot, is_selected: &dyn Fn(&Name) -> bool) -> Vec<ProblemRow> {
     let cluster = &snapshot.cluster;
     let mut groups: BTreeMap<LimitKey, (Inactive, BlockedRequests)> = BTreeMap::new();
-    for (view, key) in cluster.ledger.waiting_requests() {
+    for (view, key) in cluster.waiting_requests() {
         let Some(pause) = key.and_then(|key| Inactive::in_snapshot(cluster, &key)) else {
             continue;
         };
@@ -197,9 +197,9 @@ fn rollouts(snapshot: &LiveSnapshot, is_selected: &dyn Fn(&Name) -> bool) -> Vec
 /// waiting request.
 fn services(snapshot: &LiveSnapshot, is_selected: &dyn Fn(&Name) -> bool) -> Vec<ProblemRow> {
     let cluster = &snapshot.cluster;
-    let mut reader = cluster.ledger.status_reader();
+    let mut reader = cluster.status_reader();
     let mut groups: BTreeMap<BlockingServices, Vec<&RequestView>> = BTreeMap::new();
-    for (view, _) in cluster.ledger.waiting_requests() {
+    for (view, _) in cluster.waiting_requests() {
         if is_selected(&view.namespace)
             && let Some(workloads) = reader.blocking_services(&view.uid)
         {

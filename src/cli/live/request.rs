@@ -66,7 +66,7 @@ pub(super) fn request_detail(snapshot: &LiveSnapshot, request: &RequestInfo) -> 
     if brief.is_empty() {
         omitted = answer.message_lines();
     } else {
-        omitted.extend(snapshot.cluster.ledger.overtaking_rule(&request.view.uid));
+        omitted.extend(snapshot.cluster.overtaking_rule(&request.view.uid));
         omitted.extend(request.unknown_annotation.clone());
         omitted.extend(
             advice
@@ -92,7 +92,6 @@ fn shortfall(
     request: &RequestInfo,
     reason: Reason,
 ) -> Option<(Vec<String>, Vec<RequestRow>)> {
-    let ledger = &snapshot.cluster.ledger;
     let uid = &request.view.uid;
     let status = snapshot.cluster.computed_wait(uid)?;
     if status.reason() != reason || !reason.is_capacity() {
@@ -102,7 +101,8 @@ fn shortfall(
     let key = status.limit?;
     let limit = snapshot.cluster.limits.get(&key)?;
     let spec = limit.spec.read().filter(|spec| spec.decay.is_none())?;
-    let (_, amount) = ledger
+    let (_, amount) = snapshot
+        .cluster
         .demand(uid)
         .into_iter()
         .find(|(limit, _)| *limit == key)?;
@@ -144,15 +144,8 @@ fn queue_position(
     limit: &LimitKey,
     request: &RequestInfo,
 ) -> Option<String> {
-    if snapshot.cluster.is_partly_read(limit) {
-        return None;
-    }
-
-    let waiters = snapshot.cluster.ledger.waiters(limit);
-    let own = waiters
-        .iter()
-        .find(|waiter| waiter.uid == request.view.uid)?;
-    Some(match own.position?.saturating_sub(1) {
+    let position = snapshot.cluster.position(&request.view.uid, limit)?;
+    Some(match position.saturating_sub(1) {
         0 => "next in the queue".to_owned(),
         1 => "1 request is ahead in the queue".to_owned(),
         others => format!("{others} requests are ahead in the queue"),

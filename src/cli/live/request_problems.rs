@@ -83,7 +83,7 @@ fn reported(cluster: &Snapshot, uid: &Uid, reason: Reason) -> Option<GroupKey> {
             reason,
             Reason::LimitPaused | Reason::NamesPaused | Reason::SlotTimeout
         );
-    is_listed.then(|| (reason, cluster.ledger.names(uid)))
+    is_listed.then(|| (reason, cluster.named_limits(uid)))
 }
 
 fn is_blocked_by_paused_name(cluster: &Snapshot, cause: &Cause) -> bool {

@@ -190,19 +190,15 @@ fn parts(amount: Amount) -> (Option<u64>, Option<String>) {
 
 /// Returns the requests waiting for a limit or lock, or for its per-worker limits, in queue order.
 pub(super) fn queue(snapshot: &LiveSnapshot, limit: &LimitKey) -> Vec<RequestRow> {
-    let waiters = snapshot.cluster.ledger.waiters(limit);
-    let mut reader = snapshot.cluster.ledger.status_reader();
+    let waiters = snapshot.cluster.waiters(limit);
+    let mut reader = snapshot.cluster.status_reader();
     let mut groups: Vec<WaiterGroup<'_>> = Vec::new();
     for waiter in &waiters {
         let Some(request) = snapshot.cluster.requests.get(&waiter.uid) else {
             continue;
         };
         let (slots, mode) = waiter.amount.map(parts).unwrap_or_default();
-        let position = if snapshot.cluster.is_partly_read(&waiter.limit) {
-            None
-        } else {
-            waiter.position
-        };
+        let position = waiter.position;
 
         if let Some(last) = groups.last_mut()
             && last.row.owner.is_some()

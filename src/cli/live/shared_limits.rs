@@ -1,42 +1,38 @@
 //! Polls the limits of other namespaces that a team requests, for a user who cannot watch them all.
 //!
 //! Polling runs only while a view is open. It needs no watch per namespace, and follows a change of
-//! permissions. Tested in `tests/it/cli/views/member`.
+//! permissions. [`shared`] selects the parts to poll. Tested in `tests/it/cli/views/member`.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use k8s_openapi::api::core::v1::Namespace;
-use kube::Api;
 use tokio::time::Instant;
 
 use super::rates::ObservedLimit;
 use super::watches::Live;
-use crate::apiserver;
 use crate::cli::error::CliError;
 use crate::cli::query::model::lock_names::LockNames;
 use crate::cli::query::model::request::RequestInfo;
-use crate::cli::query::model::visibility::{Coverage, Listing};
-use crate::cli::query::read::limits::{self, has_namespace_selector};
-use crate::cli::query::read::objects::REQUESTED_NAMESPACES_MAX;
-use crate::controller::translate::label_map;
+use crate::cli::query::model::visibility::{Coverage, Listing, Part};
+use crate::cli::query::read::limits::has_namespace_selector;
+use crate::cli::query::read::shared;
 use crate::ledger::{GrantedLease, Name};
 
-/// The interval at which a namespace is listed.
+/// The interval at which a part is listed.
 const POLL_INTERVAL: Duration = Duration::from_secs(10);
-/// The interval for a namespace whose limits lack a grant that the team has received since.
+/// The interval for a part whose limits lack a grant that the team has received since.
 const OUTDATED_POLL_INTERVAL: Duration = Duration::from_secs(2);
-/// The interval for a namespace whose list was denied.
+/// The interval for a part whose list was denied.
 const DENIED_POLL_INTERVAL: Duration = Duration::from_secs(60);
 /// The age from which a list is discarded. It reaches that only while no view is open.
 const AGE_MAX: Duration = Duration::from_secs(30);
 /// How long a snapshot waits for a poll. A slower one appears in a later snapshot.
 const POLL_WAIT_MAX: Duration = Duration::from_secs(2);
 
-/// The latest poll of each namespace.
+/// The latest poll of each part.
 #[derive(Default)]
-pub(super) struct SharedLimits(BTreeMap<Name, Poll>);
+pub(super) struct SharedLimits(BTreeMap<Part, Poll>);
 
 struct Poll {
     started: Instant,
@@ -70,11 +66,11 @@ impl SharedLimits {
         self.0.values().filter_map(|poll| poll.error.as_ref())
     }
 
-    /// Adds the polled namespaces to `coverage`.
+    /// Adds the polled parts to `coverage`.
     pub(super) fn extend_coverage(&self, coverage: &mut Coverage) {
-        for (namespace, poll) in &self.0 {
+        for (part, poll) in &self.0 {
             if let Some(listing) = poll.listing {
-                coverage.record(namespace.clone(), listing);
+                coverage.record(part.clone(), listing);
             }
         }
     }
@@ -86,19 +82,11 @@ impl SharedLimits {
         });
     }
 
-    /// Follows the namespaces that `requests` name, apart from `own`. Returns those to poll now.
-    fn start_polls(&mut self, requests: &[Arc<RequestInfo>], own: &str) -> Vec<Name> {
-        let requested: BTreeSet<&Name> = requests
-            .iter()
-            .flat_map(|request| request.limit_keys())
-            .map(|key| &key.namespace)
-            .filter(|namespace| namespace.as_str() != own)
-            .collect();
-        let requested: Vec<&Name> = requested
-            .into_iter()
-            .take(REQUESTED_NAMESPACES_MAX)
-            .collect();
-        self.0.retain(|namespace, _| requested.contains(&namespace));
+    /// Follows the parts that `requests` need, apart from the `watched` ones. Returns those to poll now.
+    fn start_polls(&mut self, requests: &[Arc<RequestInfo>], watched: &Coverage) -> Vec<Part> {
+        let keys = requests.iter().flat_map(|request| request.limit_keys());
+        let requested = shared::parts(keys, watched);
+        self.0.retain(|part, _| requested.contains(part));
 
         let grants: Vec<&GrantedLease> = requests
             .iter()
@@ -106,12 +94,8 @@ impl SharedLimits {
             .flat_map(|granted| granted.leases.iter())
             .collect();
         let mut due = Vec::new();
-        for namespace in requested {
-            if self
-                .0
-                .get(namespace)
-                .is_some_and(|poll| !poll.is_due(&grants))
-            {
+        for part in requested {
+            if self.0.get(&part).is_some_and(|poll| !poll.is_due(&grants)) {
                 continue;
             }
             let started = Instant::now();
@@ -121,14 +105,14 @@ impl SharedLimits {
                 limits: Vec::new(),
                 error: None,
             };
-            self.0.entry(namespace.clone()).or_insert(first).started = started;
-            due.push(namespace.clone());
+            self.0.entry(part.clone()).or_insert(first).started = started;
+            due.push(part);
         }
         due
     }
 
-    fn record(&mut self, namespace: &Name, outcome: Result<Vec<ObservedLimit>, CliError>) {
-        let Some(poll) = self.0.get_mut(namespace) else {
+    fn record(&mut self, part: &Part, outcome: Result<Vec<ObservedLimit>, CliError>) {
+        let Some(poll) = self.0.get_mut(part) else {
             return;
         };
         poll.error = None;
@@ -143,7 +127,8 @@ impl SharedLimits {
             }
             Err(error) => {
                 poll.error = Some(format!(
-                    "the limits of namespace {namespace} may be out of date: {error}"
+                    "the limits of namespace {} may be out of date: {error}",
+                    part.namespace()
                 ));
             }
         }
@@ -151,7 +136,7 @@ impl SharedLimits {
 }
 
 impl Live {
-    /// Polls the namespaces that are due, and waits briefly for the responses.
+    /// Polls the parts that are due, and waits briefly for the responses.
     pub(super) async fn refresh_shared_limits(self: &Arc<Self>) {
         if self.visibility.limits == Coverage::Cluster {
             return;
@@ -162,7 +147,7 @@ impl Live {
                 return;
             }
             let requests: Vec<_> = cache.requests().cloned().collect();
-            cache.shared.start_polls(&requests, &self.namespace)
+            cache.shared.start_polls(&requests, &self.visibility.limits)
         };
         if due.is_empty() {
             return;
@@ -170,24 +155,16 @@ impl Live {
 
         let live = Arc::clone(self);
         let polls = tokio::spawn(async move {
-            futures::future::join_all(due.iter().map(|namespace| live.poll(namespace))).await;
+            futures::future::join_all(due.iter().map(|part| live.poll(part))).await;
             live.read_own_labels().await;
             live.changed.send_replace(());
         });
         let _ = tokio::time::timeout(POLL_WAIT_MAX, polls).await;
     }
 
-    async fn poll(&self, namespace: &Name) {
-        let mut names = LockNames::default();
-        let listed = limits::list_both_named(
-            &self.client,
-            &self.clock,
-            Some(namespace.as_str()),
-            &mut names,
-        )
-        .await;
-
-        let observed = listed.map(|limits| {
+    async fn poll(&self, part: &Part) {
+        let listed = shared::read(&self.client, &self.clock, part).await;
+        let observed = listed.map(|(limits, names)| {
             limits
                 .into_iter()
                 .map(|limit| {
@@ -199,22 +176,19 @@ impl Live {
                 })
                 .collect()
         });
-        self.cache.lock().shared.record(namespace, observed);
+        self.cache.lock().shared.record(part, observed);
     }
 
-    /// Reads the labels of the current namespace, if a polled limit selects by labels. A Role in that
-    /// namespace permits this, but not the watch of all namespaces.
+    /// Reads the labels of the current namespace, if a polled limit selects by labels and the user
+    /// cannot watch all namespaces.
     async fn read_own_labels(&self) {
         let has_selector = |limit: &ObservedLimit| has_namespace_selector(limit.observed());
         if !self.visibility.lacks_labels || !self.cache.lock().shared.limits().any(has_selector) {
             return;
         }
 
-        let api: Api<Namespace> = Api::all(self.client.clone());
-        // Without the labels, the controller's statement explains the requests.
-        if let Ok(Some(namespace)) = apiserver::get_opt(&api, &self.namespace).await {
+        if let Some(labels) = shared::labels_of(&self.client, &self.namespace).await {
             let key = (Name::from(""), self.namespace.as_str().into());
-            let labels = label_map(namespace.metadata.labels);
             self.cache.lock().labels.insert(key, labels);
         }
     }
@@ -236,6 +210,10 @@ mod tests {
             .collect()
     }
 
+    fn team() -> Coverage {
+        Coverage::Parts([(Part::Namespace("team".into()), Listing::Read)].into())
+    }
+
     fn error(code: u16) -> CliError {
         let status = serde_json::from_value(json!({"code": code})).unwrap();
         failed("failed to list".to_owned(), kube::Error::Api(status))
@@ -247,17 +225,17 @@ mod tests {
         let mut shared = SharedLimits::default();
         let mut polls: BTreeMap<String, usize> = BTreeMap::new();
         for _ in 0..120 {
-            for namespace in shared.start_polls(&requests, "team") {
-                let is_open = namespace.as_str() == "open";
+            for part in shared.start_polls(&requests, &team()) {
+                let is_open = part.namespace().as_str() == "open";
                 shared.record(
-                    &namespace,
+                    &part,
                     if is_open {
                         Ok(Vec::new())
                     } else {
                         Err(error(403))
                     },
                 );
-                *polls.entry(namespace.to_string()).or_default() += 1;
+                *polls.entry(part.namespace().to_string()).or_default() += 1;
             }
             shared.expire();
             tokio::time::advance(Duration::from_secs(1)).await;
@@ -269,8 +247,8 @@ mod tests {
     async fn polls_are_bounded_and_end_with_the_requests_or_the_view() {
         let keys: Vec<String> = (0..20).map(|index| format!("ns-{index}/db")).collect();
         let mut shared = SharedLimits::default();
-        assert_eq!(shared.start_polls(&requests(&keys), "team").len(), 8);
-        shared.start_polls(&requests(&keys[..1]), "team");
+        assert_eq!(shared.start_polls(&requests(&keys), &team()).len(), 8);
+        shared.start_polls(&requests(&keys[..1]), &team());
         assert_eq!(shared.0.len(), 1);
 
         tokio::time::advance(AGE_MAX).await;
@@ -281,14 +259,14 @@ mod tests {
     #[tokio::test]
     async fn failed_poll_is_reported_and_is_no_denial() {
         let mut shared = SharedLimits::default();
-        let namespace = shared
-            .start_polls(&requests(&["other/db"]), "team")
+        let part = shared
+            .start_polls(&requests(&["other/db"]), &team())
             .remove(0);
-        shared.record(&namespace, Err(error(503)));
+        shared.record(&part, Err(error(503)));
 
         let mut coverage = Coverage::default();
         shared.extend_coverage(&mut coverage);
-        assert_eq!(coverage.of(&namespace), None);
+        assert_eq!(coverage, Coverage::default());
         assert_eq!(shared.errors().count(), 1);
     }
 }

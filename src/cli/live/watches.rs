@@ -27,7 +27,7 @@ use crate::cli::args::connection;
 use crate::cli::error::{CliError, failed};
 use crate::cli::objects::PAGE_SIZE;
 use crate::cli::query::model::lock_names::LockNames;
-use crate::cli::query::model::visibility::{Coverage, HiddenRequests, Listing, Visibility};
+use crate::cli::query::model::visibility::{Coverage, HiddenRequests, Listing, Part, Visibility};
 use crate::cli::query::read::controller_health::Controllers;
 use crate::cli::query::read::{claims, events, jobs, pods};
 use crate::client::{self, ServerClock};
@@ -192,7 +192,7 @@ impl Live {
         }
         self.visibility.limits = match limits {
             ListScope::All => Coverage::Cluster,
-            _ => Coverage::Namespaces([(own.as_str().into(), Listing::Read)].into()),
+            _ => Coverage::Parts([(Part::Namespace(own.as_str().into()), Listing::Read)].into()),
         };
 
         let of = |list_scope: ListScope| {

@@ -1,6 +1,7 @@
 //! Checks cluster state: the CRDs, quarantined limits, and running pods that no limit counts.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
 use kube::ResourceExt as _;
@@ -15,10 +16,10 @@ use crate::cli::command_line::{CommandLine, changes};
 use crate::cli::objects::list_as;
 use crate::cli::output::format;
 use crate::cli::query::model::leases;
-use crate::cli::query::model::visibility::Listing;
+use crate::cli::query::model::visibility::{Listing, Visibility};
 use crate::cli::query::read::controller_health::{ControllerHealth, unserved_message};
-use crate::cli::query::read::snapshot::Snapshot;
-use crate::cli::query::read::{objects, requests};
+use crate::cli::query::read::snapshot::{Observed, Snapshot};
+use crate::cli::query::read::{objects, pods, requests};
 use crate::controller::translate::{self, PodWire};
 use crate::ledger::{HolderKind, LimitKey, LimitObject, Micros, Name, RequestView, Uid};
 
@@ -97,7 +98,7 @@ pub(super) async fn limits_and_pods(
     snapshot: Snapshot,
 ) -> Vec<Finding> {
     let own = Name::from(server.namespace.as_str());
-    if snapshot.visibility.limits.of(&own) != Some(Listing::Read) {
+    if snapshot.visibility.limits.of_namespace(&own) != Some(Listing::Read) {
         return vec![Finding::unknown(
             "limits",
             snapshot.visibility.notes.join("; "),
@@ -229,7 +230,7 @@ async fn pods(
                 unserved.insert(namespace);
             }
         } else if is_uncounted(&pod, holders) {
-            uncounted.push(translate::pod(pod, None));
+            uncounted.push(Arc::new(pods::read_wire(pod, None)));
         } else if pod.gate_index().is_none()
             && pod.metadata.annotations.contains_key(names::IF_MISSING)
         {
@@ -238,13 +239,7 @@ async fn pods(
     });
     let listed = listed.await;
     // A limit of another namespace may count the pod.
-    uncounted.retain(|pod| match &pod.parsed {
-        Ok(wants) => wants
-            .mentions
-            .iter()
-            .all(|mention| is_checked(only, &mention.limit)),
-        Err(_) => true,
-    });
+    uncounted.retain(|pod| pod.named_keys().all(|key| is_checked(only, key)));
 
     let mut findings = Vec::new();
     if !unserved.is_empty() {
@@ -256,9 +251,14 @@ async fn pods(
     } else if !uncounted.is_empty() {
         // Without the labels, namespace selectors match nothing.
         let labels = objects::labels(&context.client).await.unwrap_or_default();
-        let now = Micros(context.clock.micros());
-        let snapshot = Snapshot::of(found.to_vec(), uncounted.clone(), labels, now);
-        findings.extend(bypassed_admission(&snapshot, &uncounted));
+        findings.extend(bypassed_admission(&Snapshot::new(Observed {
+            limits: found.to_vec(),
+            labels,
+            requests: uncounted,
+            visibility: Visibility::complete(),
+            now: Micros(context.clock.micros()),
+            ..Observed::default()
+        })));
     }
     if findings.is_empty() {
         findings.push(Finding::ok(
@@ -287,15 +287,17 @@ fn gated_in_unserved(namespaces: &BTreeSet<String>) -> Finding {
 
 /// Reports pods that bypassed admission, separating those that a controller will count from those
 /// that it cannot.
-fn bypassed_admission(snapshot: &Snapshot, pods: &[RequestView]) -> Option<Finding> {
+fn bypassed_admission(snapshot: &Snapshot) -> Option<Finding> {
     const CAUSE: &str = "they were annotated after their creation, they were created while the \
          admission policies were missing, or their gates were removed";
 
     let mut soon = Vec::new();
     let mut never = Vec::new();
+    let mut pods: Vec<&RequestView> = snapshot.requests.values().map(|pod| &pod.view).collect();
+    pods.sort_by_key(|pod| (&pod.namespace, &pod.name));
     for pod in pods {
         let name = format!("{}/{}", pod.namespace, pod.name);
-        let uncounted = snapshot.ledger.uncounted(&pod.uid).unwrap_or_default();
+        let uncounted = snapshot.uncounted(&pod.uid);
         match uncounted.never {
             Some(cause) => never.push(format!("{name} ({})", cause.reason())),
             None if !uncounted.soon.is_empty() => soon.push(name),
@@ -411,12 +413,13 @@ mod tests {
             pod
         };
         let (own, other) = (pod("a", "team"), pod("b", "other"));
-        let snapshot = fixtures::snapshot(&[gpu], &[own.clone(), other.clone()]);
-        let views = [own, other].map(|it| fixtures::pod(&it).view);
-        let finding = bypassed_admission(&snapshot, &views[..1]).unwrap();
+        let finding_for = |pods: &[_]| {
+            bypassed_admission(&fixtures::snapshot(std::slice::from_ref(&gpu), pods)).unwrap()
+        };
+        let finding = finding_for(std::slice::from_ref(&own));
         let remedy = finding.remedy.unwrap();
         assert!(remedy.contains("within ten minutes"), "{remedy}");
-        let finding = bypassed_admission(&snapshot, &views).unwrap();
+        let finding = finding_for(&[own, other]);
         assert_eq!(
             finding.found,
             "running without slots and cannot be counted as configured: other/b \

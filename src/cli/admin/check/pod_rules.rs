@@ -3,6 +3,7 @@
 //! Tested in `tests/it/policies/pod_rules`.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use kube::ResourceExt as _;
@@ -19,10 +20,12 @@ use crate::cli::command_line::CommandLine;
 use crate::cli::error::CliError;
 use crate::cli::objects::list_matching;
 use crate::cli::output::format;
-use crate::cli::query::read::snapshot::Snapshot;
+use crate::cli::query::model::request::RequestInfo;
+use crate::cli::query::model::visibility::Visibility;
+use crate::cli::query::read::snapshot::{Observed, Snapshot};
 use crate::cli::query::read::{objects, pods, requests};
 use crate::controller::translate::MetaWire;
-use crate::ledger::{HolderKind, LimitKey, LimitKind, LimitObject, Micros, RequestView, manual};
+use crate::ledger::{HolderKind, LimitKey, LimitKind, LimitObject, Micros, manual};
 use crate::webhook::PodRules;
 use crate::webhook::pod_rules::recorded;
 
@@ -44,7 +47,7 @@ struct RulePods {
     /// The number of pods that record the rule.
     matched: usize,
     /// Those that are waiting.
-    waiting: Vec<RequestView>,
+    waiting: Vec<Arc<RequestInfo>>,
     /// The namespace and name of each running pod that the rule selects, but was not applied to.
     unmatched: Vec<(String, String)>,
 }
@@ -105,12 +108,14 @@ async fn evaluate_all(
         .values()
         .flat_map(|of_rule| of_rule.waiting.clone())
         .collect();
-    let snapshot = Snapshot::of(
-        limits.clone(),
-        waiting,
+    let snapshot = Snapshot::new(Observed {
+        limits: limits.clone(),
         labels,
-        Micros(context.clock.micros()),
-    );
+        requests: waiting,
+        visibility: Visibility::complete(),
+        now: Micros(context.clock.micros()),
+        ..Observed::default()
+    });
 
     let mut findings = Vec::new();
     for (rule, entries) in rules.iter() {
@@ -179,10 +184,10 @@ async fn list_pods(
         for rule in &applied {
             let of_rule = all.entry((*rule).to_owned()).or_default();
             of_rule.matched += 1;
-            let view = pods::read(&pod, None).ok().map(|request| request.view);
+            let request = pods::read(&pod, None).ok().map(Arc::new);
             of_rule
                 .waiting
-                .extend(view.filter(|view| !view.is_gate_open()));
+                .extend(request.filter(|request| !request.view.is_gate_open()));
         }
 
         let namespace = pod.namespace().unwrap_or_default();
@@ -316,9 +321,9 @@ fn evaluate(rule: &str, missing: &[String], pods: &RulePods, snapshot: &Snapshot
     }
 
     let blocked = pods.waiting.iter().filter_map(|pod| {
+        let pod = &pod.view;
         let status = snapshot
-            .ledger
-            .request_status(&pod.uid, |_| true)
+            .computed_wait(&pod.uid)
             .filter(|status| status.needs_attention)?;
         Some(format!(
             "{}/{} ({})",

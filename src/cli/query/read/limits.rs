@@ -82,24 +82,20 @@ pub(crate) async fn list_named(
     namespace: Option<&str>,
     names: &mut LockNames,
 ) -> Result<Vec<LimitObject>, CliError> {
-    list_selected(client, clock, kind, namespace, None, names).await
+    list_selected(client, clock, kind, namespace, ListParams::default(), names).await
 }
 
-/// Like [`list_named`], but lists only the objects that match a label selector.
+/// Like [`list_named`], but lists only the objects that match the selectors of `params`.
 pub(crate) async fn list_selected(
     client: &Client,
     clock: &ServerClock,
     kind: LimitKind,
     namespace: Option<&str>,
-    selector: Option<&str>,
+    params: ListParams,
     names: &mut LockNames,
 ) -> Result<Vec<LimitObject>, CliError> {
     let resource = kind::resource(kind);
     let api = connection::api(client, &resource, namespace);
-    let params = ListParams {
-        label_selector: selector.map(str::to_owned),
-        ..ListParams::default()
-    };
     let mut objects = Vec::new();
     list_pages(&api, &resource.plural, params, |object| {
         objects.push(object)

@@ -9,7 +9,8 @@
 //!   [`controller_rollout`]: whether its replicas run the current pod template.
 //! - [`snapshot`]: everything that determines grant order, loaded into a dry-run ledger.
 //!   [`snapshot_loader`] reads it: [`objects`] lists them, within the [`reach`] that a query needs.
-//!   [`basis`] decides whether that ledger or the controller explains a request.
+//!   [`shared`] selects what to read of other namespaces. [`questions`] queries the snapshot, and
+//!   [`basis`] decides whether its ledger or the controller explains a request.
 //! - [`unhealthy`], [`job_health`]: holders that are stuck. [`released`]: holders that are still
 //!   running after a forced release.
 
@@ -26,9 +27,11 @@ pub(crate) mod loaded;
 pub(crate) mod lookup;
 pub(crate) mod objects;
 pub(crate) mod pods;
+pub(crate) mod questions;
 pub(crate) mod reach;
 pub(crate) mod released;
 pub(crate) mod requests;
+pub(crate) mod shared;
 pub(crate) mod snapshot;
 mod snapshot_loader;
 pub(crate) mod unhealthy;

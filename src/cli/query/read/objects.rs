@@ -2,26 +2,22 @@
 //! far as [`Reach`] requires. Tested in `objects_tests.rs`.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use k8s_openapi::api::core::v1::Namespace;
 use kube::Client;
 use kube::api::{Api, ApiResource, DynamicObject};
 
-use super::limits;
 use super::reach::{self, Reach};
+use super::snapshot::Observed;
 use super::waiting::Reader;
-use crate::apiserver;
+use super::{limits, shared};
 use crate::cli::args::Server;
 use crate::cli::error::CliError;
 use crate::cli::objects::list_all;
-use crate::cli::query::model::lock_names::LockNames;
-use crate::cli::query::model::request::RequestInfo;
-use crate::cli::query::model::visibility::{Coverage, Denials, Listing, Visibility};
+use crate::cli::query::model::visibility::{Coverage, Denials, Listing, Part};
 use crate::controller::translate::label_map;
-use crate::ledger::{LimitKey, LimitObject, Name};
-
-/// The maximum number of namespaces whose limits are read only because a request names them.
-pub(crate) const REQUESTED_NAMESPACES_MAX: usize = 8;
+use crate::ledger::{LimitKey, LimitKind, Name};
 
 /// Labels by namespace.
 pub(crate) type Labels = Vec<(Name, BTreeMap<Name, Name>)>;
@@ -36,22 +32,12 @@ pub(super) struct Query<'a> {
     pub(super) priority_max: Option<i32>,
 }
 
-/// The objects that the user can read.
-#[derive(Default)]
-pub(super) struct Objects {
-    pub(super) limits: Vec<LimitObject>,
-    pub(super) lock_names: LockNames,
-    pub(super) labels: Labels,
-    pub(super) requests: Vec<RequestInfo>,
-    pub(super) visibility: Visibility,
-}
-
 impl Query<'_> {
     /// Reads the objects within `reach`, or within a wider one if they refer to others.
-    pub(super) async fn read(self, mut reach: Reach) -> Result<Objects, CliError> {
+    pub(super) async fn read(self, mut reach: Reach) -> Result<Observed, CliError> {
         let namespaces = self.namespaces();
         let (mut objects, mut denials) = loop {
-            let mut objects = Objects::default();
+            let mut objects = Observed::default();
             let mut denials = Denials::default();
             self.read_limits(reach, &mut objects, &mut denials).await?;
 
@@ -64,11 +50,10 @@ impl Query<'_> {
                     cluster_wide: reach == Reach::Cluster,
                     priority_max: self.priority_max,
                 };
-                objects.requests = reader.all(&mut objects.visibility, &mut denials).await?;
-                if reach > Reach::Namespaces {
-                    self.read_requested_limits(&mut objects, &mut denials)
-                        .await?;
-                }
+                let requests = reader.all(&mut objects.visibility, &mut denials).await?;
+                objects.requests = requests.into_iter().map(Arc::new).collect();
+                self.read_requested_limits(&mut objects, &mut denials)
+                    .await?;
                 needed = Reach::needed(self.keys, &objects.limits, &objects.requests);
             }
             if needed <= reach {
@@ -90,12 +75,12 @@ impl Query<'_> {
         of_keys.chain([self.server.namespace.clone()]).collect()
     }
 
-    /// Reads the limits and locks. If a cluster-wide list is forbidden, reads those of the queried
-    /// namespaces.
+    /// Reads the limits and locks. If a cluster-wide list is forbidden, reads those of the current
+    /// namespace and the queried ones.
     async fn read_limits(
         self,
         reach: Reach,
-        objects: &mut Objects,
+        objects: &mut Observed,
         denials: &mut Denials,
     ) -> Result<(), CliError> {
         let Server { client, clock, .. } = self.server;
@@ -110,69 +95,66 @@ impl Query<'_> {
             }
         }
 
-        for namespace in self.namespaces() {
-            self.read_limits_in(namespace.into(), objects, denials)
-                .await?;
-        }
-        Ok(())
+        let own = Part::Namespace(self.server.namespace.as_str().into());
+        self.read_parts([own].into(), objects, denials).await?;
+        let queried = shared::parts(self.keys, &objects.visibility.limits);
+        self.read_parts(queried, objects, denials).await
     }
 
-    /// Reads the limits and locks of the other namespaces that the relevant requests name.
+    /// Reads the limits and locks of other namespaces that the relevant requests name.
     async fn read_requested_limits(
         self,
-        objects: &mut Objects,
+        objects: &mut Observed,
         denials: &mut Denials,
     ) -> Result<(), CliError> {
         let keys = if self.keys.is_empty() {
             let requests = objects.requests.iter();
             requests
-                .flat_map(RequestInfo::limit_keys)
+                .flat_map(|request| request.limit_keys())
                 .cloned()
                 .collect()
         } else {
             reach::involved(self.keys, &objects.requests)
         };
-        let unlisted: BTreeSet<Name> = keys
-            .into_iter()
-            .map(|key| key.namespace.clone())
-            .filter(|namespace| objects.visibility.limits.of(namespace).is_none())
-            .collect();
-
-        for namespace in unlisted.into_iter().take(REQUESTED_NAMESPACES_MAX) {
-            self.read_limits_in(namespace, objects, denials).await?;
-        }
-        Ok(())
+        let requested = shared::parts(&keys, &objects.visibility.limits);
+        self.read_parts(requested, objects, denials).await
     }
 
-    async fn read_limits_in(
+    async fn read_parts(
         self,
-        namespace: Name,
-        objects: &mut Objects,
+        parts: BTreeSet<Part>,
+        objects: &mut Observed,
         denials: &mut Denials,
     ) -> Result<(), CliError> {
         let Server { client, clock, .. } = self.server;
-        let names = &mut objects.lock_names;
-        let found = limits::list_both_named(client, clock, Some(namespace.as_str()), names).await;
-        let listing = match found {
-            Err(error) if error.is_forbidden() => {
-                for kind in ["limits", "locks"] {
-                    denials.record(kind, format!("in namespace {namespace}"));
+        for part in parts {
+            let listing = match shared::read(client, clock, &part).await {
+                Ok((limits, names)) => {
+                    objects.limits.extend(limits);
+                    objects.lock_names.extend(&names);
+                    Listing::Read
                 }
-                Listing::Denied
-            }
-            found => {
-                objects.limits.extend(found?);
-                Listing::Read
-            }
-        };
-        objects.visibility.limits.record(namespace, listing);
+                Err(error) if error.is_forbidden() => {
+                    for kind in part.kinds() {
+                        let plural = match kind {
+                            LimitKind::Limit => "limits",
+                            LimitKind::Lock => "locks",
+                        };
+                        denials.record(plural, format!("in namespace {}", part.namespace()));
+                    }
+                    Listing::Denied
+                }
+                Err(error) => return Err(error),
+            };
+            objects.visibility.limits.record(part, listing);
+        }
         Ok(())
     }
 
     /// Reads the labels of all namespaces. If that is forbidden, reads those of the queried ones.
     async fn read_labels(
         self,
-        objects: &mut Objects,
+        objects: &mut Observed,
         denials: &mut Denials,
     ) -> Result<(), CliError> {
         let client = &self.server.client;
@@ -184,12 +166,9 @@ impl Query<'_> {
             }
         }
 
-        let api: Api<Namespace> = Api::all(client.clone());
         let namespaces = self.namespaces();
         for name in &namespaces {
-            // A Role in a namespace is enough to read that namespace's labels.
-            if let Ok(Some(namespace)) = apiserver::get_opt(&api, name).await {
-                let labels = label_map(namespace.metadata.labels);
+            if let Some(labels) = shared::labels_of(client, name).await {
                 objects.labels.push((name.as_str().into(), labels));
             }
         }

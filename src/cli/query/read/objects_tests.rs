@@ -32,14 +32,27 @@ fn pod(name: &str, minute: u32, slots: &str) -> DynamicObject {
 
 /// Returns a server that lists these objects, and the number of bytes that it has sent.
 fn server(objects: Vec<DynamicObject>) -> (Server, Arc<AtomicUsize>) {
+    server_with(objects, true)
+}
+
+/// Like [`server`], for a user who may lack permission to list cluster-wide.
+fn server_with(objects: Vec<DynamicObject>, is_administrator: bool) -> (Server, Arc<AtomicUsize>) {
     let sent = Arc::new(AtomicUsize::new(0));
     let counter = Arc::clone(&sent);
     let client = mock_client(move |request| {
         let segments: Vec<&str> = request.uri().path().rsplit('/').collect();
         let namespace = (segments[2] == "namespaces").then_some(segments[1]);
+        if namespace.is_none() && !is_administrator {
+            return (403, json!({"kind": "Status", "code": 403}).to_string());
+        }
+        let name = request.uri().query().and_then(|query| {
+            let (_, rest) = query.split_once("metadata.name%3D")?;
+            rest.split('&').next()
+        });
         let is_listed = |object: &&DynamicObject| {
             let kind = object.types.as_ref().unwrap().kind.to_lowercase();
             format!("{kind}s") == segments[0]
+                && name.is_none_or(|name| object.metadata.name.as_deref() == Some(name))
                 && namespace.is_none_or(|name| object.metadata.namespace.as_deref() == Some(name))
         };
         let items: Vec<_> = objects.iter().filter(is_listed).collect();
@@ -72,7 +85,7 @@ async fn report(
     let snapshot = Snapshot::read_with(query, reach, Vec::new()).await.unwrap();
 
     let queue = |key| {
-        let waiters = snapshot.ledger.waiters(key).into_iter();
+        let waiters = snapshot.waiters(key).into_iter();
         Vec::from_iter(waiters.map(|waiter| (waiter.name.to_string(), waiter.position)))
     };
     let queues: Vec<_> = keys.iter().map(queue).collect();
@@ -185,4 +198,32 @@ async fn members_check_lists_events_once_and_reads_a_bounded_number_of_namespace
         (1, 8),
         "{paths:?}"
     );
+}
+
+#[tokio::test]
+async fn unrelated_locks_beside_a_shared_limit_cost_a_team_nothing() {
+    let everyone = json!({"allowedNamespaces": {"from": "All"}});
+    let requested = json!({"sluice.dev/slots": "other/db", "sluice.dev/locks": "other/deploy"});
+    let subject = fixtures::waiting("subject", 2, requested);
+
+    let mut bytes = Vec::new();
+    for count in [0, 100] {
+        let locks = (0..count).map(|index| fixtures::lock(&format!("id-{index}"), json!({}), &[]));
+        let deploy = fixtures::lock("deploy", everyone.clone(), &[("holder", "Exclusive")]);
+        let objects = locks
+            .chain([deploy, shared("db", 1, &[])])
+            .map(|object| within("other", object))
+            .chain([subject.clone()]);
+        let (server, sent) = server_with(objects.collect(), false);
+
+        let subject = fixtures::pod(&subject);
+        let snapshot = Snapshot::read_request(&server, &subject, None, None)
+            .await
+            .unwrap();
+        let message = explain(&subject, &snapshot).message;
+        assert!(message.starts_with("lock other/deploy"), "{message}");
+        Snapshot::read_cluster(&server).await.unwrap();
+        bytes.push(sent.load(Ordering::Relaxed));
+    }
+    assert_eq!(bytes[0], bytes[1]);
 }

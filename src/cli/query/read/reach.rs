@@ -4,6 +4,7 @@
 //! connected limits are involved.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use crate::cli::query::model::leases;
 use crate::cli::query::model::request::RequestInfo;
@@ -12,7 +13,7 @@ use crate::ledger::{Admits, LimitKey, LimitObject};
 /// The objects that a snapshot needs, from the fewest to the most.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) enum Reach {
-    /// The limits, locks and requests of the queried namespaces.
+    /// The requests of the queried namespaces, their limits and locks, and all those of the current one.
     Namespaces,
     /// Also all other limits and locks: an involved one is elsewhere, or is missing and needs a hint.
     AllLimits,
@@ -25,7 +26,7 @@ impl Reach {
     pub(super) fn needed(
         keys: &BTreeSet<LimitKey>,
         limits: &[LimitObject],
-        requests: &[RequestInfo],
+        requests: &[Arc<RequestInfo>],
     ) -> Self {
         let involved = involved(keys, requests);
         let roots: BTreeSet<LimitKey> = involved.iter().map(root).collect();
@@ -52,7 +53,10 @@ impl Reach {
 }
 
 /// Returns `keys`, and the keys that requests connect to them.
-pub(super) fn involved(keys: &BTreeSet<LimitKey>, requests: &[RequestInfo]) -> BTreeSet<LimitKey> {
+pub(super) fn involved(
+    keys: &BTreeSet<LimitKey>,
+    requests: &[Arc<RequestInfo>],
+) -> BTreeSet<LimitKey> {
     let mut neighbours: BTreeMap<LimitKey, BTreeSet<&LimitKey>> = BTreeMap::new();
     for request in requests {
         for key in request.limit_keys() {

@@ -4,8 +4,8 @@
 //! is fed the objects and made leader, and its effects are discarded. A request that it would grant
 //! immediately is reported as being granted. [`snapshot_loader`](super::snapshot_loader) reads it.
 //!
-//! That ledger takes a limit that was not read for a missing one. Query a request's cause through
-//! [`basis`](super::basis), never from the ledger directly.
+//! That ledger takes a limit that was not read for a missing one, so it is private to this layer.
+//! Views query it through [`basis`](super::basis) and [`questions`](super::questions).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -17,11 +17,11 @@ use super::objects::Labels;
 use super::reach::root;
 use crate::cli::query::model::leases;
 use crate::cli::query::model::lock_names::LockNames;
-use crate::cli::query::model::request::RequestInfo;
+use crate::cli::query::model::request::{RequestInfo, affects_order};
 use crate::cli::query::model::visibility::{Coverage, HiddenRequests, Listing, Visibility};
 use crate::ledger::{
     Admits, ClaimOptions, Command, Ledger, LimitKey, LimitKind, LimitObject, MemoryBounds, Micros,
-    Name, Now, Options, RequestState, RequestView, Tick, Uid,
+    Name, Now, Options, RequestState, Tick, Uid,
 };
 
 /// What a snapshot knows about one limit or lock.
@@ -52,9 +52,25 @@ impl Unread {
     }
 }
 
+/// The objects that were listed or watched, and what the user could not read.
+#[derive(Default)]
+pub(crate) struct Observed {
+    pub(crate) limits: Vec<LimitObject>,
+    pub(crate) lock_names: LockNames,
+    pub(crate) labels: Labels,
+    /// The pods, claims and Jobs. Of two versions of one object, the later entry counts.
+    pub(crate) requests: Vec<Arc<RequestInfo>>,
+    pub(crate) events: Events,
+    pub(crate) controllers: Controllers,
+    /// By default no limit counts as read, so that none is mistaken for a missing one.
+    pub(crate) visibility: Visibility,
+    /// The time of the read, on the server's clock.
+    pub(crate) now: Micros,
+}
+
 /// The cluster state at one point in time.
 pub(crate) struct Snapshot {
-    pub(crate) ledger: Ledger,
+    pub(super) ledger: Ledger,
     pub(crate) limits: BTreeMap<LimitKey, LimitObject>,
     /// The names of the hashed locks among `limits`.
     pub(crate) lock_names: LockNames,
@@ -68,6 +84,8 @@ pub(crate) struct Snapshot {
     pub(crate) requests: BTreeMap<Uid, Arc<RequestInfo>>,
     /// The latest events of the requests that need them.
     pub(crate) events: Events,
+    /// The limits of the workers of each family.
+    workers: BTreeMap<LimitKey, Vec<LimitKey>>,
     /// The namespaces whose labels were read.
     pub(super) labelled: BTreeSet<Name>,
     /// The limits and families that have a waiting request which also names an unread limit. The
@@ -78,30 +96,75 @@ pub(crate) struct Snapshot {
 }
 
 impl Snapshot {
-    /// Records which objects were not read. Call it once `requests` is set.
-    pub(crate) fn set_visibility(&mut self, visibility: Visibility) {
-        self.visibility = visibility;
-        self.incomplete_queues = self
+    /// Loads the objects into a new ledger.
+    pub(crate) fn new(observed: Observed) -> Self {
+        let limits: BTreeMap<LimitKey, LimitObject> = observed
+            .limits
+            .into_iter()
+            .map(|limit| (limit.key.clone(), limit))
+            .collect();
+        let requests = observed
             .requests
+            .into_iter()
+            .map(|request| (request.view.uid.clone(), request))
+            .collect();
+        let labelled = observed
+            .labels
+            .iter()
+            .map(|(name, _)| name.clone())
+            .collect();
+        let leased: BTreeSet<Uid> = limits
+            .values()
+            .flat_map(leases::entries)
+            .map(|(lease, _)| lease.uid.clone())
+            .collect();
+
+        let mut snapshot = Self {
+            ledger: dry_run(&limits, &requests, &leased, observed.labels, observed.now),
+            limits,
+            lock_names: observed.lock_names,
+            now: observed.now,
+            controllers: observed.controllers,
+            visibility: observed.visibility,
+            requests,
+            events: observed.events,
+            workers: BTreeMap::new(),
+            labelled,
+            incomplete_queues: BTreeSet::new(),
+            dry_grants: BTreeSet::new(),
+        };
+        snapshot.workers = snapshot.find_workers();
+        snapshot.incomplete_queues = snapshot.find_incomplete_queues();
+        snapshot.dry_grants = snapshot.find_dry_grants(&leased);
+        snapshot
+    }
+
+    fn find_workers(&self) -> BTreeMap<LimitKey, Vec<LimitKey>> {
+        let mut workers: BTreeMap<LimitKey, Vec<LimitKey>> = BTreeMap::new();
+        for limit in self.limits.values() {
+            if let Some(family) = loaded::family_key(limit) {
+                workers.entry(family).or_default().push(limit.key.clone());
+            }
+        }
+        workers
+    }
+
+    fn find_incomplete_queues(&self) -> BTreeSet<LimitKey> {
+        self.requests
             .values()
             .filter(|request| !request.view.is_gate_open())
             .filter(|request| self.unread_limit(&request.view.uid).is_some())
             .flat_map(|request| request.limit_keys().map(root))
-            .collect();
+            .collect()
+    }
 
-        let stored: BTreeSet<&Uid> = self
-            .limits
-            .values()
-            .flat_map(leases::entries)
-            .map(|(lease, _)| &lease.uid)
-            .collect();
-        self.dry_grants = self
-            .requests
+    fn find_dry_grants(&self, leased: &BTreeSet<Uid>) -> BTreeSet<LimitKey> {
+        self.requests
             .keys()
-            .filter(|uid| !stored.contains(uid) && self.is_granting(uid))
+            .filter(|uid| !leased.contains(*uid) && self.is_granting(uid))
             .flat_map(|uid| self.ledger.demand(uid))
             .map(|(key, _)| key)
-            .collect();
+            .collect()
     }
 
     /// Returns whether the ledger has started to grant a request. The controller need not have.
@@ -109,81 +172,9 @@ impl Snapshot {
         self.ledger.request_state(uid) == Some(RequestState::Granting)
     }
 
-    /// Feeds the objects into a new ledger and discards its effects. `found` must be all limits and
-    /// locks, unless the caller then calls [`Self::set_visibility`].
-    pub(crate) fn of(
-        found: Vec<LimitObject>,
-        requests: Vec<RequestView>,
-        labels: Labels,
-        now: Micros,
-    ) -> Self {
-        let mut ledger = Ledger::new(Options {
-            process: "sluice-look".into(),
-            events: false,
-            claims: ClaimOptions::default(),
-            spares_etcd: false,
-            memory: MemoryBounds::NONE,
-        });
-        let at = Now {
-            tick: Tick(0),
-            server: now,
-        };
-
-        let labelled = labels.iter().map(|(name, _)| name.clone()).collect();
-        let mut send = |command| ledger.handle(at, command);
-        for (name, labels) in labels {
-            let labels = Some(labels);
-            send(Command::NamespaceSeen { name, labels });
-        }
-
-        let limits: BTreeMap<LimitKey, LimitObject> = found
-            .into_iter()
-            .map(|limit| (limit.key.clone(), limit))
-            .collect();
-        for kind in [LimitKind::Limit, LimitKind::Lock] {
-            let of_kind = limits.values().filter(|limit| limit.key.kind == kind);
-            send(Command::LimitsListed {
-                kind,
-                scope: None,
-                objects: of_kind.cloned().collect(),
-            });
-        }
-
-        for mut view in requests {
-            // Only some holders are loaded, so `unhealthy` reports the problems of all of them.
-            view.progress.stall = None;
-            if let Some(job) = &mut view.job {
-                job.suspended = false;
-            }
-            send(Command::RequestSeen(Box::new(view)));
-        }
-
-        let epoch = ledger.epoch_needed();
-        ledger.handle(at, Command::Lead { epoch });
-        ledger.revoke_initial_credit();
-        while ledger.poll_effect().is_some() {}
-
-        Self {
-            ledger,
-            limits,
-            lock_names: LockNames::default(),
-            now,
-            controllers: Controllers::default(),
-            visibility: Visibility {
-                limits: Coverage::Cluster,
-                ..Visibility::default()
-            },
-            requests: BTreeMap::new(),
-            events: Events::new(),
-            labelled,
-            incomplete_queues: BTreeSet::new(),
-            dry_grants: BTreeSet::new(),
-        }
-    }
-
     /// Returns a limit or lock, or why the snapshot does not have it.
     pub(crate) fn limit(&self, key: &LimitKey) -> LimitLookup<'_> {
-        match self.visibility.limits.of(&key.namespace) {
+        match self.visibility.limits.of(key) {
             Some(Listing::Read) => self
                 .limits
                 .get(key)
@@ -206,7 +197,7 @@ impl Snapshot {
         if self.has_searched_cluster() {
             return None;
         }
-        self.ledger.names(uid).into_iter().find_map(|key| {
+        self.named_limits(uid).into_iter().find_map(|key| {
             let why = self.unread(&key)?;
             Some((key, why))
         })
@@ -225,13 +216,25 @@ impl Snapshot {
         family.spec.read()?.family.is_some().then_some(family)
     }
 
+    /// Iterates over the limits of a family's workers.
+    pub(crate) fn workers(
+        &self,
+        family: &LimitKey,
+    ) -> impl Iterator<Item = &LimitObject> + use<'_> {
+        self.workers
+            .get(family)
+            .into_iter()
+            .flatten()
+            .filter_map(|worker| self.limits.get(worker))
+    }
+
     /// Returns a limit or lock, followed by its workers if it is a family.
     pub(crate) fn with_workers(&self, key: &LimitKey) -> Vec<&LimitObject> {
-        let workers = self
-            .limits
-            .values()
-            .filter(|limit| loaded::family_key(limit).as_ref() == Some(key));
-        self.limits.get(key).into_iter().chain(workers).collect()
+        self.limits
+            .get(key)
+            .into_iter()
+            .chain(self.workers(key))
+            .collect()
     }
 
     /// Returns whether the queue of `limit` may be incomplete because the user cannot read all
@@ -247,4 +250,60 @@ impl Snapshot {
             HiddenRequests::All => true,
         }
     }
+}
+
+/// Feeds the objects into a new ledger, makes it the leader and discards its effects. `leased` are the
+/// requests that have a stored lease.
+fn dry_run(
+    limits: &BTreeMap<LimitKey, LimitObject>,
+    requests: &BTreeMap<Uid, Arc<RequestInfo>>,
+    leased: &BTreeSet<Uid>,
+    labels: Labels,
+    now: Micros,
+) -> Ledger {
+    let mut ledger = Ledger::new(Options {
+        process: "sluice-look".into(),
+        events: false,
+        claims: ClaimOptions::default(),
+        spares_etcd: false,
+        memory: MemoryBounds::NONE,
+    });
+    let at = Now {
+        tick: Tick(0),
+        server: now,
+    };
+
+    let mut send = |command| ledger.handle(at, command);
+    for (name, labels) in labels {
+        let labels = Some(labels);
+        send(Command::NamespaceSeen { name, labels });
+    }
+    for kind in [LimitKind::Limit, LimitKind::Lock] {
+        let of_kind = limits.values().filter(|limit| limit.key.kind == kind);
+        send(Command::LimitsListed {
+            kind,
+            scope: None,
+            objects: of_kind.cloned().collect(),
+        });
+    }
+
+    for request in requests.values() {
+        // A finished holder counts by its lease, until the controller has removed that.
+        if !affects_order(&request.view) && leased.contains(&request.view.uid) {
+            continue;
+        }
+        let mut view = request.view.clone();
+        // Only some holders are loaded, so `unhealthy` reports the problems of all of them.
+        view.progress.stall = None;
+        if let Some(job) = &mut view.job {
+            job.suspended = false;
+        }
+        send(Command::RequestSeen(Box::new(view)));
+    }
+
+    let epoch = ledger.epoch_needed();
+    ledger.handle(at, Command::Lead { epoch });
+    ledger.revoke_initial_credit();
+    while ledger.poll_effect().is_some() {}
+    ledger
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use super::controller_health::Controllers;
 use super::events;
-use super::objects::{Objects, Query};
+use super::objects::Query;
 use super::reach::Reach;
 use super::snapshot::Snapshot;
 use crate::cli::args::Server;
@@ -53,7 +53,7 @@ impl Snapshot {
         };
         let mut snapshot = Self::read_with(query, Reach::Namespaces, Vec::new()).await?;
 
-        let waiters = snapshot.ledger.waiters(key);
+        let waiters = snapshot.waiters(key);
         let waiters: BTreeSet<&Uid> = waiters.iter().map(|waiter| &waiter.uid).collect();
         snapshot
             .list_needed_events(server, |uid| waiters.contains(uid))
@@ -100,40 +100,22 @@ impl Snapshot {
         let server = query.server;
         let controllers = Controllers::read(&server.client, &server.clock);
         let (objects, controllers) = tokio::join!(query.read(reach), controllers);
-        let Objects {
-            limits,
-            lock_names,
-            labels,
-            mut requests,
-            mut visibility,
-        } = objects?;
-        requests.extend(extra);
+        let mut observed = objects?;
+        observed.requests.extend(extra.into_iter().map(Arc::new));
+        observed.controllers = controllers;
+        observed.now = Micros(server.clock.micros());
 
         let is_uncertain =
-            |request: &RequestInfo| request.raises_priority && !request.view.is_gate_open();
-        if requests.iter().any(is_uncertain) {
-            visibility.notes.push(
+            |request: &Arc<RequestInfo>| request.raises_priority && !request.view.is_gate_open();
+        if observed.requests.iter().any(is_uncertain) {
+            observed.visibility.notes.push(
                 "some requests set a higher priority than their PriorityClass (or than 0, for a \
                  claim); the order shown ignores this unless you pass the controller's \
                  --max-priority"
                     .to_owned(),
             );
         }
-
-        let now = Micros(server.clock.micros());
-        let views = requests
-            .iter()
-            .map(|request| request.view.clone())
-            .collect();
-        let requests = requests.into_iter().map(Arc::new);
-        let mut snapshot = Self::of(limits, views, labels, now);
-        snapshot.lock_names = lock_names;
-        snapshot.controllers = controllers;
-        snapshot.requests = requests
-            .map(|request| (request.view.uid.clone(), request))
-            .collect();
-        snapshot.set_visibility(visibility);
-        Ok(snapshot)
+        Ok(Self::new(observed))
     }
 
     /// Lists the events of each namespace in which a selected request needs the controller's

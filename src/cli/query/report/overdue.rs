@@ -70,7 +70,7 @@ pub(super) fn infer(
 
 /// Returns when a request received its first lease.
 fn grant_time(snapshot: &Snapshot, uid: &Uid) -> Option<Micros> {
-    let demand = snapshot.ledger.demand(uid);
+    let demand = snapshot.demand(uid);
     demand
         .iter()
         .filter_map(|(key, _)| snapshot.limits.get(key))

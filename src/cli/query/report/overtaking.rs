@@ -35,15 +35,12 @@ impl Serialize for By {
 impl Overtakable {
     /// Queries the ledger about a request that is reported as waiting for `reason`.
     pub(crate) fn of(snapshot: &Snapshot, uid: &Uid, reason: Reason) -> Self {
-        Self::new(snapshot.ledger.overtaking(uid), reason)
+        Self::new(snapshot.overtaking(uid), reason)
     }
 
     /// Like [`Self::of`], but only for the limit whose queue is displayed.
     pub(crate) fn in_queue(snapshot: &Snapshot, waiter: &Waiter, reason: Reason) -> Self {
-        Self::new(
-            snapshot.ledger.overtaking_in(&waiter.uid, &waiter.limit),
-            reason,
-        )
+        Self::new(snapshot.overtaking_in(&waiter.uid, &waiter.limit), reason)
     }
 
     fn new(overtaking: Option<Overtaking>, reason: Reason) -> Self {

@@ -24,7 +24,7 @@ use crate::ledger::{
 /// Returns the status of a request, or `None` if the ledger does not know it because it was just
 /// created or deleted.
 pub(crate) fn request_status(snapshot: &Snapshot, uid: &Uid) -> Option<RequestStatus> {
-    read_status(snapshot, &mut snapshot.ledger.status_reader(), uid)
+    read_status(snapshot, &mut snapshot.status_reader(), uid)
 }
 
 /// Like [`request_status`], with a reader of the snapshot's ledger that many requests share.
@@ -76,7 +76,7 @@ fn controller_health(snapshot: &Snapshot, uid: &Uid) -> (String, ControllerHealt
         .requests
         .get(uid)
         .map(|request| request.view.namespace.clone());
-    let named = snapshot.ledger.names(uid).into_iter();
+    let named = snapshot.named_limits(uid).into_iter();
     let mut healths = own
         .into_iter()
         .chain(named.map(|key| key.namespace.clone()))
@@ -187,7 +187,10 @@ fn reported(snapshot: &Snapshot, uid: &Uid, statement: Statement<'_>) -> Request
 /// States what is known about a request despite a gap.
 fn unknown(snapshot: &Snapshot, uid: &Uid, status: RequestStatus, gap: &Gap) -> RequestStatus {
     const NO_EVENT: &str = "no readable event has a reason";
-    let arrival = snapshot.ledger.arrival(uid);
+    let arrival = snapshot
+        .requests
+        .get(uid)
+        .map(|request| request.view.arrival);
     let is_new = arrival.is_none_or(|arrival| snapshot.now.since(arrival) < COUNTED_WITHIN);
 
     let (reason, message) = match gap {
@@ -241,8 +244,8 @@ fn quarantined(snapshot: &Snapshot, uid: &Uid, inferred: &RequestStatus) -> Opti
         return None;
     }
 
-    let demand = snapshot.ledger.demand(uid).into_iter().map(|(key, _)| key);
-    demand.chain(snapshot.ledger.names(uid)).find_map(|key| {
+    let demand = snapshot.demand(uid).into_iter().map(|(key, _)| key);
+    demand.chain(snapshot.named_limits(uid)).find_map(|key| {
         let conditions = &snapshot.limits.get(&key)?.status.read()?.conditions;
         let cause = &conditions
             .get(ConditionType::Quarantined.as_str())
@@ -313,7 +316,7 @@ fn is_unresponsive(snapshot: &Snapshot, uid: &Uid, status: &RequestStatus) -> bo
         })
     };
 
-    let demand = snapshot.ledger.demand(uid);
+    let demand = snapshot.demand(uid);
     let waits_for = |key: &LimitKey| status.limit.as_ref().is_none_or(|limit| limit == key);
     let mut limits = demand
         .iter()
@@ -323,8 +326,9 @@ fn is_unresponsive(snapshot: &Snapshot, uid: &Uid, status: &RequestStatus) -> bo
         .peekable();
 
     snapshot
-        .ledger
-        .arrival(uid)
+        .requests
+        .get(uid)
+        .map(|request| request.view.arrival)
         .is_some_and(|arrival| snapshot.now.since(arrival) >= COUNTED_WITHIN)
         && limits.peek().is_some()
         && !limits.any(counts)

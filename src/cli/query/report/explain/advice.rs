@@ -54,7 +54,7 @@ impl Advice {
             }
             advice.replaces = reason;
             advice.diagnosis = diagnosis;
-        } else if let Some(old_pods) = snapshot.ledger.old_pods(&request.view.uid)
+        } else if let Some(old_pods) = snapshot.old_pods(&request.view.uid)
             && let Some(competitor) = old_pods.competitor()
         {
             advice.diagnosis = Diagnosis {
@@ -78,12 +78,7 @@ impl Advice {
 
         advice.diagnosis.merge(of_holders);
         let has_next_step = !advice.diagnosis.options.is_empty() || advice.diagnosis.link.is_some();
-        if !has_next_step
-            && snapshot
-                .ledger
-                .blocking_services(&request.view.uid)
-                .is_some()
-        {
+        if !has_next_step && snapshot.blocking_services(&request.view.uid).is_some() {
             advice.diagnosis.merge(beside_services());
         }
         advice

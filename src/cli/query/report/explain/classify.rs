@@ -170,7 +170,7 @@ fn missing_lease(pod: &RequestInfo, key: &LimitKey, snapshot: &Snapshot) -> Stri
         LimitLookup::Read(limit) if is_disabled(limit) => {
             format!("{key} is disabled and counts no holders")
         }
-        LimitLookup::Read(_) if !snapshot.ledger.serves(key, &view.namespace) => format!(
+        LimitLookup::Read(_) if !snapshot.serves(key, &view.namespace) => format!(
             "{key} does not count it, because it does not serve this namespace \
              (spec.allowedNamespaces)"
         ),
@@ -296,7 +296,7 @@ fn uncounted(pod: &RequestInfo, snapshot: &Snapshot) -> String {
         );
     }
 
-    let uncounted = snapshot.ledger.uncounted(uid).unwrap_or_default();
+    let uncounted = snapshot.uncounted(uid);
     let never = uncounted.never.map(|cause| cause.sentence());
     match (uncounted.soon.is_empty(), never) {
         (true, None) => format!(

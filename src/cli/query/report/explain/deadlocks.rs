@@ -94,7 +94,6 @@ fn candidates(snapshot: &Snapshot) -> Vec<OwnWait<'_>> {
         .map(|pod| owner(pod))
         .collect();
     let mut waiting: Vec<&RequestInfo> = snapshot
-        .ledger
         .waiting_requests()
         .filter(|(view, _)| snapshot.now.since(view.arrival) >= COUNTED_WITHIN)
         .filter_map(|(view, _)| snapshot.requests.get(&view.uid).map(AsRef::as_ref))

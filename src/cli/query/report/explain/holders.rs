@@ -21,7 +21,6 @@ pub(super) async fn blocking(
     let uid = &request.view.uid;
     let full = snapshot.cause(uid).and_then(|cause| cause.limit().cloned());
     let keys = snapshot
-        .ledger
         .demand(uid)
         .into_iter()
         .map(|(key, _)| key)

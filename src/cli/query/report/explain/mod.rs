@@ -235,7 +235,7 @@ pub(crate) fn explain(pod: &RequestInfo, snapshot: &Snapshot) -> Explanation {
         command: command.as_ref().map(ToString::to_string),
         overtakable: Overtakable::of(snapshot, &view.uid, Reason::parse(&reason)),
         overtaking_rule: is_blocked_by_holders(Reason::parse(&reason))
-            .then(|| snapshot.ledger.overtaking_rule(&view.uid))
+            .then(|| snapshot.overtaking_rule(&view.uid))
             .flatten(),
         reason,
         message: diagnosis.to_string(),
@@ -309,7 +309,7 @@ fn own_job_holds(pod: &RequestInfo, key: &LimitKey, snapshot: &Snapshot) -> Opti
 fn limit_details(pod: &RequestInfo, snapshot: &Snapshot) -> Vec<LimitDetail> {
     let uid = &pod.view.uid;
     let held = entries(snapshot, uid);
-    let mut requested = snapshot.ledger.demand(uid);
+    let mut requested = snapshot.demand(uid);
     if requested.is_empty()
         && !pod.view.is_gate_open()
         && let Ok(wants) = &pod.view.parsed
@@ -332,8 +332,6 @@ fn limit_details(pod: &RequestInfo, snapshot: &Snapshot) -> Vec<LimitDetail> {
             .iter()
             .find(|(limit, ..)| limit.key == key)
             .map(|(_, lease, _)| *lease);
-        let waiters = snapshot.ledger.waiters(&key);
-        let own = waiters.iter().find(|waiter| waiter.uid == *uid);
         let (slots, mode) = format::parts(amount);
 
         LimitDetail {
@@ -352,11 +350,7 @@ fn limit_details(pod: &RequestInfo, snapshot: &Snapshot) -> Vec<LimitDetail> {
                 .unread(&key)
                 .is_none()
                 .then(|| limit.map_or(0, leases::used)),
-            position: if snapshot.is_partly_read(&key) {
-                None
-            } else {
-                own.and_then(|waiter| waiter.position)
-            },
+            position: snapshot.position(uid, &key),
         }
     };
     requested.into_iter().map(detail).collect()

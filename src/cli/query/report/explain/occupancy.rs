@@ -39,7 +39,7 @@ pub(super) fn describe(limit: &LimitObject, pod: &RequestInfo, snapshot: &Snapsh
         _ => clauses.push(format!("{key} is held by {holders}")),
     }
 
-    let waiters = snapshot.ledger.waiters(key);
+    let waiters = snapshot.waiters(key);
     let ahead = waiters
         .iter()
         .take_while(|waiter| waiter.uid != pod.view.uid)

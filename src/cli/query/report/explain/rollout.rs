@@ -87,7 +87,7 @@ impl<'a> OwnWait<'a> {
         };
 
         let shortage = |(key, _)| {
-            let capacity = snapshot.ledger.workload_capacity(uid, &key)?;
+            let capacity = snapshot.workload_capacity(uid, &key)?;
             let spec = snapshot.limits.get(&key)?.spec.read()?;
             capacity.is_exhausted().then_some(Shortage {
                 key,
@@ -95,7 +95,7 @@ impl<'a> OwnWait<'a> {
                 capacity,
             })
         };
-        let demand = snapshot.ledger.demand(uid);
+        let demand = snapshot.demand(uid);
         let wait = Self {
             shortages: demand.into_iter().filter_map(shortage).collect(),
             pod,
@@ -149,10 +149,10 @@ impl<'a> OwnWait<'a> {
         }
         facts.extend(self.full_limits());
         if !self.is_certain() {
-            let others = self.snapshot.ledger.other_services(&view.uid, key);
+            let others = self.snapshot.other_services(&view.uid, key);
             facts.extend(others.map(|others| format!("it waits {}", others.until_released())));
         }
-        if let Some(old_pods) = self.snapshot.ledger.old_pods(&view.uid)
+        if let Some(old_pods) = self.snapshot.old_pods(&view.uid)
             && let Some(competitor) = old_pods.competitor()
         {
             facts.push(competitor.to_owned());
@@ -256,12 +256,15 @@ impl<'a> OwnWait<'a> {
 
     /// Returns how many pods like the waiting one fit beside other long-running workloads.
     fn replicas_that_fit(&self) -> u64 {
-        let ledger = &self.snapshot.ledger;
         let uid = &self.pod.view.uid;
-        let per_limit = ledger.demand(uid).into_iter().filter_map(|(key, _)| {
-            let capacity = ledger.workload_capacity(uid, &key)?;
-            capacity.available().checked_div(capacity.requested)
-        });
+        let per_limit = self
+            .snapshot
+            .demand(uid)
+            .into_iter()
+            .filter_map(|(key, _)| {
+                let capacity = self.snapshot.workload_capacity(uid, &key)?;
+                capacity.available().checked_div(capacity.requested)
+            });
         per_limit.min().unwrap_or(u64::MAX)
     }
 
@@ -274,7 +277,7 @@ impl<'a> OwnWait<'a> {
 
     /// Describes each limit and lock that has too few free slots for the pod.
     fn full_limits(&self) -> Vec<String> {
-        let demand = self.snapshot.ledger.demand(&self.pod.view.uid);
+        let demand = self.snapshot.demand(&self.pod.view.uid);
         let describe = |(key, amount): (LimitKey, Amount)| {
             let limit = self.snapshot.limits.get(&key)?;
             let needed = limit.status.read()?.slots().saturating_add(amount.slots());

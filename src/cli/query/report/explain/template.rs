@@ -153,7 +153,7 @@ pub(super) async fn outdated(
     let object = api.get(view.name.as_str()).await.ok()?;
     let owner = Owner::of(server, &object).await?;
 
-    let keys = snapshot.ledger.names(&view.uid);
+    let keys = snapshot.named_limits(&view.uid);
     let families = keys
         .iter()
         .filter_map(|key| snapshot.limits.get(key)?.spec.read()?.family.as_ref());

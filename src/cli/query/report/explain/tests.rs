@@ -398,15 +398,8 @@ fn request_in_a_label_is_reported() {
 
 /// Explains a claim in a cluster that contains `objects`.
 fn explain_claim(objects: &[DynamicObject], claim: DynamicObject) -> Explanation {
+    let found = snapshot(objects, std::slice::from_ref(&claim));
     let read = claims::read(claim, None);
-    let mut found = snapshot(objects, &[]);
-    let limits = std::mem::take(&mut found.limits);
-    let found = Snapshot::of(
-        limits.into_values().collect(),
-        vec![read.view.clone()],
-        Vec::new(),
-        fixtures::NOW,
-    );
     explain(&read, &found)
 }
 
