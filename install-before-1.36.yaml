@@ -2241,8 +2241,12 @@ rules:
   resources: [slotclaims]
   verbs: [get, list, watch, create, patch, delete]
 - apiGroups: [sluice.dev]
-  resources: [concurrencylimits, locks]
+  resources: [concurrencylimits]
   verbs: [get, list]
+# A lock manager watches a lock while a caller waits for its release.
+- apiGroups: [sluice.dev]
+  resources: [locks]
+  verbs: [get, list, watch]
 ---
 # A limit governs a shared resource, so users with `edit` can use it, but only users with `admin` can change it.
 apiVersion: rbac.authorization.k8s.io/v1

@@ -204,7 +204,7 @@ async fn claimer_role_permissions_are_exact() {
     let expected = [
         "sluice.dev/slotclaims get list watch create patch delete",
         "sluice.dev/concurrencylimits get list",
-        "sluice.dev/locks get list",
+        "sluice.dev/locks get list watch",
     ];
     assert_eq!(permissions(role), set(&[&expected]));
     let writers = objects.iter().filter(|object| {
