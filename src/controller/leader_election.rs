@@ -19,7 +19,7 @@ use super::kube_transport::SharedTransport;
 use super::transport::{Address, Failure, Kind, NewEvent, Regarding};
 use crate::election::{
     Candidate, Heartbeat, LeaseFailure, LeaseNews, LeaseObject, LeaseStore, Loss, MandateSeen,
-    Record, run_election,
+    Record, stand,
 };
 use crate::ledger::{Epoch, Micros, Name};
 
@@ -113,11 +113,10 @@ impl Candidacy {
             mandate,
         };
 
-        let (grace_until, grace_rx) = watch::channel(None);
         let mut task = JoinSet::new();
-        task.spawn(run_election(store, candidate, grace_until));
+        task.spawn(stand(store, candidate));
         Self {
-            mandate: MandateSeen::with_grace(mandate_rx, grace_rx),
+            mandate: MandateSeen::new(mandate_rx),
             task,
             leave,
         }

@@ -17,37 +17,24 @@ pub struct Mandate {
     pub epoch: u64,
     /// Expiry time, unless renewed first.
     pub until: Instant,
+    /// The time until which no claim may expire, because an outage may have blocked its renewals.
+    pub grace_until: Instant,
 }
 
 /// A shared, read-only handle to this process's mandate, which is absent while it is not the
 /// leader.
 #[derive(Clone, Debug)]
-pub struct MandateSeen {
-    mandate: watch::Receiver<Option<Mandate>>,
-    /// The time until which no claim may expire, because an outage may have blocked its renewals.
-    grace_until: watch::Receiver<Option<Instant>>,
-}
+pub struct MandateSeen(watch::Receiver<Option<Mandate>>);
 
 impl MandateSeen {
     /// Creates a handle that reads the mandate from a watch channel.
     pub fn new(mandate: watch::Receiver<Option<Mandate>>) -> Self {
-        Self::with_grace(mandate, watch::channel(None).1)
-    }
-
-    /// Like [`MandateSeen::new`], but also reads the end of the grace period.
-    pub(crate) fn with_grace(
-        mandate: watch::Receiver<Option<Mandate>>,
-        grace_until: watch::Receiver<Option<Instant>>,
-    ) -> Self {
-        Self {
-            mandate,
-            grace_until,
-        }
+        Self(mandate)
     }
 
     /// Returns the mandate's remaining time, or `None` if there is no valid mandate.
     pub fn left(&self) -> Option<Duration> {
-        let until = self.mandate.borrow().as_ref()?.until;
+        let until = self.0.borrow().as_ref()?.until;
         until
             .checked_duration_since(Instant::now())
             .filter(|left| !left.is_zero())
@@ -72,19 +59,19 @@ impl MandateSeen {
 
     /// Returns the epoch of the latest term, if any.
     pub fn epoch(&self) -> Option<u64> {
-        self.mandate.borrow().as_ref().map(|mandate| mandate.epoch)
+        self.0.borrow().as_ref().map(|mandate| mandate.epoch)
     }
 
     /// Returns the remaining time of the latest mandate's grace period, if any.
     pub(crate) fn grace_left(&self) -> Option<Duration> {
-        let until = (*self.grace_until.borrow())?;
+        let until = self.0.borrow().as_ref()?.grace_until;
         until.checked_duration_since(Instant::now())
     }
 
     /// Waits until the mandate is won, renewed or lost. Never completes once the election has
     /// ended.
     pub async fn changed(&mut self) {
-        changed(&mut self.mandate).await;
+        changed(&mut self.0).await;
     }
 }
 
@@ -105,7 +92,11 @@ mod tests {
         let seen = MandateSeen::new(receiver);
         assert_eq!(seen.left(), None);
         let until = Instant::now() + Duration::from_secs(10);
-        sender.send_replace(Some(Mandate { epoch: 3, until }));
+        sender.send_replace(Some(Mandate {
+            epoch: 3,
+            until,
+            grace_until: until,
+        }));
         assert_eq!(
             (seen.left(), seen.epoch()),
             (Some(Duration::from_secs(10)), Some(3))
@@ -120,6 +111,7 @@ mod tests {
         let mandate = move |seconds| Mandate {
             epoch: 3,
             until: start + Duration::from_secs(seconds),
+            grace_until: start,
         };
         let (sender, receiver) = watch::channel(None);
         let seen = MandateSeen::new(receiver);

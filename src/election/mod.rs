@@ -40,6 +40,5 @@ pub use heartbeat::{HUNG_AFTER, Heartbeat};
 pub(crate) use mandate::changed;
 pub use mandate::{Mandate, MandateSeen};
 pub use record::{EPOCH_ANNOTATION, LeaseObject, Record, manifest, read};
-pub(crate) use task::run_election;
 pub use task::{Candidate, LeaseFailure, LeaseNews, LeaseStore, stand};
 pub use timing::{Mono, Timing, TimingError};

@@ -86,16 +86,7 @@ pub struct Candidate {
 /// Runs the leader election: acquires and renews the Lease until the candidate loses it or leaves.
 ///
 /// The mandate is cleared before this returns.
-pub async fn stand(store: impl LeaseStore, candidate: Candidate) -> Loss {
-    run_election(store, candidate, watch::Sender::new(None)).await
-}
-
-/// Like [`stand`], but publishes the end of the grace period before each mandate.
-pub(crate) async fn run_election(
-    store: impl LeaseStore,
-    mut candidate: Candidate,
-    grace_until: watch::Sender<Option<Instant>>,
-) -> Loss {
+pub async fn stand(store: impl LeaseStore, mut candidate: Candidate) -> Loss {
     let start = Instant::now();
     let clock = || Instants {
         mono: Mono(start.elapsed()),
@@ -136,8 +127,6 @@ pub(crate) async fn run_election(
             step => {
                 let response = execute(&store, step).await;
                 state.on_response(now.mono, clock().mono, response);
-                let grace = state.mandate().map(|_| state.grace_until());
-                grace_until.send_replace(grace.and_then(|Mono(until)| start.checked_add(until)));
                 publish_mandate(&candidate.mandate, &state, start);
                 continue;
             }
@@ -201,7 +190,12 @@ async fn execute(store: &impl LeaseStore, step: Step) -> Answer {
 fn publish_mandate(mandate: &watch::Sender<Option<Mandate>>, state: &State, start: Instant) {
     let next = state.mandate().and_then(|(epoch, Mono(until))| {
         let until = start.checked_add(until)?;
-        Some(Mandate { epoch, until })
+        let grace_until = start.checked_add(state.grace_until().0)?;
+        Some(Mandate {
+            epoch,
+            until,
+            grace_until,
+        })
     });
     let before = mandate.send_replace(next).map(|before| before.epoch);
     if let Some(next) = next
