@@ -195,10 +195,10 @@ pub fn main() -> u8 {
         Err(error) => {
             let text = error.to_string();
             if !text.is_empty() {
-                output::print_stderr(escape_lines(&text));
+                output::print_stderr(text);
             }
             if let Some(tip) = help::limit_prefix::after_failure(&error) {
-                output::print_stderr(escape_lines(&tip));
+                output::print_stderr(tip);
             }
             if let CliError::Killed { signal, .. } = &error {
                 process::signals::reraise(*signal);
@@ -216,13 +216,6 @@ fn parse_args() -> Cli {
     let (mut command, matches) = kubectl_plugin::matches(Cli::command());
     args::connection::record_cluster_flags(&matches);
     Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.format(&mut command).exit())
-}
-
-/// Escapes an error message for the terminal, preserving line breaks. Messages may contain text
-/// from other users.
-fn escape_lines(text: &str) -> String {
-    let escaped: Vec<String> = text.lines().map(output::table::printable).collect();
-    escaped.join("\n")
 }
 
 fn dispatch(command: Subcommands) -> Result<u8, CliError> {

@@ -1,7 +1,5 @@
 //! `sluice get`: shows the settings and problems of one limit or lock.
 
-use std::fmt::Write as _;
-
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::Value;
@@ -150,57 +148,57 @@ fn coming_back(limit: &LimitObject) -> Option<f64> {
 fn text(details: &Details, target: &LimitKey) -> String {
     let row = &details.row;
     let mut out = rows::limit_table(std::slice::from_ref(row), true);
-    // Writing to a String cannot fail.
-    let mut line = |text: String| {
-        let _ = writeln!(out, "{text}");
+    let mut line = |text: &str, tone| {
+        out.push_str(&styled(&printable(text), tone));
+        out.push('\n');
     };
 
     if row.ready != Some(true) {
-        line(styled(&printable(&row.message), Tone::Bad));
+        line(&row.message, Tone::Bad);
     }
     if let Some(message) = &details.inactive {
-        line(styled(&printable(message), Tone::Notable));
+        line(message, Tone::Notable);
     }
     if let Some(used) = details.coming_back {
         let decay = &details.spec["decay"];
-        line(format!(
+        let message = format!(
             "{used:.1} used slots are not refilled yet (refill rate: {} every {} s)",
             decay["slots"], decay["perSeconds"]
-        ));
+        );
+        line(&message, Tone::Plain);
     }
     if let Some(why) = &details.later {
         let message = format!("the status may be displayed incorrectly: {why}");
-        line(styled(&message, Tone::Notable));
+        line(&message, Tone::Notable);
     }
     if let Some(why) = &details.quarantine {
         let message = format!(
             "quarantined: {why}; run `{}` to end the quarantine",
             changes::end_quarantine(target)
         );
-        line(styled(&message, Tone::Notable));
+        line(&message, Tone::Notable);
     }
 
     for condition in &details.conditions {
         let expected = matches!(condition.kind.as_str(), "Ready" | "Saturated" | "Inactive");
         if condition.holds && !expected {
             let message = format!("{}: {}", condition.kind, condition.message);
-            line(styled(&printable(&message), Tone::Notable));
+            line(&message, Tone::Notable);
         }
     }
     if !details.released.is_empty() {
-        line(format!(
+        let message = format!(
             "released by an administrator and no longer counted: {}",
             details.released.join(", ")
-        ));
+        );
+        line(&message, Tone::Plain);
     }
 
     let tables = settings_table(&details.spec) + &details.name_table;
-    line(format!("\n{}", tables.trim_end()));
+    out.push_str(&format!("\n{}\n", tables.trim_end()));
     if !details.workers.is_empty() {
-        line(format!(
-            "\n{}",
-            rows::limit_table(&details.workers, false).trim_end()
-        ));
+        let workers = rows::limit_table(&details.workers, false);
+        out.push_str(&format!("\n{}\n", workers.trim_end()));
     }
 
     // The row has the name that the user wrote, which can differ from the key.
@@ -214,8 +212,7 @@ fn text(details: &Details, target: &LimitKey) -> String {
         command("holders"),
         command("queue")
     );
-    line(styled(&hint, Tone::Faint));
-    out
+    format!("{out}{}\n", styled(&hint, Tone::Faint))
 }
 
 fn settings_table(spec: &Value) -> String {

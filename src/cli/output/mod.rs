@@ -3,12 +3,17 @@
 //! Stdout carries only the result. Notes about data that could not be read go to stderr in table
 //! format, and into the `notes` field otherwise. A closed stdout (`| head`) and a failed write to
 //! stderr are not errors. Colours are used only on terminals, and `NO_COLOR` disables them.
+//!
+//! Users' text is escaped at the output: by the functions that print a line, a note, a diagnostic, JSON
+//! or YAML, and by table cells. A command that composes several lines for [`print`] escapes each one.
+//! `tests/it/cli/users_text.rs` checks every command that displays such text.
 
 pub(super) mod format;
 pub(super) mod list;
 pub(super) mod local_time;
 pub(super) mod table;
 pub(super) mod wrap;
+mod yaml;
 
 use std::io::{ErrorKind, Write as _};
 
@@ -77,16 +82,10 @@ impl Output {
                 let json = serde_json::to_string_pretty(item).map_err(render_error)?;
                 escape_controls(&json, Some('\n')) + "\n"
             }
-            Format::Yaml => to_yaml(item)?,
+            Format::Yaml => yaml::to_yaml(item)?,
         };
         print(&rendered)
     }
-}
-
-/// Returns `item` as a document that YAML 1.1 and 1.2 parsers read back as the same values.
-fn to_yaml(item: &impl Serialize) -> Result<String, CliError> {
-    let options = serde_saphyr::ser_options! { prefer_block_scalars: false };
-    serde_saphyr::to_string_with_options(item, options).map_err(render_error)
 }
 
 /// Returns `true` if the terminal supports redrawing a line. Editor shells and serial consoles set
@@ -124,6 +123,8 @@ pub(super) fn print_notes(notes: &[String]) {
 /// full disk or a closed log pipe.
 pub(super) fn print_stderr(message: impl std::fmt::Display) {
     let message = with_cluster_flags(&message.to_string());
+    let lines: Vec<String> = message.lines().map(printable).collect();
+    let message = lines.join("\n");
     // Use a single write so that output from concurrent processes does not interleave.
     let _ = std::io::stderr().write_all(format!("sluice: {message}\n").as_bytes());
 }
@@ -145,35 +146,7 @@ pub(super) fn stdout_error(source: std::io::Error) -> CliError {
     }
 }
 
-/// Prints a line to stdout.
+/// Prints a line to stdout, with its control characters escaped.
 pub(super) fn print_line(line: &str) -> Result<(), CliError> {
-    print(&format!("{line}\n"))
-}
-
-#[cfg(test)]
-mod tests {
-    use serde_json::{Value, json};
-
-    use super::*;
-
-    /// kubectl and PyYAML read `no` as a boolean and `1_0` as a number.
-    #[test]
-    fn ambiguous_yaml_strings_are_quoted_as_keys_and_values() {
-        for text in ["no", "Y", "OFF", "1_0", "1:30", "2026-12-24", "a\nb"] {
-            let quoted = json!(text);
-            let written = to_yaml(&json!({text: [text]})).unwrap();
-            assert_eq!(written, format!("{quoted}:\n- {quoted}\n"));
-        }
-    }
-
-    #[test]
-    fn another_yaml_parser_reads_the_same_values() {
-        let value = json!({
-            "a": {"b": [{"c": 1, "d": [[true, null], []], "e": {}}, "0..3", "1s"], "f": "true"},
-            "g": ["", "x: y", "it's #1", "nope", 0.5, "long word ".repeat(30) + "end", "\u{1b}[2J\u{9b}"],
-        });
-        let written = to_yaml(&value).unwrap();
-        assert!(!written.contains(['\u{1b}', '\u{9b}']), "{written}");
-        assert_eq!(serde_yaml::from_str::<Value>(&written).unwrap(), value);
-    }
+    print(&(printable(line) + "\n"))
 }

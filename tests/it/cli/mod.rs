@@ -47,6 +47,7 @@ mod sweep;
 mod transparency;
 mod ui;
 mod unhealthy;
+mod users_text;
 mod views;
 mod why;
 

@@ -77,7 +77,9 @@ async fn apply(
         limits::merge(server, store, object, patch).await?;
     }
 
-    output::print_line(&change.lines.join("\n"))?;
+    for line in &change.lines {
+        output::print_line(line)?;
+    }
     output::print_notes(&change.notes);
     Ok(())
 }
