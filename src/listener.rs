@@ -1,20 +1,28 @@
-//! TCP listeners: dual-stack binding, and an accept loop with a connection limit.
+//! TCP listeners: dual-stack binding, an accept loop with a connection limit, and the bounds of a request.
 //!
 //! Clients are untrusted. At the limit a connection is evicted, so a new client is always served.
 //! It belongs to the address with the most connections, so a flood evicts only its own. The accept
 //! loop is also tested in `controller/http_server.rs`.
+//!
+//! `axum::serve` has no TLS, and cannot evict a connection to let a probe through.
 
 use std::collections::HashMap;
 use std::io::ErrorKind;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::time::Duration;
 
+use hyper::server::conn::http1;
+use hyper_util::rt::TokioTimer;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::{AbortHandle, JoinSet};
 use tracing::debug;
 
 /// Maximum number of open connections. Accepting another evicts one.
 pub(crate) const CONNECTIONS_MAX: usize = 64;
+/// Maximum buffer size per connection.
+pub(crate) const BUFFER_BYTES_MAX: usize = 16 << 10;
+/// Timeout for reading a request's headers.
+pub(crate) const HEADER_TIMEOUT: Duration = Duration::from_secs(5);
 /// Delay after a failed accept; the process may be out of file descriptors.
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
@@ -32,6 +40,16 @@ fn bind<T>(at: SocketAddr, bind: fn(SocketAddr) -> std::io::Result<T>) -> std::i
         }
         bound => bound,
     }
+}
+
+/// Returns the settings of a connection whose requests are small and arrive promptly.
+pub(crate) fn bounded_http() -> http1::Builder {
+    let mut settings = http1::Builder::new();
+    settings
+        .timer(TokioTimer::new())
+        .header_read_timeout(HEADER_TIMEOUT)
+        .max_buf_size(BUFFER_BYTES_MAX);
+    settings
 }
 
 struct OpenConnection {

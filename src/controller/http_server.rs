@@ -31,14 +31,10 @@ use super::metrics::Metrics;
 use super::metrics_access::{Decision, MetricsAccess};
 use crate::certificate::{Certificate, CertificateError, RENEW_AFTER};
 use crate::election::Heartbeat;
-use crate::listener::{accept, listen};
+use crate::listener::{HEADER_TIMEOUT, accept, bounded_http, listen};
 
 /// Content type of `/metrics` responses.
 const OPEN_METRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
-/// Maximum buffer size per connection.
-const BUFFER_BYTES_MAX: usize = 16 << 10;
-/// Timeout for reading a request's headers, and for the TLS handshake.
-const HEADER_TIMEOUT: Duration = Duration::from_secs(5);
 /// The first byte that a TLS client sends.
 const TLS_HANDSHAKE_RECORD: u8 = 0x16;
 /// The name in the certificate of the metrics port. Scrapers connect by IP address, and do not
@@ -240,10 +236,7 @@ async fn serve_http(
         let (head, _body) = request.into_parts();
         async move { respond(&state, &route, &head).await }
     });
-    if let Err(error) = hyper::server::conn::http1::Builder::new()
-        .timer(hyper_util::rt::TokioTimer::new())
-        .header_read_timeout(HEADER_TIMEOUT)
-        .max_buf_size(BUFFER_BYTES_MAX)
+    if let Err(error) = bounded_http()
         .keep_alive(false)
         .serve_connection(TokioIo::new(stream), service)
         .await
@@ -336,7 +329,7 @@ mod tests {
     use std::net::TcpStream;
 
     use super::*;
-    use crate::listener::CONNECTIONS_MAX;
+    use crate::listener::{BUFFER_BYTES_MAX, CONNECTIONS_MAX};
 
     /// Number of idle connections to open: ten times the per-port limit.
     const FLOOD: usize = 10 * CONNECTIONS_MAX;

@@ -12,7 +12,7 @@ use http::{Request, Response, StatusCode};
 use http_body_util::{BodyExt as _, Full, StreamBody, combinators::UnsyncBoxBody};
 use hyper::body::{Bytes, Frame, Incoming};
 use hyper::service::service_fn;
-use hyper_util::rt::{TokioIo, TokioTimer};
+use hyper_util::rt::TokioIo;
 use serde::Serialize;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
@@ -25,12 +25,8 @@ use crate::cli::live::live_snapshot::{LiveSnapshot, SnapshotPublisher, Staleness
 use crate::cli::live::views::{Route, View, commands, view};
 use crate::cli::live::watches::Live;
 use crate::cli::output::format;
-use crate::listener::accept;
+use crate::listener::{accept, bounded_http};
 
-/// The timeout for reading request headers.
-const HEADER_TIMEOUT: Duration = Duration::from_secs(5);
-/// The maximum buffer size per connection.
-const BUFFER_BYTES_MAX: usize = 16 << 10;
 /// The interval after which an idle stream sends an empty line as a keepalive.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(5);
 /// The minimum interval between two views on one stream.
@@ -81,10 +77,7 @@ impl UiServer {
         });
 
         // Browsers may close the connection at any time, so errors are ignored.
-        let _ = hyper::server::conn::http1::Builder::new()
-            .timer(TokioTimer::new())
-            .header_read_timeout(HEADER_TIMEOUT)
-            .max_buf_size(BUFFER_BYTES_MAX)
+        let _ = bounded_http()
             .serve_connection(TokioIo::new(stream), service)
             .await;
     }
