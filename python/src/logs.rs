@@ -3,6 +3,8 @@
 //! The SDK logs from threads that never call into Python, so records are queued. Any Python thread
 //! that calls the SDK drains the queue. A background thread drains it otherwise; it starts on
 //! demand and exits when idle. Tested by `tests/test_logs.py`.
+//!
+//! pyo3-log would take the GIL on the thread that renews leases.
 
 use std::collections::VecDeque;
 use std::fmt::{self, Write as _};

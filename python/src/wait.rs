@@ -3,6 +3,8 @@
 //!
 //! Futures make progress on the SDK's I/O thread, which never calls into Python. Tested by
 //! `tests/test_signals.py`.
+//!
+//! The runtime of pyo3-async-runtimes does not survive a fork.
 
 use std::cell::Cell;
 use std::io::{Read as _, Write as _};

@@ -17,6 +17,8 @@
 //! - After a `fork` without `exec`, the child must not use this crate, because the threads do not
 //!   exist there.
 //!
+//! tokio alone has neither shields from cancellation nor callbacks to a waiting thread.
+//!
 //! ```
 //! use sluice_bridge::{call, io_thread, WorkerThread};
 //!

@@ -6,7 +6,7 @@
 //! Takes from allotments never reach the ledger. Allotments are instead balanced towards an *even
 //! share*, the limit's slots divided among the namespaces that use it (`pooled_claims.rs`).
 //!
-//! Nothing here is persisted. Tested in `limit/rate/tests/fair_sharing.rs` and `tests/workloads`.
+//! Nothing here is persisted. Tested in `limit/rate/tests/fair_sharing.rs` and `tests/sdk-sim`.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,6 +1,6 @@
 //! Starts a holder's timers when this process observes their events, even as a follower.
 //!
-//! An observation follows its event, so no timer fires early. Tested by `tests/workloads/src/pauses.rs`.
+//! An observation follows its event, so no timer fires early. Tested by `tests/sdk-sim/src/pauses.rs`.
 
 use super::Request;
 use super::claim::Renewal;

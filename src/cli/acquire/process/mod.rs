@@ -8,6 +8,9 @@
 //! - [`descriptors`]: inherited file descriptors that belong to the command.
 //! - [`deadlines`], [`clock`]: when the command must be terminated.
 //! - [`platform`]: selects the Linux or macOS code path.
+//!
+//! sysinfo is not used: its start times move with the wall clock, so a running script can seem to
+//! have exited, and it does not report the foreground process group.
 
 pub(crate) mod background;
 pub(crate) mod clock;

@@ -7,6 +7,9 @@
 //!
 //! Dead connections are handled here for all callers. Reads and [`Repeatable`] writes are hedged,
 //! and a watch never reuses a connection.
+//!
+//! kube's `auth_layer` runs a plugin three times per client and cannot kill it, refreshes neither
+//! certificates nor a rejected token, and stalls every request during a refresh, so leases expire.
 
 use std::error::Error;
 use std::sync::atomic::Ordering;

@@ -3,6 +3,8 @@
 //! A dead connection is indistinguishable from a slow server, so the original stays in flight and
 //! the first success wins. Only one copy of a repeatable write can be applied, and the server then
 //! rejects the others. A rejection therefore counts only if every copy was rejected.
+//!
+//! With `tower::hedge` the first response wins, so a copy's 409 would hide the create that succeeded.
 
 use std::sync::Mutex;
 use std::time::Duration;
