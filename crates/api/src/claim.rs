@@ -24,6 +24,7 @@ use crate::rules;
 use crate::slot_names::{MAX_GRANTED_NAMES, MAX_SLOT_NAME_LENGTH};
 use crate::spec::{Decay, MAX_SECONDS};
 use crate::status::{LockMode, MAX_LEASE_SLOTS, MAX_TOKEN, MAX_UID_LENGTH, MAX_USES};
+use crate::via::{MAX_VIA_LENGTH, Via};
 
 pub use crate::claim_extension::{ClaimSlotsExtension, ClaimSpecExtension};
 pub use crate::spec::MIN_LEASE_DURATION_SECONDS;
@@ -464,6 +465,16 @@ pub struct ClaimGrant {
     /// grant, this is the token of the last use.
     #[schemars(range(min = 0, max = MAX_TOKEN))]
     pub token: i64,
+    /// How the claim reached the limit: `key` for a worker of a family, or `plain`. The controller
+    /// uses it to count the claim if the family becomes a plain limit. Set only if the key has
+    /// several segments.
+    #[serde(
+        default,
+        skip_serializing_if = "Option::is_none",
+        deserialize_with = "Via::deserialize_if_known"
+    )]
+    #[schemars(with = "String", length(max = MAX_VIA_LENGTH))]
+    pub via: Option<Via>,
 }
 
 /// Phase of a claim.
@@ -507,6 +518,7 @@ impl ClaimGrant {
             slot_names: self.slot_names.clone(),
             mode: self.mode,
             token: self.token,
+            via: self.via,
         };
         lease.mention().is_ok().then_some(lease)
     }
@@ -533,9 +545,6 @@ pub fn crd() -> CustomResourceDefinition {
             status.nullable = None;
             let fields = status.properties.get_or_insert_default();
             fields.insert("ahead".to_owned(), ahead_schema());
-            if let Some(grants) = fields.get_mut("grants") {
-                crate::via::extend_schema(grants);
-            }
         }
     }
     crd

@@ -16,7 +16,7 @@ use crate::names::TIMED_OUT;
 use crate::request::{Amount, MAX_ENTRIES, MAX_WEIGHT, Mention, MentionKind};
 use crate::slot_names;
 use crate::status::{LockMode, MAX_TOKEN, MAX_UID_LENGTH};
-use crate::via::{Via, WithVia};
+use crate::via::Via;
 
 /// The maximum size of [`super::names::GRANTED`] in bytes. The largest request fits, even with
 /// maximum-length names.
@@ -68,6 +68,13 @@ pub struct GrantedLease {
     pub mode: Option<LockMode>,
     /// Fencing token.
     pub token: i64,
+    /// How the request reached the limit. Set only if the key could be a worker's.
+    #[serde(
+        default,
+        skip_serializing_if = "Option::is_none",
+        deserialize_with = "Via::deserialize_if_known"
+    )]
+    pub via: Option<Via>,
 }
 
 /// The Kubernetes `kind` of a granted object.
@@ -163,41 +170,6 @@ impl Granted {
     /// Serializes the record as the annotation's value.
     pub fn render(&self) -> Result<String, serde_json::Error> {
         serde_json::to_string(self)
-    }
-
-    /// Like [`render`](Self::render), but adds one element of `via` to each lease.
-    #[doc(hidden)]
-    pub fn render_with(&self, via: &[Option<Via>]) -> Result<String, serde_json::Error> {
-        #[derive(Serialize)]
-        struct Record<'a> {
-            attempt: u32,
-            leases: Vec<WithVia<&'a GrantedLease>>,
-        }
-
-        let leases = self
-            .leases
-            .iter()
-            .enumerate()
-            .map(|(index, lease)| WithVia {
-                lease,
-                via: via.get(index).copied().flatten(),
-            });
-        serde_json::to_string(&Record {
-            attempt: self.attempt,
-            leases: leases.collect(),
-        })
-    }
-
-    /// Reads the `via` of each lease from `text`, the annotation that this record was parsed from.
-    #[doc(hidden)]
-    pub fn read_via(&self, text: &str) -> Vec<Option<Via>> {
-        // Most records name no worker, and need no second pass.
-        if !self.leases.iter().any(|lease| lease.key.contains(':')) {
-            return Vec::new();
-        }
-
-        let record: serde_json::Value = serde_json::from_str(text).unwrap_or_default();
-        Via::read_all(&record["leases"])
     }
 
     /// Returns the value of [`super::names::TOKENS`] or [`super::names::LOCK_TOKENS`] for a pod in
@@ -301,6 +273,7 @@ mod tests {
             slot_names: Vec::new(),
             mode: None,
             token,
+            via: None,
         };
         let lock = GrantedLease {
             kind: GrantedKind::Lock,
@@ -325,18 +298,6 @@ mod tests {
             r#"{"attempt":3,"leases":[{"kind":"ConcurrencyLimit","namespace":"a","key":"gpu:worker-1","uid":"u1","slots":2,"token":41}"#
         ));
         assert_eq!(Granted::parse(&text), Ok(granted()));
-    }
-
-    #[test]
-    fn record_with_via_parses_like_one_without() {
-        let via = [Some(Via::Label(7)), None, None];
-        let text = granted().render_with(&via).unwrap();
-        assert_eq!(Granted::parse(&text), Ok(granted()));
-        assert_eq!(granted().read_via(&text), via);
-
-        let earlier = granted().render().unwrap();
-        assert_eq!(granted().render_with(&[]).unwrap(), earlier);
-        assert_eq!(granted().read_via(&earlier), [None; 3]);
     }
 
     #[test]
@@ -436,6 +397,7 @@ mod tests {
             uid: "u".repeat(MAX_UID_LENGTH),
             slots: Some(MAX_WEIGHT),
             token: MAX_TOKEN,
+            via: Some(Via::Label(u32::MAX)),
             ..named(&namespace, &key, &[])
         };
         let mut leases = Vec::new();
@@ -450,6 +412,7 @@ mod tests {
                 kind: GrantedKind::Lock,
                 slots: None,
                 mode: Some(LockMode::Exclusive),
+                via: None,
                 ..lease(format!("{index:063}"))
             });
         }
@@ -462,13 +425,7 @@ mod tests {
         let names = record.slot_name_annotations();
         let names: usize = names.map(|(key, value)| key.len() + value.len()).sum();
         let other_keys_and_attempt = 200;
-        let via = |lease: &GrantedLease| lease.slots.map(|_| Via::Label(u32::MAX));
-        let via: Vec<_> = record.leases.iter().map(via).collect();
-        record.render_with(&via).unwrap().len()
-            + tokens[0]
-            + tokens[1]
-            + names
-            + other_keys_and_attempt
+        record.render().unwrap().len() + tokens[0] + tokens[1] + names + other_keys_and_attempt
     }
 
     #[test]

@@ -27,7 +27,6 @@ pub mod duration;
 pub mod granted;
 pub mod key;
 pub mod limit;
-mod limit_extension;
 pub mod lock;
 mod lossless;
 pub mod names;
@@ -38,8 +37,7 @@ pub mod served;
 pub mod slot_names;
 pub mod spec;
 pub mod status;
-#[doc(hidden)]
-pub mod via;
+mod via;
 pub mod worker;
 
 #[cfg(feature = "generate")]
@@ -64,8 +62,7 @@ pub use claim::{
 pub use conditions::{ConditionReason, ConditionType};
 pub use granted::{AttemptText, BadRecord, Granted, GrantedKind, GrantedLease};
 pub use key::{BadKey, Key, QualifiedKey};
-pub use limit::{ConcurrencyLimit, ConcurrencyLimitSpec, Decay, PerWorker};
-pub use limit_extension::{ConcurrencyLimitSpecExtension, LockSpecExtension, Startup, StartupEnd};
+pub use limit::{ConcurrencyLimit, ConcurrencyLimitSpec, Decay, PerWorker, Startup, StartupEnd};
 pub use lock::{Lock, LockSpec};
 pub use lossless::Lossless;
 pub use rate::{BadRate, Rate};
@@ -76,15 +73,13 @@ pub use status::{
     ConcurrencyLimitStatus, HolderKind, Lease, LedgerStatus, Level, LockHold, LockLease, LockMode,
     LockStatus, ReservedWorker, SlotCount, SlotLease,
 };
+pub use via::Via;
 
 /// Returns the CRDs of all kinds.
 pub fn all_crds() -> Vec<CustomResourceDefinition> {
     let mut crds = vec![
-        complete_spec(
-            ConcurrencyLimit::crd(),
-            limit_extension::extend_limit_schema,
-        ),
-        complete_spec(Lock::crd(), limit_extension::extend_lock_schema),
+        default_spec(ConcurrencyLimit::crd()),
+        default_spec(Lock::crd()),
         claim::crd(),
     ];
 
@@ -126,11 +121,8 @@ fn forbid_null_objects(schema: &mut JSONSchemaProps) {
 }
 
 /// Defaults `spec` to `{}`, so that an object can be created without one. Every field of the spec
-/// must have a default. Also adds the fields of the spec's extension type.
-fn complete_spec(
-    mut crd: CustomResourceDefinition,
-    extend: fn(&mut JSONSchemaProps),
-) -> CustomResourceDefinition {
+/// must have a default.
+fn default_spec(mut crd: CustomResourceDefinition) -> CustomResourceDefinition {
     for version in &mut crd.spec.versions {
         let Some(root) = version
             .schema
@@ -147,7 +139,6 @@ fn complete_spec(
             .and_then(|fields| fields.get_mut("spec"))
         {
             spec.default = Some(JSON(serde_json::json!({})));
-            extend(spec);
         }
     }
     crd

@@ -33,15 +33,12 @@ pub const DEFAULT_IDLE_SECONDS: i32 = 600;
 pub const DEFAULT_SLOTS: i32 = 1;
 /// The default `reserveAfterSeconds`.
 pub const DEFAULT_RESERVE_AFTER_SECONDS: i32 = 60;
+/// The default `startup.timeoutSeconds`.
+const DEFAULT_STARTUP_TIMEOUT_SECONDS: i32 = 600;
 /// The maximum `reserveAfterSeconds`: a week, which exceeds the longest jobs of most clusters.
 pub const MAX_RESERVE_AFTER_SECONDS: i32 = 604_800;
 
 /// Desired configuration of a `ConcurrencyLimit`.
-// A doc comment would become part of the CRD.
-#[cfg_attr(
-    doc,
-    doc = "\n**Lacks newer fields.** To replace an object, read it as [`Lossless`](crate::Lossless)."
-)]
 #[derive(CustomResource, Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[kube(
     group = "sluice.dev",
@@ -88,6 +85,9 @@ pub const MAX_RESERVE_AFTER_SECONDS: i32 = 604_800;
     &rules::NAMES_NEED_HOLDERS,
     &rules::NAMES_STAY,
     &rules::PAUSED_KEYS_APPLY,
+    &rules::TIMEOUT_PRESUMES,
+    &rules::STARTUP_ALONE,
+    &rules::STARTUP_STAYS,
 ])))]
 pub struct ConcurrencyLimitSpec {
     /// Number of slots. Defaults to 1. Lowering it never evicts running pods; new grants stop until
@@ -155,6 +155,18 @@ pub struct ConcurrencyLimitSpec {
     #[serde(default = "default_settle_seconds")]
     #[schemars(range(min = 0, max = MAX_SECONDS))]
     pub settle_seconds: i32,
+    /// Seconds after its grace period at which a pod that is still terminating, as on a lost node,
+    /// is presumed dead and released. The pod may still be running. If unset, it holds until it
+    /// terminates or its Node is deleted. Does not apply to whole Jobs, and is not allowed with
+    /// `releasePolicy: Confirmed`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "i32", range(min = 0, max = MAX_SECONDS))]
+    pub terminating_timeout_seconds: Option<i32>,
+    /// If set, this is a startup limit: a pod releases its slots when it first becomes Ready, and
+    /// is not counted again. Not allowed with `decay`, `perWorker`, `slotNames` or
+    /// `releasePolicy: Confirmed`. Once set, this field can be edited but not removed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub startup: Option<Startup>,
     /// Refill rate. If set, this is a rate limit. Held slots start to refill after they are
     /// released.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -211,6 +223,44 @@ impl Default for PerWorker {
     }
 }
 
+/// Configuration of a startup limit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct Startup {
+    /// State in which a pod releases its slots. The only value is `Ready`.
+    pub until: StartupEnd,
+    /// Seconds after its grant at which a pod that is not Ready releases its slots. The pod is not
+    /// stopped.
+    #[serde(default = "default_startup_timeout_seconds")]
+    #[schemars(range(min = 1, max = MAX_SECONDS))]
+    pub timeout_seconds: i32,
+}
+
+/// The state of a pod that completes its startup.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub enum StartupEnd {
+    /// The pod's `Ready` condition is true.
+    Ready,
+}
+
+impl Startup {
+    /// Returns a configuration that counts a pod until it is Ready, for at most this many seconds.
+    pub const fn until_ready(timeout_seconds: i32) -> Self {
+        Self {
+            until: StartupEnd::Ready,
+            timeout_seconds,
+        }
+    }
+}
+
+impl Default for ConcurrencyLimitSpec {
+    fn default() -> Self {
+        Self::with_slots(DEFAULT_SLOTS)
+    }
+}
+
 impl ConcurrencyLimitSpec {
     /// Returns a spec with the given number of slots and defaults for all other fields.
     pub fn with_slots(slots: i32) -> Self {
@@ -226,6 +276,8 @@ impl ConcurrencyLimitSpec {
             allowed_namespaces: AllowedNamespaces::default(),
             release_policy: ReleasePolicy::default(),
             settle_seconds: default_settle_seconds(),
+            terminating_timeout_seconds: None,
+            startup: None,
             decay: None,
             max_slots_per_namespace: None,
             lease_duration_seconds: None,
@@ -293,6 +345,10 @@ fn default_slots() -> i32 {
 
 fn default_reserve_after_seconds() -> i32 {
     DEFAULT_RESERVE_AFTER_SECONDS
+}
+
+fn default_startup_timeout_seconds() -> i32 {
+    DEFAULT_STARTUP_TIMEOUT_SECONDS
 }
 
 fn default_pod_label() -> String {

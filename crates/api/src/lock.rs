@@ -16,11 +16,6 @@ use crate::spec::{
 use crate::status::LockStatus;
 
 /// Desired configuration of a `Lock`.
-// A doc comment would become part of the CRD.
-#[cfg_attr(
-    doc,
-    doc = "\n**Lacks newer fields.** To replace an object, read it as [`Lossless`](crate::Lossless)."
-)]
 #[derive(CustomResource, Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[kube(
     group = "sluice.dev",
@@ -45,6 +40,7 @@ use crate::status::LockStatus;
     validation = &rules::STATUS_STAYS
 )]
 #[serde(rename_all = "camelCase", default)]
+#[schemars(extend("x-kubernetes-validations" = rules::at(&[&rules::TIMEOUT_PRESUMES])))]
 pub struct LockSpec {
     /// Operating mode. `Active` (default) grants the lock when it is available. `Paused` stops new
     /// grants; holders keep the lock. `Disabled` lets every pod start and does not count holders.
@@ -65,6 +61,13 @@ pub struct LockSpec {
     /// after one hour. Applies only to `releasePolicy: Presumed`.
     #[schemars(range(min = 0, max = MAX_SECONDS))]
     pub settle_seconds: i32,
+    /// Seconds after its grace period at which a pod that is still terminating, as on a lost node,
+    /// is presumed dead and released. The pod may still be running. If unset, it holds until it
+    /// terminates or its Node is deleted. Does not apply to whole Jobs, and is not allowed with
+    /// `releasePolicy: Confirmed`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "i32", range(min = 0, max = MAX_SECONDS))]
+    pub terminating_timeout_seconds: Option<i32>,
     /// Maximum and default number of seconds that a claim's grant lasts without a renewal. A dead
     /// client blocks others for that long, unless it requested a shorter lease. If unset, a claim
     /// gets 60 and can request up to 3600.
@@ -90,6 +93,7 @@ impl Default for LockSpec {
             allowed_namespaces: AllowedNamespaces::default(),
             release_policy: ReleasePolicy::default(),
             settle_seconds: default_settle_seconds(),
+            terminating_timeout_seconds: None,
             lease_duration_seconds: None,
             lock_delay_seconds: 0,
             idle_seconds: None,

@@ -10,19 +10,19 @@ use serde_json::Value;
 
 /// A resource that can be read, modified and replaced without losing fields.
 ///
-/// [`ConcurrencyLimit`](crate::ConcurrencyLimit), [`Lock`](crate::Lock) and
-/// [`SlotClaim`](crate::SlotClaim) lack newer fields, such as `terminatingTimeoutSeconds`. Use
+/// A newer version of Sluice can have fields that [`ConcurrencyLimit`](crate::ConcurrencyLimit),
+/// [`Lock`](crate::Lock) and [`SlotClaim`](crate::SlotClaim) lack. Use
 /// `Api<Lossless<ConcurrencyLimit>>`, which serializes the object as it was read, with your changes.
 /// A list that you change is replaced as a whole.
 ///
 /// ```
 /// use sluice_api::{ConcurrencyLimit, Lossless};
 ///
-/// let json = r#"{"metadata": {"name": "db"}, "spec": {"slots": 2, "terminatingTimeoutSeconds": 60}}"#;
+/// let json = r#"{"metadata": {"name": "db"}, "spec": {"slots": 2, "newerField": 60}}"#;
 /// let mut limit: Lossless<ConcurrencyLimit> = serde_json::from_str(json)?;
 /// limit.spec.slots = 3;
 /// let spec = &serde_json::to_value(&limit)?["spec"];
-/// assert!(spec["slots"] == 3 && spec["terminatingTimeoutSeconds"] == 60);
+/// assert!(spec["slots"] == 3 && spec["newerField"] == 60);
 /// # Ok::<(), serde_json::Error>(())
 /// ```
 #[derive(Clone, Debug, PartialEq)]
@@ -151,6 +151,7 @@ mod tests {
         );
         let mut json = example(&crd["spec"]["versions"][0]["schema"]["openAPIV3Schema"]);
         json["metadata"] = json!({"name": "db"});
+        json["spec"]["newerField"] = json!(60);
         let mut object: Lossless<K> = serde_json::from_value(json.clone()).unwrap();
         assert_eq!(json!(object), json);
         edit(&mut object);
@@ -165,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn every_crd_field_survives_an_edit() {
+    fn every_known_and_unknown_field_survives_an_edit() {
         assert_round_trip::<ConcurrencyLimit>(|it| it.spec.lease_duration_seconds = None);
         assert_round_trip::<Lock>(|it| it.spec.lease_duration_seconds = None);
         assert_round_trip::<SlotClaim>(|it| it.spec.lease_duration_seconds = None);

@@ -1,20 +1,12 @@
 //! The `via` field of a granted lease: how the request reached a limit whose key could be a worker's.
-//!
-//! It is not a field of [`GrantedLease`](crate::GrantedLease) or [`ClaimGrant`](crate::ClaimGrant),
-//! because a new field would break applications that build those types with a struct literal.
 
 use std::fmt;
 
-use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{
-    JSONSchemaProps, JSONSchemaPropsOrArray,
-};
-use serde::Serialize;
+use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::Value;
 
-/// The name of the field.
-const FIELD: &str = "via";
 /// The maximum length of the field. It leaves space for the values of later versions.
-const LENGTH_MAX: i64 = 32;
+pub(crate) const MAX_VIA_LENGTH: usize = 32;
 
 /// How a request reached the limit that granted it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -28,14 +20,12 @@ pub enum Via {
 }
 
 impl Via {
-    /// Reads the field of each lease in a list. A missing or unknown value is `None`.
-    pub fn read_all(leases: &Value) -> Vec<Option<Self>> {
-        leases
-            .as_array()
-            .into_iter()
-            .flatten()
-            .map(|lease| Self::parse(lease[FIELD].as_str()?))
-            .collect()
+    /// Deserializes the field. An unknown value, which a later version may write, is `None`.
+    pub(crate) fn deserialize_if_known<'de, D: Deserializer<'de>>(
+        deserializer: D,
+    ) -> Result<Option<Self>, D::Error> {
+        let value = Value::deserialize(deserializer)?;
+        Ok(value.as_str().and_then(Self::parse))
     }
 
     fn parse(text: &str) -> Option<Self> {
@@ -66,65 +56,56 @@ impl Serialize for Via {
     }
 }
 
-/// A lease of a pod or claim, serialized with its `via` field.
-#[derive(Clone, Debug, Serialize)]
-pub struct WithVia<T> {
-    /// The other fields.
-    #[serde(flatten)]
-    pub lease: T,
-    /// The field, which is omitted if the key cannot be a worker's.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub via: Option<Via>,
-}
-
-/// Adds the field to the schema of a claim's `status.grants`.
-pub(crate) fn extend_schema(grants: &mut JSONSchemaProps) {
-    let Some(JSONSchemaPropsOrArray::Schema(grant)) = &mut grants.items else {
-        return;
-    };
-
-    let description = "How the claim reached the limit: `key` for a worker of a family, or `plain`. The \
-        controller uses it to count the claim if the family becomes a plain limit. Set only if the key \
-        has several segments.";
-    let schema = JSONSchemaProps {
-        description: Some(description.to_owned()),
-        type_: Some("string".to_owned()),
-        max_length: Some(LENGTH_MAX),
-        ..JSONSchemaProps::default()
-    };
-
-    grant
-        .properties
-        .get_or_insert_default()
-        .insert(FIELD.to_owned(), schema);
-}
-
 #[cfg(test)]
 mod tests {
     use serde_json::json;
 
     use super::*;
+    use crate::{ClaimGrant, GrantedLease};
+
+    fn lease_json() -> Value {
+        json!({
+            "kind": "ConcurrencyLimit", "namespace": "a", "key": "gpu:w", "uid": "u", "slots": 1,
+            "token": 1,
+        })
+    }
+
+    /// Reads a lease as a pod's and as a claim's, and checks what each type writes back.
+    fn assert_read(stored: &Value, via: Option<Via>, written: &Value) {
+        let lease = GrantedLease::deserialize(stored).unwrap();
+        let grant = ClaimGrant::deserialize(stored).unwrap();
+        assert_eq!(lease.via, via);
+        assert_eq!(grant.lease().as_ref(), Some(&lease));
+        assert_eq!(&json!(lease), written);
+        assert_eq!(&json!(grant), written);
+    }
 
     #[test]
     fn every_value_round_trips() {
-        let all = [
-            None,
-            Some(Via::Plain),
-            Some(Via::Key),
-            Some(Via::Label(0xab)),
-        ];
-        let leases = json!(all.map(|via| WithVia {
-            lease: json!({}),
-            via
-        }));
-        let expected = json!([{}, {"via": "plain"}, {"via": "key"}, {"via": "label:000000ab"}]);
-        assert_eq!(leases, expected);
-        assert_eq!(Via::read_all(&leases), all);
+        let mut stored = lease_json();
+        assert_read(&stored, None, &stored);
+        for (text, via) in [
+            ("plain", Via::Plain),
+            ("key", Via::Key),
+            ("label:000000ab", Via::Label(0xab)),
+        ] {
+            stored["via"] = json!(text);
+            assert_read(&stored, Some(via), &stored);
+        }
     }
 
     #[test]
     fn unknown_value_is_absent() {
-        let leases = json!([{"via": "node"}, {"via": "label:xyz"}, {"via": 1}, {"via": {}}, 7]);
-        assert_eq!(Via::read_all(&leases), [None; 5]);
+        for unknown in [
+            json!("node"),
+            json!("label:xyz"),
+            json!(1),
+            json!({}),
+            json!(null),
+        ] {
+            let mut stored = lease_json();
+            stored["via"] = unknown;
+            assert_read(&stored, None, &lease_json());
+        }
     }
 }

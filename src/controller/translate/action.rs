@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use super::claim::claim_operations;
 use super::job::job_operations;
 use super::patch::{
-    add, annotation_path, metadata_path, optional, record, record_text, remove, request_tests, test,
+    add, annotation_path, metadata_path, optional, record, remove, request_tests, test,
 };
 use crate::api::granted::GrantedKind;
 use crate::api::names;
@@ -87,7 +87,7 @@ fn open_gate_operations(opening: &OpenGate, namespace: &Name) -> Vec<PatchOperat
     operations.push(test("/spec/schedulingGates", gates));
     operations.push(remove("/spec/schedulingGates"));
     let record = record(opening);
-    let text = record_text(&record, opening);
+    let text = record.render().unwrap_or_default();
     operations.push(add(&annotation_path(names::GRANTED), json!(text)));
     if let Some(tokens) = record.tokens(GrantedKind::ConcurrencyLimit, namespace.as_str()) {
         operations.push(add(&annotation_path(names::TOKENS), json!(tokens)));

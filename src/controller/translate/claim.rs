@@ -9,14 +9,13 @@ use kube::api::DynamicObject;
 use serde::Deserialize as _;
 use serde_json::{Value, json};
 
-use super::patch::{add, api_via, remove, test, without_nulls};
+use super::patch::{add, remove, test, without_nulls};
 use super::pod::{arrival, effective_priority, lease_granted, version};
 use super::status::{attempt_number, attempt_of, time};
 use crate::api::claim::{
     ClaimGrant, ClaimPhase as ApiPhase, ClaimSpecExtension, HOLD_REASON, SlotClaimSpec,
     SlotClaimStatus,
 };
-use crate::api::via::{Via, WithVia};
 use crate::controller::transport::PatchOperation;
 use crate::convert::{
     api_decay, claim_grant, claim_view, claim_wants, extend_view, limit_reference,
@@ -38,7 +37,6 @@ pub fn claim(object: DynamicObject, priority_max: Option<i32>) -> RequestView {
     let spec = data.get_mut("spec").map(Value::take).unwrap_or_default();
     let status = data.get_mut("status").map(Value::take).unwrap_or_default();
     let extension = ClaimSpecExtension::read(&spec);
-    let via = Via::read_all(&status["grants"]);
     let (spec, spec_broken) = match SlotClaimSpec::deserialize(&spec) {
         Ok(spec) => (spec, None),
         Err(error) => (parse_valid_fields(&spec), Some(format!("spec: {error}"))),
@@ -83,7 +81,7 @@ pub fn claim(object: DynamicObject, priority_max: Option<i32>) -> RequestView {
         arrival: arrival(meta.creation_timestamp.as_ref()),
         priority: effective_priority(0, spec.priority, priority_max),
         attempt: attempt_of(status.attempt).ok(),
-        granted: granted(&status, &via, spec.copies_in(&status)),
+        granted: granted(&status, spec.copies_in(&status)),
         deleting: view.deleting || meta.deletion_timestamp.is_some(),
         ..view
     }
@@ -117,12 +115,12 @@ fn whole_seconds(span: Span) -> u64 {
 
 /// Returns the grant recorded in a status, scaled to `copies` acquisitions. Returns `None` if the
 /// claim is neither granted nor revoked, or if no controller could have written the status.
-fn granted(status: &SlotClaimStatus, via: &[Option<Via>], copies: u32) -> Option<Granted> {
+fn granted(status: &SlotClaimStatus, copies: u32) -> Option<Granted> {
     if !matches!(status.phase, ApiPhase::Granted | ApiPhase::Revoked) {
         return None;
     }
-    let lease = |(grant, via): (&ClaimGrant, &Option<Via>)| {
-        let lease = lease_granted(&grant.lease()?, *via)?;
+    let lease = |grant: &ClaimGrant| {
+        let lease = lease_granted(&grant.lease()?)?;
         let amount = match lease.amount {
             Amount::Slots(slots) if grant.rate => Amount::Rate(slots),
             amount => amount,
@@ -133,7 +131,7 @@ fn granted(status: &SlotClaimStatus, via: &[Option<Via>], copies: u32) -> Option
         })
     };
 
-    let leases = status.grants.iter().zip(via).map(lease);
+    let leases = status.grants.iter().map(lease);
     Some(Granted {
         attempt: attempt_of(status.attempt).ok()?,
         leases: leases.collect::<Option<_>>()?,
@@ -158,10 +156,7 @@ pub(super) fn claim_operations(action: &ClaimAction) -> Vec<PatchOperation> {
             // Rate limit slots refill over time, so such a claim is never renewed and does not
             // expire.
             let terms = if is_rate { None } else { Some(terms) };
-            let grants = leases.iter().map(|lease| WithVia {
-                lease: claim_grant(lease, *copies),
-                via: api_via(lease),
-            });
+            let grants = leases.iter().map(|lease| claim_grant(lease, *copies));
             let status = json!({
                 "phase": "Granted",
                 "attempt": attempt_number(*attempt),

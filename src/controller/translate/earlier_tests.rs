@@ -182,9 +182,6 @@ fn stored_grants_are_read_whole() {
             for (index, stored) in stored.as_array().into_iter().flatten().enumerate() {
                 let lease = &view.granted.as_ref().unwrap().leases[index];
                 let mut rewritten = json!(granted_lease(lease));
-                if let Some(via) = super::patch::api_via(lease) {
-                    rewritten["via"] = json!(via);
-                }
                 if view.claim.is_some() && lease.amount.is_rate() {
                     rewritten["rate"] = json!(true);
                 }

@@ -13,7 +13,7 @@ use serde::Deserialize;
 use serde_json::json;
 
 use super::parse_guard::{MetaWire, Wire};
-use super::patch::{add, annotation_path, optional, record, record_text, request_tests, test};
+use super::patch::{add, annotation_path, optional, record, request_tests, test};
 use super::pod::{from_metadata, has_request};
 use super::pod_stall::parse_time;
 use crate::api::names;
@@ -322,7 +322,7 @@ pub(super) fn job_operations(action: &RequestAction) -> Option<Vec<PatchOperatio
 fn resume(opening: &OpenGate) -> Vec<PatchOperation> {
     let mut operations = request_tests(opening);
     operations.push(add("/spec/suspend", json!(false)));
-    let text = record_text(&record(opening), opening);
+    let text = record(opening).render().unwrap_or_default();
     operations.push(add(&annotation_path(names::GRANTED), json!(text)));
     operations
 }

@@ -11,8 +11,8 @@ use serde_json::value::RawValue;
 use super::parse_guard::{MetaWire, Wire};
 use super::pod::version;
 use super::status;
-use crate::api::{ConcurrencyLimitSpecExtension, LockSpecExtension, names, worker};
-use crate::convert::{limit_spec, lock_spec, with_startup, with_terminating_timeout};
+use crate::api::{names, worker};
+use crate::convert::{limit_spec, lock_spec};
 use crate::ledger::{
     ExternalUsage, LimitKey, LimitKind, LimitObject, LimitSpec, Micros, Name, Owner, Parsed, Uid,
 };
@@ -89,20 +89,10 @@ pub(crate) fn limit_of(kind: LimitKind, wire: LimitWire) -> LimitObject {
 }
 
 fn read_spec(kind: LimitKind, json: &str) -> Result<LimitSpec, String> {
-    let (spec, terminating_timeout) = match kind {
-        LimitKind::Limit => {
-            let spec = limit_spec(serde_json::from_str(json).map_err(text)?)?;
-            let more: ConcurrencyLimitSpecExtension = serde_json::from_str(json).map_err(text)?;
-            let spec = with_startup(spec, more.startup)?;
-            (spec, more.terminating_timeout_seconds)
-        }
-        LimitKind::Lock => {
-            let spec = lock_spec(serde_json::from_str(json).map_err(text)?)?;
-            let more: LockSpecExtension = serde_json::from_str(json).map_err(text)?;
-            (spec, more.terminating_timeout_seconds)
-        }
-    };
-    with_terminating_timeout(spec, terminating_timeout)
+    match kind {
+        LimitKind::Limit => limit_spec(serde_json::from_str(json).map_err(text)?),
+        LimitKind::Lock => lock_spec(serde_json::from_str(json).map_err(text)?),
+    }
 }
 
 fn to_parsed<T>(read: Result<T, String>) -> Parsed<T> {

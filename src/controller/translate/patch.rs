@@ -5,10 +5,9 @@ use serde_json::{Value, json};
 use crate::api::granted::{Granted, GrantedKind, GrantedLease};
 use crate::api::names;
 use crate::api::status::LockMode;
-use crate::api::via::Via as ApiVia;
 use crate::controller::transport::PatchOperation;
-use crate::convert::api_slot_names;
-use crate::ledger::{Amount, Attempt, LimitKind, Name, OpenGate, Via};
+use crate::convert::{api_slot_names, api_via};
+use crate::ledger::{Amount, Attempt, LimitKind, Name, OpenGate};
 
 /// Returns `test` operations for every part of the request on which the grant was based.
 pub(super) fn request_tests(opening: &OpenGate) -> Vec<PatchOperation> {
@@ -50,21 +49,6 @@ pub(super) fn record(opening: &OpenGate) -> Granted {
     }
 }
 
-/// Serializes the grant record, with the membership of each lease.
-pub(super) fn record_text(record: &Granted, opening: &OpenGate) -> String {
-    let via: Vec<_> = opening.leases.iter().map(api_via).collect();
-    record.render_with(&via).unwrap_or_default()
-}
-
-/// Converts the membership of a lease to its form in the grant record of a pod or claim.
-pub(super) fn api_via(lease: &crate::ledger::GrantedLease) -> Option<ApiVia> {
-    Some(match lease.via? {
-        Via::Plain => ApiVia::Plain,
-        Via::Key => ApiVia::Key,
-        Via::Label(hash) => ApiVia::Label(hash),
-    })
-}
-
 /// Converts a lease to its form in the grant record of a pod or claim.
 pub(super) fn granted_lease(lease: &crate::ledger::GrantedLease) -> GrantedLease {
     let (slots, mode) = match lease.amount {
@@ -84,6 +68,7 @@ pub(super) fn granted_lease(lease: &crate::ledger::GrantedLease) -> GrantedLease
         slot_names: api_slot_names(lease.slot_names.as_deref()),
         mode,
         token: i64::try_from(lease.token.0).unwrap_or(i64::MAX),
+        via: lease.via.map(api_via),
     }
 }
 

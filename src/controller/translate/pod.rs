@@ -10,9 +10,9 @@ use super::pod_termination::progress;
 use super::pod_wire::{GateWire, PodWire};
 use super::status::micros;
 use super::{owner, pod_stall};
+use crate::api::Via as ApiVia;
 use crate::api::granted::{AttemptText, Granted as GrantedRecord, GrantedLease as ApiLease};
 use crate::api::request::{Amount as ApiAmount, IfMissing, MentionKind, OnTimeout, RequestSpec};
-use crate::api::via::Via as ApiVia;
 use crate::api::worker;
 use crate::api::{names, request};
 use crate::convert::slot_names;
@@ -241,12 +241,7 @@ fn amount(amount: ApiAmount) -> Amount {
 /// have written it.
 fn granted(text: &str) -> Option<Granted> {
     let record = GrantedRecord::parse(text).ok()?;
-    let via = record.read_via(text);
-    let leases = record
-        .leases
-        .iter()
-        .enumerate()
-        .map(|(index, lease)| lease_granted(lease, via.get(index).copied().flatten()));
+    let leases = record.leases.iter().map(lease_granted);
     Some(Granted {
         attempt: Attempt::Number(record.attempt),
         leases: leases.collect::<Option<_>>()?,
@@ -254,7 +249,7 @@ fn granted(text: &str) -> Option<Granted> {
 }
 
 /// Converts a lease from the grant record of a pod or claim.
-pub(super) fn lease_granted(lease: &ApiLease, via: Option<ApiVia>) -> Option<GrantedLease> {
+pub(super) fn lease_granted(lease: &ApiLease) -> Option<GrantedLease> {
     let mention = lease.mention().ok()?;
     Some(GrantedLease {
         limit: LimitKey::new(
@@ -266,7 +261,7 @@ pub(super) fn lease_granted(lease: &ApiLease, via: Option<ApiVia>) -> Option<Gra
         amount: amount(mention.amount),
         token: Token(u64::try_from(lease.token).ok()?),
         slot_names: slot_names(lease.valid_names()),
-        via: via.map(|via| match via {
+        via: lease.via.map(|via| match via {
             ApiVia::Plain => Via::Plain,
             ApiVia::Key => Via::Key,
             ApiVia::Label(hash) => Via::Label(hash),

@@ -2,14 +2,15 @@
 
 use std::sync::Arc;
 
+use sluice_api::Via as ApiVia;
 use sluice_api::claim::{ClaimGrant, ClaimIfMissing, ClaimKind, LimitReference, SlotClaimSpec};
 use sluice_api::claim::{ClaimPhase as ApiPhase, ClaimSpecExtension, SlotClaimStatus};
 use sluice_api::granted::GrantedKind;
 use sluice_api::key::{Key, QualifiedKey};
 use sluice_api::status::LockMode;
-use sluice_core::RequestView;
 use sluice_core::{Amount, GrantedLease, LimitKey, LimitKind, Mention, Name, ParsedRequest, Span};
 use sluice_core::{ClaimPhase, ClaimView, LeaseTerms, Micros, Reuse, ReusePurpose, RevokeReason};
+use sluice_core::{RequestView, Via};
 
 /// Converts the fields that are specific to claims. Omits the description, the user and the
 /// session, which an embedded ledger does not need.
@@ -117,6 +118,16 @@ pub fn claim_grant(lease: &GrantedLease, copies: u32) -> ClaimGrant {
         rate,
         mode,
         token: i64::try_from(lease.token.0).unwrap_or(i64::MAX),
+        via: lease.via.map(api_via),
+    }
+}
+
+/// Converts the membership of a lease to its form in the grant record of a pod or claim.
+pub fn api_via(via: Via) -> ApiVia {
+    match via {
+        Via::Plain => ApiVia::Plain,
+        Via::Key => ApiVia::Key,
+        Via::Label(hash) => ApiVia::Label(hash),
     }
 }
 

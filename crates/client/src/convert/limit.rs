@@ -9,7 +9,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use sluice_api::rules::STARTUP_ALONE;
 use sluice_api::slot_names::split_paused_key;
 use sluice_api::spec::{self as api, AllowedNamespaces, FromNamespaces};
-use sluice_api::{ConcurrencyLimitSpec, Decay as ApiDecay, LockSpec, Startup};
+use sluice_api::{ConcurrencyLimitSpec, Decay as ApiDecay, LockSpec};
 use sluice_core::{
     Admits, Decay, FamilySpec, LOCK_SLOTS, LimitSpec, Mode, Name, NamedSlots, Operator, Order,
     ReleasePolicy, Requirement, Sharing, Span,
@@ -18,6 +18,7 @@ use sluice_core::{
 /// Validates the spec of a limit and converts it to the ledger's spec.
 pub fn limit_spec(spec: ConcurrencyLimitSpec) -> Result<LimitSpec, String> {
     let names = named_slots(&spec)?;
+    let startup_timeout = startup_timeout(&spec)?;
     let family = spec.per_worker.map(|per_worker| {
         // If a worker is listed by both its segment and its name, the name comes last and applies.
         let mut overrides = Vec::from_iter(per_worker.overrides);
@@ -50,8 +51,11 @@ pub fn limit_spec(spec: ConcurrencyLimitSpec) -> Result<LimitSpec, String> {
         },
         admits: admits(spec.allowed_namespaces)?,
         release: release(spec.release_policy, spec.settle_seconds)?,
-        terminating_timeout: None,
-        startup_timeout: None,
+        terminating_timeout: terminating_timeout(
+            spec.release_policy,
+            spec.terminating_timeout_seconds,
+        )?,
+        startup_timeout,
         family: family.transpose()?,
         decay: spec.decay.map(decay).transpose()?,
         namespace_max: share.transpose()?,
@@ -71,7 +75,10 @@ pub fn lock_spec(spec: LockSpec) -> Result<LimitSpec, String> {
         sharing: Sharing::FirstCome,
         admits: admits(spec.allowed_namespaces)?,
         release: release(spec.release_policy, spec.settle_seconds)?,
-        terminating_timeout: None,
+        terminating_timeout: terminating_timeout(
+            spec.release_policy,
+            spec.terminating_timeout_seconds,
+        )?,
         startup_timeout: None,
         family: None,
         decay: None,
@@ -83,37 +90,30 @@ pub fn lock_spec(spec: LockSpec) -> Result<LimitSpec, String> {
     })
 }
 
-/// Adds `terminatingTimeoutSeconds`, which is in the extension of a limit's or lock's spec.
-pub fn with_terminating_timeout(
-    spec: LimitSpec,
+fn terminating_timeout(
+    policy: api::ReleasePolicy,
     seconds: Option<i32>,
-) -> Result<LimitSpec, String> {
+) -> Result<Option<Span>, String> {
     let field = "spec.terminatingTimeoutSeconds";
-    if seconds.is_some() && spec.release == ReleasePolicy::Confirmed {
+    if seconds.is_some() && policy == api::ReleasePolicy::Confirmed {
         return Err(format!("{field} requires releasePolicy: Presumed"));
     }
-
-    Ok(LimitSpec {
-        terminating_timeout: seconds_if_given(field, seconds)?,
-        ..spec
-    })
+    seconds_if_given(field, seconds)
 }
 
-/// Adds `startup`, which is in the extension of a limit's spec.
-pub fn with_startup(spec: LimitSpec, startup: Option<Startup>) -> Result<LimitSpec, String> {
+fn startup_timeout(spec: &ConcurrencyLimitSpec) -> Result<Option<Span>, String> {
+    let Some(startup) = spec.startup else {
+        return Ok(None);
+    };
+
     let is_plain = spec.decay.is_none()
-        && spec.family.is_none()
-        && spec.names.is_none()
-        && spec.release != ReleasePolicy::Confirmed;
-    if startup.is_some() && !is_plain {
+        && spec.per_worker.is_none()
+        && spec.slot_names.is_empty()
+        && spec.release_policy != api::ReleasePolicy::Confirmed;
+    if !is_plain {
         return Err(STARTUP_ALONE.message.to_owned());
     }
-
-    let timeout = startup.map(|startup| startup.timeout_seconds);
-    Ok(LimitSpec {
-        startup_timeout: seconds_if_given("spec.startup.timeoutSeconds", timeout)?,
-        ..spec
-    })
+    seconds("spec.startup.timeoutSeconds", startup.timeout_seconds).map(Some)
 }
 
 /// Returns the key segment of a worker. An invalid name is unchanged, and matches no worker.

@@ -10,13 +10,10 @@ use jiff::Timestamp;
 use sluice_core::Micros;
 
 pub use claim::{
-    claim_grant, claim_mentions, claim_view, claim_wants, extend_view, limit_reference, seconds,
-    wants_of,
+    api_via, claim_grant, claim_mentions, claim_view, claim_wants, extend_view, limit_reference,
+    seconds, wants_of,
 };
-pub use limit::{
-    api_decay, api_slot_names, decay, limit_spec, lock_spec, slot_names, with_startup,
-    with_terminating_timeout,
-};
+pub use limit::{api_decay, api_slot_names, decay, limit_spec, lock_spec, slot_names};
 
 /// Converts a time of the ledger. One after the year 9999 becomes the last valid time.
 pub fn timestamp(time: Micros) -> Timestamp {
