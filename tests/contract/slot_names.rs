@@ -72,6 +72,7 @@ pub(crate) async fn named_spec_is_validated(backend: &impl Backend) {
             spec.family = Some(FamilySpec {
                 label: "worker".into(),
                 overrides: [("big".into(), 4)].into(),
+                paused: Default::default(),
                 workers_max: 2,
                 idle: Span::seconds(60),
             });

@@ -27,6 +27,7 @@ pub(crate) async fn startup_spec_is_validated(backend: &impl Backend) {
             spec.family = Some(FamilySpec {
                 label: "worker".into(),
                 overrides: [].into(),
+                paused: Default::default(),
                 workers_max: 2,
                 idle: Span::seconds(60),
             });

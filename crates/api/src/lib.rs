@@ -71,7 +71,7 @@ pub use slot_names::{BadSlotNames, SlotNames};
 pub use spec::{AllowedNamespaces, FromNamespaces, Mode, Order, ReleasePolicy, Sharing};
 pub use status::{
     ConcurrencyLimitStatus, HolderKind, Lease, LedgerStatus, Level, LockHold, LockLease, LockMode,
-    LockStatus, ReservedWorker, SlotCount, SlotLease,
+    LockStatus, PausedWorkers, ReservedWorker, SlotCount, SlotLease,
 };
 pub use via::Via;
 

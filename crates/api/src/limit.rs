@@ -12,14 +12,14 @@ use serde::{Deserialize, Serialize};
 
 use crate::key::quoted;
 use crate::names;
-use crate::rules;
+use crate::rules::{self, SchemaRule};
 use crate::slot_names::{
     BadSlotNames, MAX_PAUSE_REASON_LENGTH, MAX_PAUSED_NAMES, MAX_SLOT_NAME_LENGTH, MAX_SLOT_NAMES,
     SlotNames, check_paused,
 };
 use crate::spec::{
-    AllowedNamespaces, MAX_SECONDS, MAX_SLOTS, MIN_LEASE_DURATION_SECONDS, Mode, Order,
-    ReleasePolicy, Sharing, default_settle_seconds,
+    AllowedNamespaces, MAX_PAUSED_WORKERS, MAX_SECONDS, MAX_SLOTS, MIN_LEASE_DURATION_SECONDS,
+    Mode, Order, ReleasePolicy, Sharing, default_settle_seconds,
 };
 use crate::status::ConcurrencyLimitStatus;
 
@@ -88,6 +88,7 @@ pub const MAX_RESERVE_AFTER_SECONDS: i32 = 604_800;
     &rules::TIMEOUT_PRESUMES,
     &rules::STARTUP_ALONE,
     &rules::STARTUP_STAYS,
+    &rules::PAUSED_WORKERS_APPLY,
 ])))]
 pub struct ConcurrencyLimitSpec {
     /// Number of slots. Defaults to 1. Lowering it never evicts running pods; new grants stop until
@@ -122,9 +123,20 @@ pub struct ConcurrencyLimitSpec {
     /// keep their slots. `Disabled` lets every pod start and does not count holders.
     #[serde(default)]
     pub mode: Mode,
+    /// Reason for the pause, which is displayed to the users who wait for this limit. Ignored
+    /// unless `mode` is `Paused`.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    #[schemars(length(max = MAX_PAUSE_REASON_LENGTH))]
+    pub pause_reason: String,
     /// If set, each worker gets a separate limit with `slots` slots.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub per_worker: Option<PerWorker>,
+    /// Workers that get no new grants, by the value of the pod label, each with a reason. Holders
+    /// keep their slots. Requires `perWorker`, and has no effect with `mode: Disabled`. Omit it
+    /// from manifests, so that applying them retains the entries of `sluice pause`.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    #[schemars(schema_with = "paused_workers_schema")]
+    pub paused_workers: BTreeMap<String, String>,
     /// Queueing policy among waiting pods of equal priority. With `Backfill` (default), a pod that
     /// fits can overtake a blocked pod until that pod has waited `reserveAfterSeconds`. With
     /// `Strict`, no pod overtakes another.
@@ -269,7 +281,9 @@ impl ConcurrencyLimitSpec {
             slot_names: Vec::new(),
             paused_names: BTreeMap::new(),
             mode: Mode::default(),
+            pause_reason: String::new(),
             per_worker: None,
+            paused_workers: BTreeMap::new(),
             order: Order::default(),
             reserve_after_seconds: DEFAULT_RESERVE_AFTER_SECONDS,
             sharing: Sharing::default(),
@@ -363,14 +377,22 @@ fn default_idle_seconds() -> i32 {
     DEFAULT_IDLE_SECONDS
 }
 
-/// Returns the schema of `pausedNames`, with the constraints on its keys and values.
 fn paused_names_schema(_: &mut SchemaGenerator) -> Schema {
+    reasons_schema(MAX_PAUSED_NAMES, &rules::PAUSED_KEYS_VALID)
+}
+
+fn paused_workers_schema(_: &mut SchemaGenerator) -> Schema {
+    reasons_schema(MAX_PAUSED_WORKERS, &rules::PAUSED_WORKERS_VALID)
+}
+
+/// Returns the schema of a map from a paused name or worker to the reason.
+fn reasons_schema(max_entries: usize, key_rule: &SchemaRule) -> Schema {
     json_schema!({
         "type": "object",
-        "maxProperties": MAX_PAUSED_NAMES,
-        // Without the default, the API server would drop a name whose reason is null.
+        "maxProperties": max_entries,
+        // Without the default, the API server would drop an entry whose reason is null.
         "additionalProperties": {"type": "string", "maxLength": MAX_PAUSE_REASON_LENGTH, "default": ""},
-        "x-kubernetes-validations": rules::at(&[&rules::PAUSED_KEYS_VALID]),
+        "x-kubernetes-validations": rules::at(&[key_rule]),
     })
 }
 

@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::claim::MIN_LEASE_DURATION_SECONDS;
 use crate::rules;
+use crate::slot_names::MAX_PAUSE_REASON_LENGTH;
 use crate::spec::{
     AllowedNamespaces, MAX_SECONDS, Mode, Order, ReleasePolicy, default_settle_seconds,
 };
@@ -45,6 +46,11 @@ pub struct LockSpec {
     /// Operating mode. `Active` (default) grants the lock when it is available. `Paused` stops new
     /// grants; holders keep the lock. `Disabled` lets every pod start and does not count holders.
     pub mode: Mode,
+    /// Reason for the pause, which is displayed to the users who wait for this lock. Ignored unless
+    /// `mode` is `Paused`.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    #[schemars(length(max = MAX_PAUSE_REASON_LENGTH))]
+    pub pause_reason: String,
     /// Queueing policy among waiting pods of equal priority. With `Backfill` (default), a pod can
     /// overtake a blocked pod. With `Strict`, no pod overtakes another. In both cases, shared
     /// requests wait behind an earlier exclusive request.
@@ -89,6 +95,7 @@ impl Default for LockSpec {
     fn default() -> Self {
         Self {
             mode: Mode::default(),
+            pause_reason: String::new(),
             order: Order::default(),
             allowed_namespaces: AllowedNamespaces::default(),
             release_policy: ReleasePolicy::default(),

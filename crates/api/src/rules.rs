@@ -42,7 +42,7 @@ pub struct SchemaRule {
 }
 
 /// All rules. Each kind's definition lists the ones that apply to it.
-pub const ALL: [&SchemaRule; 37] = [
+pub const ALL: [&SchemaRule; 39] = [
     &NAME_IS_KEY,
     &NAME_IS_LOCK_KEY,
     &SELECTOR_GIVEN,
@@ -59,6 +59,8 @@ pub const ALL: [&SchemaRule; 37] = [
     &TIMEOUT_PRESUMES,
     &STARTUP_ALONE,
     &STARTUP_STAYS,
+    &PAUSED_WORKERS_VALID,
+    &PAUSED_WORKERS_APPLY,
     &NAMES_VALID,
     &NAMES_RANGE_BOUNDED,
     &NAMES_DISTINCT,
@@ -260,6 +262,23 @@ pub const STARTUP_STAYS: SchemaRule = SchemaRule {
     name: "startup-stays",
     message: "spec.startup must not be removed; to count running pods, delete the limit and create it again",
     cel: "!has(oldSelf.startup) || has(self.startup)",
+};
+
+/// Limits, on `spec.pausedWorkers`: every key is a label value or a key segment, as
+/// [`worker::segment`](crate::worker::segment) requires.
+pub const PAUSED_WORKERS_VALID: SchemaRule = SchemaRule {
+    name: "paused-workers-valid",
+    message: "a key of spec.pausedWorkers must be a worker's name: use only the value of the pod label, such as worker-1",
+    cel: "self.all(k, k.size() > 63 ? k.size() <= 253 && k.matches('^[a-z0-9]+([-.][a-z0-9]+)*$') \
+          : k.matches('^[A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?$'))",
+};
+
+/// Limits, on the spec: only a family has workers. Removing `perWorker` would otherwise start
+/// requests on a worker that is under maintenance.
+pub const PAUSED_WORKERS_APPLY: SchemaRule = SchemaRule {
+    name: "paused-workers-apply",
+    message: "spec.pausedWorkers requires spec.perWorker; resume the workers before you remove it",
+    cel: "!has(self.pausedWorkers) || self.pausedWorkers.size() == 0 || has(self.perWorker)",
 };
 
 /// Limits and locks: `from: Selector` requires a selector.

@@ -22,7 +22,7 @@ pub const MAX_GRANTED_NAMES: usize = 256;
 pub const MAX_FIRST_SEGMENT_LENGTH: usize = 52;
 /// The maximum number of entries in `spec.pausedNames`.
 pub const MAX_PAUSED_NAMES: usize = 1000;
-/// The maximum length of a reason in `spec.pausedNames`, in characters.
+/// The maximum length of the reason for a pause, in characters.
 pub const MAX_PAUSE_REASON_LENGTH: usize = 200;
 /// The prefix of the environment variables that contain a command's slot names.
 pub const VARIABLE_PREFIX: &str = "SLUICE_SLOT_NAMES_";

@@ -12,6 +12,8 @@ pub const MAX_SLOTS: i32 = 1_000_000;
 pub const MAX_SECONDS: i32 = 86_400;
 /// The maximum number of workers in a family.
 pub const MAX_WORKERS: i32 = 1000;
+/// The maximum number of entries in `spec.pausedWorkers`.
+pub const MAX_PAUSED_WORKERS: usize = 1000;
 /// The minimum lease duration of a claim, in seconds.
 pub const MIN_LEASE_DURATION_SECONDS: i32 = 15;
 /// The default `settleSeconds`.

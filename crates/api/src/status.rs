@@ -18,7 +18,7 @@ use serde_json::Value;
 use crate::request::{MAX_ENTRIES, MAX_WEIGHT};
 use crate::rules;
 use crate::slot_names::{MAX_GRANTED_NAMES, MAX_SLOT_NAME_LENGTH, MAX_SLOT_NAMES};
-use crate::spec::{Decay, MAX_SECONDS, MAX_SLOTS, MAX_WORKERS};
+use crate::spec::{Decay, MAX_PAUSED_WORKERS, MAX_SECONDS, MAX_SLOTS, MAX_WORKERS};
 
 /// The status schema version that the first release can read. A status that uses newer features has
 /// a higher `schema`.
@@ -157,6 +157,9 @@ pub struct ConcurrencyLimitStatus {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = MAX_WORKERS), extend("x-kubernetes-list-type" = "atomic"))]
     pub workers: Vec<ReservedWorker>,
+    /// Entries of `spec.pausedWorkers` that the controller enforces. Absent if there are none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub paused_workers: Option<PausedWorkers>,
     /// Consumed capacity that has not been refilled yet. Set only for a limit with `decay`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub level: Option<Level>,
@@ -165,6 +168,20 @@ pub struct ConcurrencyLimitStatus {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 0, max = MAX_SLOT_NAMES))]
     pub next_name: Option<i32>,
+}
+
+/// The controller's acknowledgement of a family's `spec.pausedWorkers`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct PausedWorkers {
+    /// Generation of the spec that `since` describes. If it differs from
+    /// `status.observedGeneration`, the status was written by an older controller, which does not
+    /// pause workers.
+    pub observed_generation: i64,
+    /// Time at which a controller first observed each pause, by the last segment of the worker's
+    /// key.
+    #[schemars(extend("maxProperties" = MAX_PAUSED_WORKERS))]
+    pub since: BTreeMap<String, Time>,
 }
 
 /// Appends the rule for slot names to the rules of [`LedgerStatus`], which `extend` would replace.

@@ -143,6 +143,7 @@ fn state(kind: LimitKind, leases: Vec<Lease>) -> LimitState {
         taken: (kind == LimitKind::Limit).then_some(2),
         waiting: 1,
         workers: BTreeSet::from(["w".into()]),
+        paused_workers: Default::default(),
         adopted: leases.clone(),
         leases,
         fenced: true,

@@ -14,7 +14,8 @@ use serde_json::{Value, json};
 use super::patch::{add, test};
 use crate::api::status::{
     ConcurrencyLimitStatus, Extra as ApiExtra, HolderKind as ApiHolderKind, Lease as ApiLease,
-    LedgerStatus, Level as ApiLevel, LockHold, LockMode, LockStatus, ReservedWorker, SlotCount,
+    LedgerStatus, Level as ApiLevel, LockHold, LockMode, LockStatus, PausedWorkers, ReservedWorker,
+    SlotCount,
 };
 use crate::controller::transport::PatchOperation;
 use crate::convert::{api_decay, api_slot_names, decay, slot_names};
@@ -85,6 +86,7 @@ pub(super) fn read(kind: LimitKind, text: &str, namespace: &Name) -> Result<Limi
     match kind {
         LimitKind::Limit => {
             let status: ConcurrencyLimitStatus = parse(text)?;
+            let paused_workers = Arc::new(paused_workers(&status));
             let workers = status
                 .workers
                 .into_iter()
@@ -99,12 +101,35 @@ pub(super) fn read(kind: LimitKind, text: &str, namespace: &Name) -> Result<Limi
                 slots,
                 taken,
                 workers,
+                paused_workers,
                 level,
                 ..record(status.ledger, namespace)?
             })
         }
         LimitKind::Lock => record(parse::<LockStatus>(text)?, namespace),
     }
+}
+
+/// Returns the acknowledged pauses of a family.
+///
+/// An older controller copies the field unchanged while it advances `observedGeneration`, and grants
+/// on every worker. A record of another generation therefore acknowledges nothing.
+fn paused_workers(status: &ConcurrencyLimitStatus) -> BTreeMap<Name, Micros> {
+    match &status.paused_workers {
+        Some(paused) if Some(paused.observed_generation) == status.ledger.observed_generation => {
+            let entry = |(worker, since): (&String, &Time)| (worker.as_str().into(), micros(since));
+            paused.since.iter().map(entry).collect()
+        }
+        Some(_) | None => BTreeMap::new(),
+    }
+}
+
+fn api_paused_workers(status: &LimitState) -> Option<PausedWorkers> {
+    let entry = |(worker, since): (&Name, &Micros)| (worker.to_string(), time(*since));
+    (!status.paused_workers.is_empty()).then(|| PausedWorkers {
+        observed_generation: status.observed_generation,
+        since: status.paused_workers.iter().map(entry).collect(),
+    })
 }
 
 /// The one field that is common to all status formats.
@@ -142,6 +167,7 @@ fn record<A: AmountWire>(status: LedgerStatus<A>, namespace: &Name) -> Result<Li
         taken: None,
         waiting: i64::from(status.waiting),
         workers: Default::default(),
+        paused_workers: Arc::default(),
         leases: leases(status.leases)?,
         adopted: leases(status.adopted)?,
         fenced: status.fenced,
@@ -283,6 +309,7 @@ pub fn status_json(kind: LimitKind, status: &LimitState, namespace: &Name) -> Va
                 // Set by the API server.
                 selector: None,
                 workers,
+                paused_workers: api_paused_workers(status),
                 level,
                 next_name: status.next_name.and_then(|index| index.try_into().ok()),
             })
@@ -384,6 +411,21 @@ pub fn words_patch(update: &LimitConditions) -> Vec<PatchOperation> {
 mod tests {
     use super::super::format_tests::lease;
     use super::*;
+
+    #[test]
+    fn paused_workers_are_acknowledged_only_for_the_observed_generation() {
+        let paused = json!({"observedGeneration": 2, "since": {"w": "2026-11-21T10:00:00Z"}});
+        let read_at = |generation: i64| {
+            let status = json!({"observedGeneration": generation, "pausedWorkers": paused});
+            read(LimitKind::Limit, &status.to_string(), &"ns".into()).unwrap()
+        };
+        let written = |status| status_json(LimitKind::Limit, &status, &"ns".into());
+
+        assert!(read_at(2).paused_workers.contains_key(&Name::from("w")));
+        assert_eq!(written(read_at(2))["pausedWorkers"], paused);
+        assert!(read_at(3).paused_workers.is_empty());
+        assert_eq!(written(read_at(3)).get("pausedWorkers"), None);
+    }
 
     #[test]
     fn status_round_trip_preserves_unknown_fields() {

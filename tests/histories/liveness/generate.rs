@@ -169,6 +169,7 @@ impl Generator {
             family: Some(FamilySpec {
                 label: "worker".into(),
                 overrides: Default::default(),
+                paused: Default::default(),
                 workers_max,
                 idle: Span(10 * MINUTE),
             }),

@@ -97,6 +97,7 @@ fn family(per_worker: &Value) -> Option<FamilySpec> {
     Some(FamilySpec {
         label: per_worker["podLabel"].as_str()?.into(),
         overrides: overrides.collect::<Option<_>>()?,
+        paused: Default::default(),
         workers_max: per_worker["maxWorkers"].as_u64()?.try_into().ok()?,
         idle: seconds(&per_worker["idleSeconds"])?,
     })

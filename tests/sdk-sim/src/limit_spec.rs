@@ -36,6 +36,7 @@ pub(crate) fn initial(workload: &Workload, index: usize) -> (LimitKey, LimitSpec
     spec.family = settings.is_family.then(|| FamilySpec {
         label: "sluice.dev/worker".into(),
         overrides: BTreeMap::new(),
+        paused: Default::default(),
         workers_max: 10,
         idle: Span::seconds(3_600),
     });

@@ -241,6 +241,7 @@ impl Timer {
                 spec.family = Some(FamilySpec {
                     label: "worker".into(),
                     overrides: BTreeMap::new(),
+                    paused: Default::default(),
                     workers_max: 1,
                     idle: timeout,
                 });

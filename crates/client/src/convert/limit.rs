@@ -1,13 +1,13 @@
 //! Converts the spec of a limit or lock to the ledger's spec.
 
 use std::borrow::Cow;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 
-use sluice_api::rules::STARTUP_ALONE;
-use sluice_api::slot_names::split_paused_key;
+use sluice_api::rules::{PAUSED_WORKERS_APPLY, PAUSED_WORKERS_VALID, STARTUP_ALONE};
+use sluice_api::slot_names::{MAX_PAUSE_REASON_LENGTH, split_paused_key};
 use sluice_api::spec::{self as api, AllowedNamespaces, FromNamespaces};
 use sluice_api::{ConcurrencyLimitSpec, Decay as ApiDecay, LockSpec};
 use sluice_core::{
@@ -19,6 +19,7 @@ use sluice_core::{
 pub fn limit_spec(spec: ConcurrencyLimitSpec) -> Result<LimitSpec, String> {
     let names = named_slots(&spec)?;
     let startup_timeout = startup_timeout(&spec)?;
+    let paused = paused_workers(&spec)?;
     let family = spec.per_worker.map(|per_worker| {
         // If a worker is listed by both its segment and its name, the name comes last and applies.
         let mut overrides = Vec::from_iter(per_worker.overrides);
@@ -30,6 +31,7 @@ pub fn limit_spec(spec: ConcurrencyLimitSpec) -> Result<LimitSpec, String> {
         Ok::<_, String>(FamilySpec {
             label: per_worker.pod_label.into(),
             overrides: overrides.collect::<Result<_, String>>()?,
+            paused,
             workers_max: non_negative("spec.perWorker.maxWorkers", per_worker.max_workers)?,
             idle: seconds("spec.perWorker.idleSeconds", per_worker.idle_seconds)?,
         })
@@ -41,6 +43,7 @@ pub fn limit_spec(spec: ConcurrencyLimitSpec) -> Result<LimitSpec, String> {
     Ok(LimitSpec {
         capacity: non_negative("spec.slots", spec.slots)?,
         mode: mode(spec.mode),
+        pause_reason: pause_reason(spec.mode, &spec.pause_reason)?,
         order: order(
             spec.order,
             seconds("spec.reserveAfterSeconds", spec.reserve_after_seconds)?,
@@ -71,6 +74,7 @@ pub fn lock_spec(spec: LockSpec) -> Result<LimitSpec, String> {
     Ok(LimitSpec {
         capacity: LOCK_SLOTS,
         mode: mode(spec.mode),
+        pause_reason: pause_reason(spec.mode, &spec.pause_reason)?,
         order: order(spec.order, sluice_core::bounds::LOCK_RESERVE_AFTER),
         sharing: Sharing::FirstCome,
         admits: admits(spec.allowed_namespaces)?,
@@ -88,6 +92,45 @@ pub fn lock_spec(spec: LockSpec) -> Result<LimitSpec, String> {
         idle: seconds_if_given("spec.idleSeconds", spec.idle_seconds)?,
         names: None,
     })
+}
+
+fn pause_reason(mode: api::Mode, reason: &str) -> Result<Option<Arc<str>>, String> {
+    let reason = bounded_reason("spec.pauseReason", reason)?;
+    Ok((mode == api::Mode::Paused && !reason.is_empty()).then_some(reason))
+}
+
+/// Returns the reason for each paused worker, by its key segment.
+fn paused_workers(spec: &ConcurrencyLimitSpec) -> Result<BTreeMap<Name, Arc<str>>, String> {
+    if spec.per_worker.is_none() && !spec.paused_workers.is_empty() {
+        return Err(PAUSED_WORKERS_APPLY.message.to_owned());
+    }
+    if spec.paused_workers.len() > api::MAX_PAUSED_WORKERS {
+        return Err(format!(
+            "spec.pausedWorkers has too many entries: pause at most {} workers",
+            api::MAX_PAUSED_WORKERS
+        ));
+    }
+
+    let mut paused = BTreeMap::new();
+    for (worker, reason) in &spec.paused_workers {
+        let segment = sluice_api::worker::segment(worker)
+            .map_err(|_| PAUSED_WORKERS_VALID.message.to_owned())?;
+        let reason = bounded_reason("a reason in spec.pausedWorkers", reason)?;
+        // As for overrides, a worker's name takes precedence over its segment.
+        if segment != *worker || !paused.contains_key(&Name::from(&*segment)) {
+            paused.insert(Name::from(&*segment), reason);
+        }
+    }
+    Ok(paused)
+}
+
+fn bounded_reason(field: &str, reason: &str) -> Result<Arc<str>, String> {
+    if reason.chars().count() > MAX_PAUSE_REASON_LENGTH {
+        return Err(format!(
+            "{field} is too long: use at most {MAX_PAUSE_REASON_LENGTH} characters"
+        ));
+    }
+    Ok(reason.into())
 }
 
 fn terminating_timeout(

@@ -204,6 +204,9 @@ pub struct LimitSpec {
     pub capacity: SlotCount,
     /// The operating mode.
     pub mode: Mode,
+    /// The user's reason for the pause. `None` unless the mode is `Paused`, and for a worker, whose
+    /// reason is in its family.
+    pub pause_reason: Option<Arc<str>>,
     /// The policy for overtaking a blocked request.
     pub order: Order,
     /// Whether a namespace's current usage affects the grant order.
@@ -239,6 +242,7 @@ impl LimitSpec {
         Self {
             capacity,
             mode: Mode::Active,
+            pause_reason: None,
             order: Order::Backfill {
                 reserve_after: Span::seconds(60),
             },
@@ -267,8 +271,8 @@ impl LimitSpec {
         self.startup_timeout.is_none() || kind != HolderKind::Pod
     }
 
-    /// Returns the spec of a worker's limit: this family's spec with the worker's slots and paused
-    /// names, and without the family section.
+    /// Returns the spec of a worker's limit: this family's spec with the worker's slots, mode and
+    /// paused names, and without the family section.
     #[must_use]
     pub fn for_worker(&self, worker: &Name) -> Self {
         let slots = self
@@ -279,10 +283,23 @@ impl LimitSpec {
         let names = self.names.as_ref().map(|names| names.for_worker(worker));
         Self {
             capacity: slots.map_or(self.capacity, |slots| SlotCount::from(*slots)),
+            mode: self
+                .worker_pause(worker)
+                .map_or(self.mode, |_| Mode::Paused),
+            pause_reason: None,
             family: None,
             names: names.map(Arc::new),
             ..self.clone()
         }
+    }
+
+    /// Returns the reason, possibly empty, if this family pauses the worker individually. A
+    /// `Disabled` family pauses no worker.
+    pub fn worker_pause(&self, worker: &Name) -> Option<&Arc<str>> {
+        if self.mode == Mode::Disabled {
+            return None;
+        }
+        self.family.as_ref()?.paused.get(worker)
     }
 
     /// Returns the number of names that are listed but not in service. For a family, these are the
@@ -361,6 +378,8 @@ pub struct FamilySpec {
     pub label: Name,
     /// Slot counts for individual workers, by key segment. All other workers get the family's count.
     pub overrides: BTreeMap<Name, u32>,
+    /// The individually paused workers, each with a reason that may be empty.
+    pub paused: BTreeMap<Name, Arc<str>>,
     /// The maximum number of worker limits.
     pub workers_max: usize,
     /// Idle time, with no holders and no waiting requests, after which a worker limit is deleted.
@@ -397,6 +416,9 @@ pub struct LimitState {
     pub waiting: i64,
     /// For a family, the workers whose limits may exist.
     pub workers: BTreeSet<Name>,
+    /// For a family, the individually paused workers as of `observed_generation`, with the time at
+    /// which each pause was first recorded. It acknowledges the pauses, and no grant depends on it.
+    pub paused_workers: Arc<BTreeMap<Name, Micros>>,
     /// The leases of the current holders.
     pub leases: Vec<Lease>,
     /// Running holders that were counted although they did not fit.

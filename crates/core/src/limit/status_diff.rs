@@ -36,6 +36,7 @@ impl StatusDiff {
             taken: _,
             waiting,
             workers,
+            paused_workers,
             leases,
             adopted,
             fenced,
@@ -58,6 +59,8 @@ impl StatusDiff {
             && *batch == next.batch
             && *previous_batch == next.previous_batch
             && *extra == next.extra
+            // `sluice pause --wait` is waiting for this acknowledgement.
+            && *paused_workers == next.paused_workers
             // A worker that is no longer needed may stay in the status for a while.
             && next.workers.is_subset(workers);
 

@@ -101,6 +101,7 @@ pub(crate) fn family(label: &str) -> FamilySpec {
     FamilySpec {
         label: label.into(),
         overrides: [("w2".into(), 2)].into(),
+        paused: Default::default(),
         workers_max: 2,
         idle: Span::seconds(20),
     }

@@ -225,6 +225,7 @@ pub fn spec(slots: &str, options: &[&str]) -> LimitSpec {
                 spec.family = Some(FamilySpec {
                     label: label.into(),
                     overrides: [("big".into(), 5)].into(),
+                    paused: Default::default(),
                     workers_max: 2,
                     idle: Span::seconds(10),
                 });

@@ -31,6 +31,7 @@ pub fn pass_through(workers: usize) -> Result<usize, Violation> {
         spec.family = Some(FamilySpec {
             label: names::WORKER.into(),
             overrides: [].into(),
+            paused: Default::default(),
             workers_max: WORKERS_MAX,
             idle: Span::seconds(DEFAULT_IDLE_SECONDS.unsigned_abs().into()),
         });

@@ -60,6 +60,7 @@ pub(super) fn default_manifests() -> Vec<(LimitKey, LimitSpec)> {
                 spec.family = Some(FamilySpec {
                     label: names::WORKER.into(),
                     overrides: [("w2".into(), 2)].into(),
+                    paused: Default::default(),
                     workers_max: 2,
                     idle: Span::seconds(15),
                 });

@@ -358,6 +358,7 @@ fn tracked_with_family_after(pods: u64, is_leader: bool) -> Vec<Uid> {
     spec.family = Some(FamilySpec {
         label: "team".into(),
         overrides: [].into(),
+        paused: Default::default(),
         workers_max: 10,
         idle: Span::seconds(600),
     });

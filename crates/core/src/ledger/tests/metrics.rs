@@ -15,6 +15,7 @@ fn family() -> LimitSpec {
         family: Some(FamilySpec {
             label: "worker".into(),
             overrides: [].into(),
+            paused: Default::default(),
             workers_max: 10,
             idle: Span::seconds(600),
         }),

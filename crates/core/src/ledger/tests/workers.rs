@@ -15,6 +15,7 @@ fn family(workers_max: usize) -> Harness {
     let family = Some(FamilySpec {
         label: "worker".into(),
         overrides: [].into(),
+        paused: Default::default(),
         workers_max,
         idle: Span::seconds(600),
     });

@@ -82,6 +82,7 @@ fn workers_inherit_the_decay_of_their_family() {
         family: Some(FamilySpec {
             label: "worker".into(),
             overrides: Default::default(),
+            paused: Default::default(),
             workers_max: 5,
             idle: Span::seconds(1),
         }),
