@@ -1,6 +1,5 @@
 //! The [`Client`] handle, the entry point of the SDK.
 
-use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -137,17 +136,10 @@ impl Client {
         self.engine().responsiveness().is_responding()
     }
 
-    /// Records that a request of the command that owns this client did not reach the server. Its
-    /// acquisition then retries a denial briefly.
+    /// Returns the state that a command's other connections share with this client.
     #[doc(hidden)]
-    pub fn record_outage(&self) {
-        self.engine().follows_outage.store(true, Ordering::Relaxed);
-    }
-
-    /// Returns whether [`Client::record_outage`] was called.
-    #[doc(hidden)]
-    pub fn follows_outage(&self) -> bool {
-        self.engine().follows_outage.load(Ordering::Relaxed)
+    pub fn server_startup(&self) -> &crate::store::ServerStartup {
+        self.engine().store().startup()
     }
 
     /// Returns the namespace of the client's claims, which is `embedded` for an in-process client.

@@ -112,7 +112,7 @@ pub use cluster::{Cluster, ServerClock};
 pub use data::{
     AcquireError, ConnectError, NameError, ReleaseError, RunError, TryAcquireError, WouldDeadlock,
 };
-pub use data::{Advice, Denial, Health, IfUnavailable, OnDemandLock, OnLoss};
+pub use data::{Advice, Denial, DeniedRequest, Health, IfUnavailable, OnDemandLock, OnLoss};
 pub use data::{ClaimRef, Explanation, Keys, LeaseState, Loss, Obstacles, Pod, PodUnknown, Token};
 #[doc(hidden)]
 pub use data::{

@@ -238,7 +238,7 @@ impl Arguments {
 
 async fn extend(arguments: &Arguments, name: &str) -> Result<(), CliError> {
     let end = arguments.end_time()?;
-    let claims = Claims::open(&arguments.options.scope).await?;
+    let claims = Claims::open(&arguments.options.scope, Default::default()).await?;
     let hold = end_time::extend(&claims, name, None, end).await?;
     receipt::print(arguments, claims.namespace(), &hold, &OnDemandNames::new())
 }

@@ -13,7 +13,7 @@ use kube::runtime::watcher;
 use serde_json::{Value, json};
 
 use crate::api::names;
-use crate::apiserver::{Outcome, outcome, retry_after};
+use crate::apiserver::{FailedRequest, Outcome, classify, retry_after};
 use crate::controller::translate;
 use crate::controller::transport::{
     Address, EventTime, Failure, Kind, NewEvent, Object, Regarding, Watched,
@@ -217,20 +217,22 @@ pub(in crate::controller) async fn within<T>(
 
 /// Classifies an error by whether the request was applied.
 pub(in crate::controller) fn failure(error: kube::Error) -> Failure {
+    let FailedRequest {
+        outcome,
+        code,
+        message,
+        ..
+    } = classify(&error);
     // Webhooks run before anything is persisted, so this 500 is a definite rejection.
-    if let kube::Error::Api(status) = &error
-        && status.code == 500
-        && status.message.contains("failed calling webhook")
-    {
-        return Failure::Refused(status.message.clone());
+    if code == Some(500) && message.contains("failed calling webhook") {
+        return Failure::Refused(message);
     }
 
-    let (outcome, message) = outcome(error);
     match outcome {
         Outcome::NotFound => Failure::NotFound(message),
         Outcome::Exists | Outcome::Conflict => Failure::Conflict(message),
         Outcome::Invalid => Failure::Invalid(message),
-        Outcome::Forbidden | Outcome::Rejected => Failure::Refused(message),
+        Outcome::Forbidden(_) | Outcome::Rejected => Failure::Refused(message),
         Outcome::Busy => Failure::Busy(message),
         Outcome::Unknown => Failure::Unknown(message),
     }

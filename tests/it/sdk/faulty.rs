@@ -11,7 +11,8 @@ use futures::StreamExt as _;
 use futures::stream::BoxStream;
 use sluice::api::{ConcurrencyLimitSpec, LockSpec};
 use sluice::client::store::{
-    ClaimAt, ClaimVersion, LimitStatus, NewClaim, Store, StoreError, Swap, Wanted, Watched,
+    ClaimAt, ClaimVersion, LimitStatus, NewClaim, ServerStartup, Store, StoreError, Swap, Wanted,
+    Watched,
 };
 use sluice::client::{Client, ClientBuilder, Cluster};
 use tokio::sync::watch;
@@ -211,6 +212,10 @@ impl Store for FaultyStore {
     async fn delete(&self, name: &str, uid: &str) -> Result<(), StoreError> {
         self.intercept(Call::Delete, self.inner.delete(name, uid))
             .await
+    }
+
+    fn startup(&self) -> &ServerStartup {
+        self.inner.startup()
     }
 
     fn watch(&self, session: &str) -> BoxStream<'static, Watched> {

@@ -340,10 +340,10 @@ impl Caller {
     /// Sends the result of an expired deadline, which depends on how far the request has got.
     fn on_deadline_expired(&mut self) {
         // The retry of a denial is in flight. As a timeout or an outage, it could fail open.
-        if let Some(StoreError::Forbidden(why)) = &self.last_error
+        if let Some(StoreError::Forbidden(denied)) = &self.last_error
             && !self.deadline.has_claim()
         {
-            return self.fail(AcquireError::Forbidden(why.clone()));
+            return self.fail(AcquireError::Forbidden(denied.clone()));
         }
 
         let local_wait = || local_wait(&self.engine, &self.plan, &self.holder_state, self.started);

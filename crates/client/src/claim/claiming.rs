@@ -24,8 +24,8 @@ use crate::data::{AcquireError, Backoff, ClaimRef, Plan, Stamp, lease_or_default
 use crate::engine::{UnfinishedTakeover, host_id};
 use crate::holder::Origin;
 use crate::store::{
-    ClaimVersion, DENIAL_DELAY, DENIAL_WINDOW, RETRY_BACKOFF, RETRY_WINDOW, StoreError, Swap,
-    may_be_startup_denial,
+    ClaimVersion, DENIAL_DELAY, DENIAL_WINDOW, RETRY_BACKOFF, RETRY_WINDOW, Retryable as _,
+    StoreError, Swap,
 };
 use sluice_api::claim::{ClaimPhase, PodReference, SlotClaimSpec};
 
@@ -55,8 +55,6 @@ pub(super) struct AcquireParams {
     pub(super) previous: Option<String>,
     /// Whether an earlier create of this name by this client has an unknown outcome.
     pub(super) create_in_doubt: bool,
-    /// Whether a request of the same command did not reach the server before the acquisition.
-    pub(super) follows_outage: bool,
     /// Whether the request had a claim before. Any other claim with its ID is then a replacement's.
     pub(super) is_requeued: bool,
     /// The detached claim to resume, and the pod of this process.
@@ -86,10 +84,6 @@ pub(super) struct Claiming {
     /// Limits that may have to be created first.
     limits: Vec<String>,
     failing_since: Option<Stamp>,
-    /// Whether any request did not reach the server, which may then be restarting.
-    follows_outage: bool,
-    /// When a request was first denied after that.
-    denied_since: Option<Stamp>,
     /// When a finished claim was first found occupying the name.
     taken_since: Option<Stamp>,
     /// When the first create was sent.
@@ -137,8 +131,6 @@ type Step = Result<Option<Claimed>, AcquireError>;
 impl Claiming {
     pub(super) fn new(params: Arc<AcquireParams>, limits: Vec<String>) -> Self {
         Self {
-            follows_outage: params.follows_outage,
-            denied_since: None,
             params,
             next: None,
             delay: Countdown::default(),
@@ -227,10 +219,15 @@ impl Claiming {
                 self.limits.pop();
                 Ok(None)
             }
-            (StoreCall::Limit(key), Err(StoreError::Forbidden(why))) => {
-                self.on_denied(format!("failed to create missing limit {key}: {why}"), cx)
+            (_, Err(error)) if error.is_denial() && self.can_retry_denial(cx) => {
+                self.failing_since.get_or_insert(cx.now);
+                self.delay = Countdown::new(cx.now, DENIAL_DELAY);
+                Ok(None)
             }
-            (_, Err(StoreError::Forbidden(why))) => self.on_denied(why, cx),
+            (StoreCall::Limit(key), Err(StoreError::Forbidden(denied))) => {
+                let failed = |why: &str| format!("failed to create missing limit {key}: {why}");
+                Err(AcquireError::Forbidden(denied.reworded(failed)))
+            }
             (StoreCall::Create(_), Ok(StoreResponse::Written(claim))) => {
                 Ok(Some(self.created(claim, cx)))
             }
@@ -262,9 +259,6 @@ impl Claiming {
             | (_, Ok(_)) => self.wait_for_name(cx),
             (_, Err(error)) if error.is_outage() => {
                 self.in_doubt |= matches!(request, StoreCall::Create(_));
-                self.follows_outage = true;
-                // The server may have restarted again.
-                self.denied_since = None;
                 self.retry(&error, cx)
             }
             (_, Err(error @ StoreError::Busy { .. })) => {
@@ -294,26 +288,17 @@ impl Claiming {
         self.back_off(cx)
     }
 
-    /// Fails after a denial, unless the server may be starting and has yet to load its roles.
-    fn on_denied(&mut self, why: String, cx: &EventContext) -> Step {
-        if !self.follows_outage || !may_be_startup_denial(&why) {
-            return Err(AcquireError::Forbidden(why));
-        }
-
-        let denied_for = cx
-            .now
-            .at_most_since(*self.denied_since.get_or_insert(cx.now));
+    /// Returns whether the server may be starting, and the caller has time for another attempt.
+    fn can_retry_denial(&self, cx: &EventContext) -> bool {
+        let failing_for = cx.now.at_most_since(self.failing_since.unwrap_or(cx.now));
         let has_time = match (self.params.plan.timeout, self.params.timeout) {
-            (Some(Duration::ZERO), _) => denied_for < TRY_ONCE_NO_RESPONSE_TIMEOUT,
+            (Some(Duration::ZERO), _) => failing_for < TRY_ONCE_NO_RESPONSE_TIMEOUT,
             (_, Some(timeout)) => timeout.left(cx.now) > DENIAL_DELAY,
             (_, None) => true,
         };
-        if !has_time || denied_for >= DENIAL_WINDOW {
-            return Err(AcquireError::Forbidden(why));
-        }
-
-        self.delay = Countdown::new(cx.now, DENIAL_DELAY);
-        Ok(None)
+        // Other requests that keep failing would make the server appear to start indefinitely.
+        let is_lasting = failing_for > RETRY_WINDOW + DENIAL_WINDOW;
+        cx.server_starting && has_time && !is_lasting
     }
 
     /// Decides what to do with an existing claim of this name.

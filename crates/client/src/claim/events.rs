@@ -152,4 +152,6 @@ pub(super) struct EventContext {
     pub(super) jitter: f64,
     /// Whether the claim watch is healthy.
     pub(super) watch_healthy: bool,
+    /// Whether the API server may have yet to load its roles.
+    pub(super) server_starting: bool,
 }

@@ -18,12 +18,12 @@ use crate::holder::Origin;
 use crate::store::{ClaimVersion, Store, StoreError, Watched, with_timeout};
 
 /// Waits until a claim is no longer pending, and returns its last version, or `None` if the request
-/// must be queued again. Recreates deleted `on_demand` locks, and passes each read to `report`.
+/// must be queued again. Recreates deleted `on_demand` locks, and passes each version that it reads to `report`.
 pub async fn wait(
     store: &dyn Store,
     claim: ClaimVersion,
     on_demand: Vec<OnDemandLock>,
-    report: impl Fn(Result<&ClaimVersion, &StoreError>),
+    report: impl Fn(&ClaimVersion),
 ) -> Result<Option<ClaimVersion>, StoreError> {
     let name = claim.name.clone();
     let session = claim.spec.session.clone();
@@ -81,28 +81,26 @@ pub async fn wait(
         }
 
         let read = with_timeout(store.request_timeout(), store.get(&name)).await;
+        store.startup().observe(&read);
         event = LifecycleEvent::Response(report_read(read, &report));
     }
 }
 
-/// Passes the result of a read to `report`, and converts it for the state machine.
+/// Passes a claim that was read to `report`, and converts the result for the state machine.
 fn report_read(
     read: Result<Option<ClaimVersion>, StoreError>,
-    report: impl Fn(Result<&ClaimVersion, &StoreError>),
+    report: impl Fn(&ClaimVersion),
 ) -> Result<StoreResponse, StoreError> {
     match read {
         Ok(None) => Ok(StoreResponse::Missing),
         Ok(Some(claim)) => {
-            report(Ok(&claim));
+            report(&claim);
             Ok(StoreResponse::Found {
                 claim: Arc::new(claim),
                 is_excluded: false,
             })
         }
-        Err(error) => {
-            report(Err(&error));
-            Err(error)
-        }
+        Err(error) => Err(error),
     }
 }
 
@@ -115,5 +113,6 @@ fn context_since(started: Instant) -> EventContext {
         },
         jitter: 0.0,
         watch_healthy: true,
+        server_starting: false,
     }
 }

@@ -134,7 +134,6 @@ fn plan() -> Plan {
 
 fn lifecycle() -> ClaimLifecycle {
     let params = AcquireParams {
-        follows_outage: false,
         is_requeued: false,
         plan: Arc::new(plan()),
         name: "job".to_owned(),
@@ -157,6 +156,7 @@ fn context(time: Duration, jitter: f64) -> EventContext {
         },
         jitter,
         watch_healthy: false,
+        server_starting: false,
     }
 }
 

@@ -56,7 +56,6 @@ mod transit;
 mod watch_dispatch;
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures::future::join_all;
@@ -412,7 +411,6 @@ fn acquire_params(engine: &Engine, holder_state: &HolderState, plan: &Arc<Plan>)
         session: engine.session().to_owned(),
         namespace: engine.store().namespace().to_owned(),
         create_in_doubt: engine.is_in_doubt(holder_state.name()),
-        follows_outage: engine.follows_outage.load(Ordering::Relaxed),
         ..AcquireParams::default()
     }
 }

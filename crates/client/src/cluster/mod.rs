@@ -42,8 +42,8 @@ use serde_json::{Value, json};
 
 use crate::data::{ConnectError, LimitStatus, LoginFailure, Wanted};
 use crate::store::{
-    ClaimAt, ClaimVersion, NameStatus, NewClaim, Priority, RequestLimiter, Store, StoreError, Swap,
-    Watched, limiter, with_timeout,
+    ClaimAt, ClaimVersion, NameStatus, NewClaim, Priority, RequestLimiter, ServerStartup, Store,
+    StoreError, Swap, Watched, limiter, with_timeout,
 };
 use sluice_api::claim::ClaimSpecExtension;
 use sluice_api::key::QualifiedKey;
@@ -87,6 +87,7 @@ pub struct Cluster {
     /// Has no reading if the caller supplied the kube client.
     clock: ServerClock,
     limiter: Arc<RequestLimiter>,
+    startup: ServerStartup,
     polls: Arc<Polls>,
 }
 
@@ -146,8 +147,15 @@ impl Cluster {
             clock: ServerClock::default(),
             claims,
             limiter: Arc::default(),
+            startup: ServerStartup::default(),
             polls: Arc::default(),
         }
+    }
+
+    /// Shares `startup` with the other connections of a command.
+    #[doc(hidden)]
+    pub fn with_startup(self, startup: ServerStartup) -> Self {
+        Self { startup, ..self }
     }
 
     /// Renews a hold and sets its end time, provided that its renewal number equals `last`.
@@ -508,6 +516,10 @@ impl Store for Cluster {
 
     fn limiter(&self) -> Option<&RequestLimiter> {
         Some(&self.limiter)
+    }
+
+    fn startup(&self) -> &ServerStartup {
+        &self.startup
     }
 }
 

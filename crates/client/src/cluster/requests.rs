@@ -10,9 +10,8 @@ use kube::client::AuthError;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::apiserver::{self, Outcome};
-use crate::data::CredentialsError;
-use crate::data::UNAUTHORIZED;
+use super::apiserver::{self, FailedRequest, Outcome};
+use crate::data::{CredentialsError, Denial, DeniedRequest};
 use crate::store::{Retryable, StoreError};
 
 /// Sends one request, and maps a failure with [`store_error`].
@@ -49,25 +48,24 @@ pub(super) fn store_error(error: &kube::Error, creates: bool) -> StoreError {
         return error;
     }
 
-    let delay = match error {
-        kube::Error::Api(status) => apiserver::retry_after(status),
-        _ => None,
-    };
-    let is_unauthorized = matches!(error, kube::Error::Api(status) if status.code == 401);
-    let (outcome, message) = apiserver::classify(error);
+    let FailedRequest {
+        outcome,
+        retry_after,
+        message,
+        ..
+    } = apiserver::classify(error);
     match outcome {
         Outcome::Exists => StoreError::Exists(message),
         Outcome::NotFound => StoreError::NotFound(message),
-        Outcome::Forbidden if is_unauthorized => StoreError::Forbidden(as_unauthorized(message)),
-        Outcome::Forbidden => StoreError::Forbidden(message),
+        Outcome::Forbidden(denial) => StoreError::Forbidden(DeniedRequest { denial, message }),
         Outcome::Invalid if !creates => StoreError::Refused(message),
         Outcome::Invalid | Outcome::Rejected => StoreError::Invalid(message),
         Outcome::Conflict => StoreError::Refused(message),
         Outcome::Busy => StoreError::Busy {
             why: message,
-            pause: delay.unwrap_or_default(),
+            pause: retry_after.unwrap_or_default(),
         },
-        Outcome::Unknown => match delay {
+        Outcome::Unknown => match retry_after {
             Some(pause) => StoreError::Unavailable {
                 why: message,
                 pause,
@@ -77,13 +75,12 @@ pub(super) fn store_error(error: &kube::Error, creates: bool) -> StoreError {
     }
 }
 
-/// Ends the message of a proxy's 401 like that of the API server. A [`StoreError`] has no status code.
-fn as_unauthorized(message: String) -> String {
-    if message.ends_with(UNAUTHORIZED) {
-        message
-    } else {
-        format!("{message}: {UNAUTHORIZED}")
-    }
+/// Returns the error for a request that was not sent, and that no retry can correct.
+fn unsent(message: String) -> StoreError {
+    StoreError::Forbidden(DeniedRequest {
+        denial: Denial::Other,
+        message,
+    })
 }
 
 /// Returns the error if the request was not sent because of invalid credentials or certificates.
@@ -98,7 +95,7 @@ fn authentication_failure(error: &kube::Error) -> Option<StoreError> {
     });
 
     causes.find_map(|cause| match cause.downcast_ref() {
-        Some(rustls::Error::InvalidCertificate(_)) => Some(StoreError::Forbidden(format!(
+        Some(rustls::Error::InvalidCertificate(_)) => Some(unsent(format!(
             "failed to verify the API server: {cause}; check the kubeconfig's certificate authority"
         ))),
         _ if cause.is::<CredentialsError>() => Some(StoreError::NoCredentials(cause.to_string())),
@@ -107,7 +104,7 @@ fn authentication_failure(error: &kube::Error) -> Option<StoreError> {
             AuthError::AuthExecStart(_) | AuthError::AuthExecRun { .. } => {
                 Some(StoreError::NoCredentials(cause.to_string()))
             }
-            _ => Some(StoreError::Forbidden(cause.to_string())),
+            _ => Some(unsent(cause.to_string())),
         },
     })
 }
@@ -130,12 +127,19 @@ mod tests {
             why: m(),
             pause: Duration::from_secs(1),
         };
+        let denied = |denial| {
+            StoreError::Forbidden(DeniedRequest {
+                denial,
+                message: m(),
+            })
+        };
         let table = [
             (409, "AlreadyExists", true, StoreError::Exists(m())),
             (409, "Conflict", false, StoreError::Refused(m())),
             (422, "Invalid", true, StoreError::Invalid(m())),
             (422, "Invalid", false, StoreError::Refused(m())),
-            (403, "Forbidden", false, StoreError::Forbidden(m())),
+            (401, "Unauthorized", false, denied(Denial::Unauthenticated)),
+            (403, "Forbidden", false, denied(Denial::Other)),
             (404, "NotFound", false, StoreError::Unknown(m())),
             (429, "TooManyRequests", true, busy),
             (500, "InternalError", true, StoreError::Unknown(m())),

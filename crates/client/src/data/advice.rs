@@ -58,7 +58,7 @@ impl AcquireError {
     /// Returns why the API server denied the request, if it did.
     pub fn denial(&self) -> Option<Denial> {
         match self {
-            Self::Forbidden(message) => Some(Denial::of(message)),
+            Self::Forbidden(denied) => Some(denied.denial.clone()),
             _ => None,
         }
     }

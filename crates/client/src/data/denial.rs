@@ -2,12 +2,47 @@
 //!
 //! RBAC, quotas and admission all respond with the reason `Forbidden`, and differ only in their
 //! message. This is the only place that reads it. The result selects advice. Its only other
-//! effect is that rejected credentials get none of the brief retries after an outage.
+//! effect is that rejected credentials are not retried while the server is starting.
 
 use sluice_api::names;
 
-/// The end of the message of every 401.
-pub(crate) const UNAUTHORIZED: &str = "Unauthorized";
+/// A request that the API server denied. It is displayed as its message, without advice.
+///
+/// ```
+/// use sluice::client::{AcquireError, Denial};
+///
+/// fn needs_login(error: &AcquireError) -> bool {
+///     matches!(error, AcquireError::Forbidden(denied) if denied.denial == Denial::Unauthenticated)
+/// }
+/// # assert!(!needs_login(&AcquireError::Closed));
+/// ```
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{message}")]
+#[non_exhaustive]
+pub struct DeniedRequest {
+    /// The reason for the denial.
+    pub denial: Denial,
+    /// The server's message, which may be preceded by the operation that failed.
+    pub message: String,
+}
+
+impl DeniedRequest {
+    /// Returns the same denial with the message that `reword` builds from the current one.
+    pub(crate) fn reworded(self, reword: impl FnOnce(&str) -> String) -> Self {
+        Self {
+            message: reword(&self.message),
+            ..self
+        }
+    }
+
+    /// Returns the message, followed by the fix if it is known.
+    pub(crate) fn with_advice(&self) -> String {
+        match self.denial.advice() {
+            Some(advice) => format!("{self}; {advice}"),
+            None => self.to_string(),
+        }
+    }
+}
 
 /// The reason why the API server denied a request.
 ///
@@ -67,7 +102,7 @@ impl Denial {
             Self::QuotaPending
         } else if has("because it is being terminated") {
             Self::NamespaceTerminating
-        } else if message.ends_with(UNAUTHORIZED) || is_anonymous {
+        } else if message.ends_with("Unauthorized") || is_anonymous {
             Self::Unauthenticated
         } else {
             Self::permission(message).unwrap_or(Self::Other)

@@ -8,7 +8,7 @@ use std::io;
 use std::time::Duration;
 
 use super::printable::printable;
-use super::{Denial, Loss};
+use super::{DeniedRequest, Loss};
 
 /// The error returned by a blocking wait on a client's I/O thread, which would deadlock.
 ///
@@ -92,8 +92,8 @@ pub enum AcquireError {
         detail: String,
     },
     /// The API server denied the request. [`AcquireError::denial`] returns why.
-    #[error("permission denied: {}", with_advice(.0))]
-    Forbidden(String),
+    #[error("permission denied: {}", .0.with_advice())]
+    Forbidden(DeniedRequest),
     /// The server or the controller was unreachable or did not respond in time, or the login failed.
     #[error("failed to acquire: {0}")]
     Unavailable(String),
@@ -278,14 +278,6 @@ pub enum RunError<E> {
 impl<E> From<WouldDeadlock> for RunError<E> {
     fn from(error: WouldDeadlock) -> Self {
         Self::Acquire(error.into())
-    }
-}
-
-/// Appends the fix to the API server's message of a 401 or 403 response.
-fn with_advice(message: &str) -> String {
-    match Denial::of(message).advice() {
-        Some(advice) => format!("{message}; {advice}"),
-        None => message.to_owned(),
     }
 }
 

@@ -47,9 +47,7 @@ pub(crate) use backoff::Backoff;
 pub use clock::{Clock, Stamp, SystemClock};
 pub(crate) use clock::{finite, sleep};
 pub use connect_error::ConnectError;
-pub use denial::Denial;
-#[cfg(feature = "cluster")]
-pub(crate) use denial::UNAUTHORIZED;
+pub use denial::{Denial, DeniedRequest};
 pub(crate) use error::seconds;
 pub use error::{AcquireError, ReleaseError, RunError, TryAcquireError, WouldDeadlock};
 pub use granted::{ClaimRef, Token};

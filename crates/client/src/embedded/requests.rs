@@ -17,7 +17,8 @@ use super::watch;
 use crate::convert::{claim_mentions, extend_view, lock_spec, wants_of};
 use crate::data::{LimitStatus, Wanted};
 use crate::store::{
-    ClaimAt, ClaimVersion, InProcessStore, NameStatus, NewClaim, Store, StoreError, Swap, Watched,
+    ClaimAt, ClaimVersion, InProcessStore, NameStatus, NewClaim, ServerStartup, Store, StoreError,
+    Swap, Watched,
 };
 use sluice_api::claim::{
     ClaimKind, ClaimSpecExtension, MAX_SEQ_STEP, MIN_LEASE_DURATION_SECONDS, SlotClaimSpec,
@@ -328,6 +329,10 @@ impl Store for Embedded {
 
     fn look_pause(&self) -> Duration {
         Duration::from_millis(5)
+    }
+
+    fn startup(&self) -> &ServerStartup {
+        &self.startup
     }
 
     fn direct(&self) -> Option<&dyn InProcessStore> {

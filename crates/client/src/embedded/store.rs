@@ -10,6 +10,7 @@ use super::limits::{EmbeddedError, Limits, check_update, checked, checked_spec, 
 use super::server::{EmbeddedServer, Losses};
 use crate::convert::lock_spec;
 use crate::data::locked;
+use crate::store::ServerStartup;
 use sluice_api::limit::ConcurrencyLimitSpec;
 use sluice_core::{LimitKind, LimitSpec, Micros, Now, Tick};
 
@@ -38,6 +39,7 @@ const SLEEP_MAX: Duration = Duration::from_secs(60);
 /// ```
 pub struct Embedded {
     pub(super) shared: Arc<EmbeddedShared>,
+    pub(super) startup: ServerStartup,
 }
 
 /// State shared by callers, the timer thread and watches.
@@ -97,7 +99,10 @@ impl Embedded {
         std::thread::Builder::new()
             .name("sluice-embedded".to_owned())
             .spawn(move || run_timers(&weak))?;
-        Ok(Self { shared })
+        Ok(Self {
+            shared,
+            startup: ServerStartup::default(),
+        })
     }
 
     /// Changes the number of slots of a limit. Lowering it below the number held does not revoke

@@ -277,11 +277,14 @@ impl Locks {
         let renewed = self.call_store(retry, |_| async move { renewing.renew().await });
         match renewed.await {
             Ok(lease) => Ok(lease.map(|lease| self.guard(claim, Tenure::Shared(lease), None))),
-            Err(StoreError::Forbidden(why)) => {
-                Err(key_holder.failed(AcquireError::Forbidden(format!(
-                    "failed to renew the claim that this holder has in another process: {why}; run \
-                 all processes of a holder as the same user"
-                ))))
+            Err(StoreError::Forbidden(denied)) => {
+                let denied = denied.reworded(|why| {
+                    format!(
+                        "failed to renew the claim that this holder has in another process: {why}; run \
+                         all processes of a holder as the same user"
+                    )
+                });
+                Err(key_holder.failed(AcquireError::Forbidden(denied)))
             }
             Err(error) => Err(read_failed(key_holder.key, error)),
         }

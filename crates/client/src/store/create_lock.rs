@@ -46,7 +46,7 @@ fn outcome(label: &str, response: Result<(), StoreError>) -> Result<(), AcquireE
     let failed = |why: &str| format!("failed to create missing lock {label}: {why}");
     match response {
         Ok(()) | Err(StoreError::Exists(_)) => Ok(()),
-        Err(StoreError::Forbidden(why)) => Err(AcquireError::Forbidden(failed(&why))),
+        Err(StoreError::Forbidden(denied)) => Err(AcquireError::Forbidden(denied.reworded(failed))),
         Err(StoreError::Invalid(why)) => Err(AcquireError::Invalid(failed(&why))),
         Err(StoreError::NotFound(why)) => Err(AcquireError::Missing {
             request: format!("lock {label}"),
@@ -60,13 +60,7 @@ impl OnDemandLock {
     /// Creates the lock unless it exists, for callers that write their own claims.
     #[doc(hidden)]
     pub async fn create(&self, store: &dyn Store) -> Result<(), AcquireError> {
-        self.create_with(store, Retry::DEFAULT).await
-    }
-
-    /// Like [`OnDemandLock::create`], with the caller's retry policy.
-    #[doc(hidden)]
-    pub async fn create_with(&self, store: &dyn Store, retry: Retry) -> Result<(), AcquireError> {
-        create_on_demand(self, store, retry).await
+        create_on_demand(self, store, Retry::DEFAULT).await
     }
 
     /// Fails if the name also refers to an existing lock, as in `namespace/key` or a list. The

@@ -10,6 +10,7 @@
 //! | `in_process` | the synchronous extension for in-process stores |
 //! | `limiter` | bounds the requests in flight |
 //! | `retry` | which errors are transient, and how requests are retried |
+//! | `startup` | whether a denial may come from a server that is starting |
 //! | `create_lock` | creation of locks on demand |
 //! | `probe_lock` | whether a lock exists, without permission to read it |
 //! | `probe_controller` | whether a controller responds |
@@ -27,6 +28,7 @@ mod name_status;
 mod probe_controller;
 mod probe_lock;
 mod retry;
+mod startup;
 
 use std::fmt::Debug;
 use std::time::Duration;
@@ -38,7 +40,7 @@ use sluice_api::claim::ClaimSpecExtension;
 use sluice_api::limit::ConcurrencyLimitSpec;
 use sluice_api::lock::LockSpec;
 
-use crate::data::{AcquireError, advice};
+use crate::data::{AcquireError, DeniedRequest, advice};
 pub use crate::data::{Found, HeldBy, LimitStatus, LoginFailure, Lookup, Wanted};
 pub use claim::{ClaimAt, ClaimVersion, NewClaim, Swap, Watched};
 pub(crate) use create_lock::{create_lock, create_on_demand};
@@ -48,10 +50,10 @@ pub use limiter::RequestLimiter;
 pub(crate) use limiter::{Priority, RequestPermit};
 pub use name_status::NameStatus;
 pub(crate) use probe_controller::ControllerProbe;
-pub(crate) use retry::{
-    DENIAL_DELAY, DENIAL_WINDOW, RETRY_BACKOFF, RETRY_WINDOW, may_be_startup_denial, with_timeout,
-};
 pub use retry::{RESPONSE_TIMEOUT_MIN, Retry, Retryable};
+pub(crate) use retry::{RETRY_BACKOFF, RETRY_WINDOW, with_timeout};
+pub use startup::ServerStartup;
+pub(crate) use startup::{DENIAL_DELAY, DENIAL_WINDOW};
 
 /// The age from which the transport may send a copy of a request. Either copy may be delivered late.
 pub(crate) const HEDGE_AFTER: Duration = Duration::from_secs(1);
@@ -82,7 +84,7 @@ pub enum StoreError {
     Invalid(String),
     /// The caller does not have permission. The request was not applied.
     #[error("forbidden: {0}")]
-    Forbidden(String),
+    Forbidden(DeniedRequest),
     /// The login or the refresh of expired credentials failed. The request was not sent.
     #[error("{0}")]
     NoCredentials(String),
@@ -123,7 +125,7 @@ impl StoreError {
     /// Returns the error of a call that fails because of this one. `request` summarizes the call.
     pub(crate) fn for_request(self, request: &str) -> AcquireError {
         match self {
-            Self::Forbidden(why) => AcquireError::Forbidden(why),
+            Self::Forbidden(denied) => AcquireError::Forbidden(denied),
             Self::NoCredentials(why) => AcquireError::Unavailable(why),
             Self::Invalid(why) | Self::Refused(why) => {
                 AcquireError::Invalid(format!("{request}: {why}"))
@@ -143,7 +145,7 @@ impl StoreError {
     /// Formats the error, with the fix if the server denied the request.
     pub(crate) fn with_advice(&self) -> String {
         match self {
-            Self::Forbidden(why) => AcquireError::Forbidden(why.clone()).to_string(),
+            Self::Forbidden(denied) => AcquireError::Forbidden(denied.clone()).to_string(),
             _ => self.to_string(),
         }
     }
@@ -383,6 +385,10 @@ pub trait Store: Debug + Send + Sync + 'static {
     fn limiter(&self) -> Option<&RequestLimiter> {
         None
     }
+
+    /// Returns the state to which callers report the result of each request.
+    #[doc(hidden)]
+    fn startup(&self) -> &ServerStartup;
 
     /// Returns the timeout for a single request, after which its outcome is unknown.
     fn request_timeout(&self) -> Duration {

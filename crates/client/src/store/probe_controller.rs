@@ -41,11 +41,11 @@ impl ControllerProbe {
             None => match store.create(&self.new_claim(store.user().await?)).await {
                 Err(StoreError::Exists(_)) => store.get(&self.name()).await?,
                 // A quota that rejects the probe does not affect calls that have their claims.
-                Err(StoreError::Forbidden(message)) => {
+                Err(StoreError::Forbidden(denied)) => {
                     return store
                         .get(&self.name())
                         .await
-                        .and(Err(StoreError::Refused(message)));
+                        .and(Err(StoreError::Refused(denied.message)));
                 }
                 created => Some(created?),
             },

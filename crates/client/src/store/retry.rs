@@ -2,15 +2,12 @@
 //!
 //! A retried write must be safe to repeat after a lost response: it has a fixed name or a
 //! precondition. `tests/sdk-sim/src/sweep` fails each request of each operation once.
-//!
-//! A starting API server denies requests until it has loaded its roles. A denial is therefore
-//! retried briefly after a request that did not reach the server, and is otherwise final.
 
 use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::{Priority, RequestPermit, Store, StoreError, limiter};
+use super::{DENIAL_DELAY, Priority, RequestPermit, ServerStartup, Store, StoreError, limiter};
 use crate::data::{Backoff, Denial};
 
 /// How long a request is retried by default, which outlasts the restart of an API server.
@@ -19,11 +16,7 @@ pub(crate) const RETRY_WINDOW: Duration = Duration::from_secs(30);
 const RETRY_WINDOW_MIN: Duration = Duration::from_secs(2);
 /// The time that any request gets for its response, which covers a write of three seconds.
 pub const RESPONSE_TIMEOUT_MIN: Duration = Duration::from_secs(5);
-/// How long a denial is retried after an outage, which outlasts the loading of the server's roles.
-pub(crate) const DENIAL_WINDOW: Duration = Duration::from_secs(5);
-/// The delay between attempts that are denied.
-pub(crate) const DENIAL_DELAY: Duration = Duration::from_millis(500);
-/// The delays between other attempts.
+/// The delays between attempts.
 pub(crate) const RETRY_BACKOFF: Backoff =
     Backoff::new(Duration::from_millis(100), Duration::from_secs(2));
 
@@ -38,14 +31,11 @@ pub trait Retryable {
     }
 
     /// Returns whether the server is out of reach or failing.
-    fn is_outage(&self) -> bool {
-        false
-    }
+    fn is_outage(&self) -> bool;
 
-    /// Returns whether the server denied a request of an authenticated caller.
-    fn is_denial(&self) -> bool {
-        false
-    }
+    /// Returns whether the server denied a request of an authenticated caller. Rejected credentials
+    /// have had their refresh, and a retry would run the credential plugin again.
+    fn is_denial(&self) -> bool;
 }
 
 impl Retryable for StoreError {
@@ -66,22 +56,14 @@ impl Retryable for StoreError {
     }
 
     fn is_denial(&self) -> bool {
-        matches!(self, Self::Forbidden(why) if may_be_startup_denial(why))
+        matches!(self, Self::Forbidden(denied) if denied.denial != Denial::Unauthenticated)
     }
-}
-
-/// Returns whether a starting server may have caused this rejection. Rejected credentials have had
-/// their refresh, and a retry would run the credential plugin again.
-pub(crate) fn may_be_startup_denial(message: &str) -> bool {
-    Denial::of(message) != Denial::Unauthenticated
 }
 
 /// A retry policy: the time from the first attempt in which further ones may start.
 #[derive(Clone, Copy, Debug)]
 pub struct Retry {
     window: Duration,
-    /// Whether an earlier request of the same command did not reach the server.
-    follows_outage: bool,
     priority: Priority,
     deadline: CallerDeadline,
 }
@@ -121,7 +103,6 @@ impl Retry {
     const fn with_window(window: Duration) -> Self {
         Self {
             window,
-            follows_outage: false,
             priority: Priority::Ordinary,
             deadline: CallerDeadline::Expired,
         }
@@ -156,48 +137,43 @@ impl Retry {
         }
     }
 
-    /// Returns this policy for a command whose earlier request did not reach the server.
-    #[doc(hidden)]
-    pub fn after_outage(self) -> Self {
-        Self {
-            follows_outage: true,
-            ..self
-        }
-    }
-
     /// Returns the time from the first attempt in which further ones may start.
     pub(crate) fn window(self) -> Duration {
         self.window
     }
 
     /// Calls `request` until it has a final result, or the window has passed.
-    pub async fn run<T, E: Retryable, F>(self, mut request: impl FnMut() -> F) -> Result<T, E>
+    pub async fn run<T, E: Retryable, F>(self, request: impl FnMut() -> F) -> Result<T, E>
+    where
+        F: Future<Output = Result<T, E>>,
+    {
+        self.run_with(&ServerStartup::default(), request).await
+    }
+
+    /// Like [`Retry::run`], for a request that shares `startup` with earlier or later ones.
+    pub async fn run_with<T, E: Retryable, F>(
+        self,
+        startup: &ServerStartup,
+        mut request: impl FnMut() -> F,
+    ) -> Result<T, E>
     where
         F: Future<Output = Result<T, E>>,
     {
         let started = Instant::now();
         let mut backoff = RETRY_BACKOFF;
         let mut is_first_attempt = true;
-        let mut follows_outage = self.follows_outage;
-        let mut denied_since = None;
 
         loop {
-            let error = match request().await {
+            let result = request().await;
+            startup.observe(&result);
+            let error = match result {
                 Ok(response) => return Ok(response),
                 Err(error) => error,
             };
-            if error.is_outage() {
-                follows_outage = true;
-                // The server may have restarted again.
-                denied_since = None;
-            }
 
             let delay = if let Some(retry_after) = error.retry_after() {
                 backoff.pause(fastrand::f64()).max(retry_after)
-            } else if follows_outage && error.is_denial() {
-                if denied_since.get_or_insert_with(Instant::now).elapsed() >= DENIAL_WINDOW {
-                    return Err(error);
-                }
+            } else if error.is_denial() && startup.is_starting() {
                 DENIAL_DELAY
             } else {
                 return Err(error);
@@ -238,7 +214,8 @@ impl Retry {
             .window
             .max(RESPONSE_TIMEOUT_MIN)
             .min(store.request_timeout());
-        retry.run(|| permit.send(timeout, request())).await
+        let attempt = || permit.send(timeout, request());
+        retry.run_with(store.startup(), attempt).await
     }
 
     /// Shortens the window as far as the wait for a permit has moved its end beyond the caller's deadline.
@@ -273,7 +250,7 @@ mod tests {
             pause: seconds(pause),
         };
         for (timeout, error, attempts, elapsed) in [
-            (None, StoreError::Forbidden(String::new()), 1, 0),
+            (None, StoreError::Refused(String::new()), 1, 0),
             (None, busy(4), 8, 28),
             (Some(3_600), busy(4), 8, 28),
             (Some(10), busy(4), 3, 8),

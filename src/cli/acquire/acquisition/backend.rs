@@ -26,8 +26,8 @@ use crate::cli::output;
 use crate::cli::output::table::printable;
 use crate::cli::poll;
 use crate::cli::query::read::limits;
-use crate::client::store::Retryable as _;
 use crate::client::store::Wanted;
+use crate::client::store::{Retryable as _, ServerStartup};
 use crate::client::{Client, Health, Pod, Request, TryAcquireError};
 
 /// Delay before any progress is displayed, since most requests are granted immediately.
@@ -131,11 +131,9 @@ impl Backend {
         &self.namespace
     }
 
-    /// Returns whether a request of [`Self::prepare`] did not reach the server.
-    pub(crate) fn follows_outage(&self) -> bool {
-        self.connected
-            .get()
-            .is_some_and(|connected| connected.client.follows_outage())
+    /// Returns the state that the command's other connections must share with its client.
+    pub(crate) async fn server_startup(&self) -> Result<ServerStartup, CliError> {
+        Ok(self.connected().await?.client.server_startup().clone())
     }
 
     /// Acquires slots and locks, waiting until they are granted.
@@ -310,16 +308,16 @@ impl Backend {
             }
 
             let key = limit_key(mention, self.namespace());
-            let read = async || match limits::find(server, &key).await {
-                Ok(found) => Ok(found.as_ref().is_some_and(limits::is_family)),
-                Err(error) if error.is_outage() => {
-                    client.record_outage();
-                    Err(error)
+            let read = async || {
+                let found = limits::find(server, &key).await;
+                client.server_startup().observe(&found);
+                match found {
+                    Ok(found) => Ok(found.as_ref().is_some_and(limits::is_family)),
+                    Err(error) if error.is_denial() && started.elapsed() >= denial_window => {
+                        Ok(is_explicit)
+                    }
+                    Err(error) => Err(error),
                 }
-                Err(error) if error.is_denial() && started.elapsed() >= denial_window => {
-                    Ok(is_explicit)
-                }
-                Err(error) => Err(error),
             };
             let is_family = match poll::retry(deadline, read).await {
                 Ok(is_family) => is_family,

@@ -2,7 +2,7 @@
 //!
 //! Every write has a precondition or a fixed name, so it is safe to repeat after a lost response.
 
-use std::cell::{Cell, RefCell};
+use std::cell::RefCell;
 
 use futures::TryFutureExt as _;
 
@@ -10,7 +10,7 @@ use crate::cli::api_error;
 use crate::cli::args::{Scope, Server};
 use crate::cli::error::{CliError, with_exit_code};
 use crate::cli::exit;
-use crate::client::store::{ClaimVersion, Retry, Retryable as _, StoreError};
+use crate::client::store::{ClaimVersion, Retry, Retryable as _, ServerStartup, StoreError};
 use crate::client::{AcquireError, Cluster, Store as _};
 use crate::ledger::Micros;
 
@@ -22,42 +22,25 @@ pub(super) struct Claims {
     pub(super) store: Cluster,
     pub(super) server: Server,
     scope: Scope,
-    /// Whether a request of this command did not reach the server, which may then be restarting.
-    follows_outage: Cell<bool>,
     /// The denial that is being retried.
     denial: RefCell<Option<StoreError>>,
 }
 
 impl Claims {
-    pub(super) async fn open(scope: &Scope) -> Result<Self, CliError> {
+    pub(super) async fn open(scope: &Scope, startup: ServerStartup) -> Result<Self, CliError> {
         // Waits for the credentials, on which `Cluster::connect` would block.
         let server = scope.open().await?;
         let (config, namespace) = scope.config().await?;
         Ok(Self {
-            store: Cluster::connect(config, Some(namespace))?,
+            store: Cluster::connect(config, Some(namespace))?.with_startup(startup),
             server,
             scope: scope.clone(),
-            follows_outage: Cell::new(false),
             denial: RefCell::default(),
         })
     }
 
     pub(super) fn namespace(&self) -> &str {
         &self.server.namespace
-    }
-
-    /// Records that a request did not reach the server, so that later ones retry a denial briefly.
-    pub(super) fn record_outage(&self) {
-        self.follows_outage.set(true);
-    }
-
-    /// Returns the retry policy of the next request.
-    pub(super) fn retry_policy(&self) -> Retry {
-        if self.follows_outage.get() {
-            Retry::DEFAULT.after_outage()
-        } else {
-            Retry::DEFAULT
-        }
     }
 
     /// Returns the denial that a request was retrying when its future was dropped.
@@ -71,14 +54,11 @@ impl Claims {
         F: Future<Output = Result<T, StoreError>>,
     {
         let record = |error: &StoreError| {
-            if error.is_outage() {
-                self.record_outage();
-            }
             self.denial
                 .replace(error.is_denial().then(|| error.clone()));
         };
         let attempt = || request().inspect_err(record);
-        let result = self.retry_policy().send(&self.store, attempt).await;
+        let result = Retry::DEFAULT.send(&self.store, attempt).await;
         self.denial.take();
         result
     }
@@ -128,8 +108,8 @@ impl Claims {
 /// Converts the error of the operation `what`.
 pub(super) fn failed(what: &str, error: StoreError) -> CliError {
     let (code, cause) = match error {
-        StoreError::Forbidden(message) => {
-            (exit::REFUSED, AcquireError::Forbidden(message).to_string())
+        StoreError::Forbidden(denied) => {
+            (exit::REFUSED, AcquireError::Forbidden(denied).to_string())
         }
         StoreError::Invalid(message) => (exit::USAGE, message),
         StoreError::Refused(message) => (exit::REFUSED, message),

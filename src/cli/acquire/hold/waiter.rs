@@ -28,7 +28,7 @@ use crate::cli::poll::PollDelays;
 use crate::cli::query::read::limits;
 use crate::cli::query::report::mode::Inactive;
 use crate::client::external::{Expiry, Response};
-use crate::client::store::{ClaimVersion, NewClaim, Retry, Retryable as _, StoreError};
+use crate::client::store::{ClaimVersion, NewClaim, Retry, StoreError};
 use crate::client::{AcquireError, Store as _, TryAcquireError, external, random};
 use crate::ledger::{Micros, Reason};
 
@@ -86,11 +86,8 @@ impl<'a> Waiter<'a> {
         }
 
         let request = self.backend.prepare(request).await?;
-        let claims = Claims::open(self.scope).await?;
+        let claims = Claims::open(self.scope, self.backend.server_startup().await?).await?;
         let claims = self.claims.get_or_init(|| claims);
-        if self.backend.follows_outage() {
-            claims.record_outage();
-        }
 
         let timer = Timer::start(&request);
         loop {
@@ -212,7 +209,7 @@ impl<'a> Waiter<'a> {
                 .iter()
                 .filter_map(|mention| request.on_demand_lock(mention))
             {
-                if let Err(error) = lock.create_with(&claims.store, claims.retry_policy()).await {
+                if let Err(error) = lock.create(&claims.store).await {
                     return Err(to_cli_error(&claims.server, request, error.into()).await);
                 }
                 timer.on_response(Response::Other);
@@ -300,12 +297,9 @@ impl<'a> Waiter<'a> {
             return Ok(Some(claim));
         }
 
-        let report = |observed: Result<&ClaimVersion, &StoreError>| {
-            if observed.is_ok_and(|claim| !claim.status.reason.is_empty()) {
+        let report = |observed: &ClaimVersion| {
+            if !observed.status.reason.is_empty() {
                 timer.on_blocked();
-            }
-            if observed.is_err_and(StoreError::is_outage) {
-                claims.record_outage();
             }
         };
 
@@ -507,14 +501,9 @@ async fn check_limits(
 ) -> Result<(), CliError> {
     for mention in &request.mentions {
         let target = limit_key(mention, claims.namespace());
-        let read = || async {
-            let found = limits::find(&claims.server, &target).await;
-            if found.as_ref().is_err_and(CliError::is_outage) {
-                claims.record_outage();
-            }
-            found
-        };
-        let object = Retry::SHORT.run(read).await.ok().flatten();
+        let read = || limits::find(&claims.server, &target);
+        let object = Retry::SHORT.run_with(claims.store.startup(), read).await;
+        let object = object.ok().flatten();
 
         if let Some(disabled) = object
             .as_ref()

@@ -218,7 +218,7 @@ where
 mod tests {
     use serde_json::json;
 
-    use super::super::{Outcome, call, outcome};
+    use super::super::{Outcome, call, classify};
     use super::*;
     use crate::cluster::mock::mock_client;
 
@@ -261,7 +261,8 @@ mod tests {
     async fn classified(path: &str, discovery: Discovery, body: String) -> (Outcome, String) {
         let client = client(discovery, body);
         let response = call::<Value, Value>(&client, Method::GET, path, JSON, None).await;
-        outcome(response.unwrap_err())
+        let failed = classify(&response.unwrap_err());
+        (failed.outcome, failed.message)
     }
 
     #[tokio::test]
@@ -310,7 +311,9 @@ mod tests {
         let read = async |discovery, body| {
             let api: Api<sluice_api::SlotClaim> = Api::default_namespaced(client(discovery, body));
             let found = get_opt(&api, "a").await;
-            found.map(|it| it.is_some()).map_err(|it| outcome(it).0)
+            found
+                .map(|it| it.is_some())
+                .map_err(|error| classify(&error).outcome)
         };
         let absent = status(json!({"name": "a"}));
         assert_eq!(read(Discovery::Installed, absent).await, Ok(false));

@@ -18,7 +18,7 @@ use tracing::warn;
 
 use super::Engine;
 use super::login::{REFRESH_OVERDUE_AFTER, is_logging_in};
-use crate::data::{AcquireError, Health, locked};
+use crate::data::{AcquireError, DeniedRequest, Health, locked};
 use crate::store::explain::NO_CLAIM;
 use crate::store::{ControllerProbe, Store, StoreError, with_timeout};
 use state::{HealthState, Observation, QUEUED_OUTAGE_FOR};
@@ -47,7 +47,7 @@ pub(crate) struct HealthMonitor {
 struct Probes {
     count: u64,
     /// Why the last one could not read claims.
-    denial: Option<String>,
+    denial: Option<DeniedRequest>,
     /// Since when the running probe has been waiting for a login.
     login_since: Option<Instant>,
 }
@@ -85,6 +85,7 @@ impl Engine {
 
     /// Records the outcome of a request to the API server.
     pub(crate) fn record_request<T>(&self, result: &Result<T, StoreError>) {
+        self.store.startup().observe(result);
         let has_response = !result.as_ref().is_err_and(StoreError::is_outage);
         self.health
             .state()
@@ -286,7 +287,7 @@ async fn run_probe(
     }
 
     let (denial, retry_after) = match result {
-        Err(StoreError::Forbidden(message)) => (Some(message), Duration::ZERO),
+        Err(StoreError::Forbidden(denied)) => (Some(denied), Duration::ZERO),
         result => (
             None,
             result.err().map(|error| error.pause()).unwrap_or_default(),
@@ -314,6 +315,7 @@ async fn poll_until_response(
             response = with_timeout(store.request_timeout(), probe.poll(store)) => response,
             never = observe_reads(store, observed) => match never {},
         };
+        store.startup().observe(&response);
 
         match response {
             Ok(true) => return Ok(()),
