@@ -103,11 +103,25 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), CliError> {
     arguments
         .output
         .print(&list, objects, &server.namespace, || {
-            let displayed = items.iter().cloned().map(|row| {
-                let health = controllers.health_of(&row.namespace);
-                row.with_health(&health)
-            });
-            rows::limit_table(&displayed.collect::<Vec<_>>(), namespace.is_none())
+            let is_folded = |limit| !arguments.output.lists_all() && rows::is_idle_on_demand(limit);
+            let displayed: Vec<rows::LimitRow> = found
+                .iter()
+                .zip(&items)
+                .filter(|(limit, _)| !is_folded(*limit))
+                .map(|(_, row)| {
+                    row.clone()
+                        .with_health(&controllers.health_of(&row.namespace))
+                })
+                .collect();
+
+            let table = rows::limit_table(&displayed, namespace.is_none());
+            match items.len().saturating_sub(displayed.len()) {
+                0 => table,
+                idle => format!(
+                    "{table}{}; use -o wide to list all\n",
+                    rows::idle_locks(idle)
+                ),
+            }
         })
 }
 

@@ -157,7 +157,7 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), CliError> {
         output::print_notes(halted_note(&snapshot, &key, &label).as_slice());
         // A message can be the controller's text from an event or a claim, which has only the key.
         for item in &mut items {
-            item.brief = item.brief.replace(&key.to_string(), &label);
+            item.brief = snapshot.lock_names.substitute(&item.brief);
         }
         notes.extend(holds::lines(
             &holds::of_limit(&snapshot, &key),

@@ -194,17 +194,22 @@ fn request_counts_only_towards_blocking_limit() {
         waiting("calm", 4, slots("still=3, arnold")),
     ];
     let found = snapshot(&[gpu, idle, paused], &pods);
-    let waits = found.waits();
+    let waits = found.waits().by_limit;
     let totals: Vec<_> = waits
         .iter()
-        .map(|(key, it)| (key.text(), it.requests, it.slots))
+        .map(|(key, requests)| (key.text(), requests.len()))
         .collect();
+    assert_eq!(totals, [("gpu".to_owned(), 2), ("still".to_owned(), 1)]);
+    let arrivals = waits
+        .values()
+        .next()
+        .unwrap()
+        .iter()
+        .map(|request| request.view.arrival);
     assert_eq!(
-        totals,
-        [("gpu".to_owned(), 2, 3), ("still".to_owned(), 1, 0)]
+        format::time(arrivals.min().unwrap()),
+        "2026-11-21T10:02:00Z"
     );
-    let first = waits.values().next().unwrap().since;
-    assert_eq!(format::time(first), "2026-11-21T10:02:00Z");
 }
 
 #[test]

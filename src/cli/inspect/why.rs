@@ -4,22 +4,16 @@
 mod limit;
 mod lookup;
 
-use std::fmt::Write as _;
-
 use crate::cli::args::Scope;
 use crate::cli::args::{kind, lock_name};
 use crate::cli::error::CliError;
-use crate::cli::output::format;
-use crate::cli::output::table::{Columns, printable, styled};
 use crate::cli::output::{self, Format, Output};
-use crate::cli::query::model::diagnosis::Diagnosis;
-use crate::cli::query::model::request::RequestInfo;
 use crate::cli::query::read::controller_health::is_controller_absent;
 use crate::cli::query::read::snapshot::Snapshot;
 use crate::cli::query::read::{limits, waiting};
 pub(crate) use crate::cli::query::report::explain::Explanation;
 use crate::cli::query::report::explain::advice::Advice;
-use crate::cli::query::report::explain::{State, describe_state, explain, holders, template};
+use crate::cli::query::report::explain::{explain, text};
 use lookup::Found;
 
 /// Arguments of `sluice why`.
@@ -94,16 +88,10 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), CliError> {
     }
     explanation.notes.extend(note);
 
-    if let Some(misplaced) = template::misplaced(&server, &request).await {
-        explanation.add(Diagnosis::of_fact(misplaced));
-    }
-    if explanation.state == State::Waiting {
-        let advice = Advice::for_waiting(&server, &request, &snapshot).await;
-        advice.add_to(&mut explanation);
-    } else {
-        let is_workload = matches!(subject, lookup::WhyTarget::Workload(_));
-        holders::add_to_holder(&mut explanation, &server, &request, &snapshot, is_workload).await;
-    }
+    let is_workload = matches!(subject, lookup::WhyTarget::Workload(_));
+    Advice::read(&server, &request, explanation.state, &snapshot, is_workload)
+        .await
+        .add_to(&mut explanation);
 
     if arguments.output.format == Format::Table {
         output::print_notes(&explanation.notes);
@@ -135,59 +123,4 @@ async fn explain_shared_limit(arguments: &Arguments, invalid: CliError) -> Resul
         return Err(invalid);
     }
     limit::run(&server, &key, Vec::new(), &arguments.output).await
-}
-
-fn text(explanation: &Explanation, snapshot: &Snapshot, request: &RequestInfo) -> String {
-    let (state, tone) = describe_state(explanation, snapshot.now, request);
-    let mut out = styled(
-        &format!(
-            "{} {}/{} {state}: {}",
-            request.view.kind().word(),
-            explanation.namespace,
-            explanation.name,
-            explanation.reason
-        ),
-        tone,
-    );
-
-    out.push('\n');
-    for line in explanation.lines(snapshot.now) {
-        // Writing to a String cannot fail.
-        let _ = writeln!(out, "{}", printable(&snapshot.lock_names.substitute(&line)));
-    }
-
-    if !explanation.limits.is_empty() {
-        let _ = write!(out, "\n{}", limit_table(explanation));
-    }
-    out
-}
-
-/// Renders the limits and locks of a request.
-fn limit_table(explanation: &Explanation) -> String {
-    let limits = &explanation.limits;
-    let has_names = limits.iter().any(|row| !row.slot_names.is_empty());
-
-    Columns::new(limits)
-        .column("NAMESPACE", |row| row.namespace.as_str())
-        .column("KEY", |row| {
-            format::short(row.kind, row.lock_name.as_ref().unwrap_or(&row.key))
-        })
-        .column("WANTS", |row| match row.slots {
-            Some(slots) => slots.to_string(),
-            None => row.mode.clone().unwrap_or_default(),
-        })
-        .column("HELD", |row| if row.held { "yes" } else { "no" })
-        .column_if(has_names, "SLOT", |row| format::slot_names(&row.slot_names))
-        .column("IN-USE", |row| {
-            row.in_use
-                .map_or("?".to_owned(), |in_use| in_use.to_string())
-        })
-        .column("OF", |row| {
-            row.of.map_or("-".to_owned(), |slots| slots.to_string())
-        })
-        .column("POSITION", |row| {
-            row.position
-                .map_or("-".to_owned(), |position| position.to_string())
-        })
-        .render()
 }

@@ -16,6 +16,7 @@ use crate::cli::query::model::request::{ControllerEvent, RequestInfo};
 use crate::cli::query::read::controller_health::Controllers;
 use crate::cli::query::read::events::Events;
 use crate::cli::query::read::unhealthy::Unhealthy;
+use crate::cli::query::report::explain::State;
 use crate::cli::query::report::explain::advice::Advice;
 use crate::cli::query::report::explain::deadlocks::Deadlocks;
 use crate::controller::lists::Listable;
@@ -120,8 +121,8 @@ impl ObjectCache {
 pub(super) struct DetailCache {
     /// The latest events of pods and Jobs whose events are not watched.
     pub(super) events: Events,
-    /// Advice to append to the message of each pod.
-    pub(super) advice: BTreeMap<Uid, Advice>,
+    /// Advice about each request, with the state for which it was read.
+    pub(super) advice: BTreeMap<Uid, (State, Advice)>,
     /// The inspected holders that have a problem.
     pub(super) stuck: Vec<Unhealthy>,
     /// The deadlocked rollouts.
@@ -130,6 +131,8 @@ pub(super) struct DetailCache {
     pub(super) rollouts_inspected_at: Option<Instant>,
     /// Unmanaged pods, with the time at which they were read.
     pub(super) unmanaged: BTreeMap<ObjectKey, (Instant, Arc<RequestInfo>)>,
+    /// The time at which each search last looked up unmanaged pods.
+    pub(super) searched: BTreeMap<String, Instant>,
 }
 
 impl DetailCache {
@@ -139,6 +142,14 @@ impl DetailCache {
             .values()
             .filter(|(read_at, _)| read_at.elapsed() < UNMANAGED_TTL)
             .map(|(_, request)| request)
+    }
+
+    /// Returns the searches whose unmanaged pods are still visible.
+    pub(super) fn searched(&self) -> impl Iterator<Item = &String> {
+        self.searched
+            .iter()
+            .filter(|(_, read_at)| read_at.elapsed() < UNMANAGED_TTL)
+            .map(|(text, _)| text)
     }
 
     /// Stores the latest events. Returns whether any of them changed.
@@ -157,6 +168,7 @@ impl DetailCache {
             .len()
             .max(self.advice.len())
             .max(self.unmanaged.len())
+            .max(self.searched.len())
             >= ENTRIES_MAX
         {
             *self = Self::default();
@@ -226,6 +238,8 @@ impl<T> Reflector<T> {
             }
             Ok(Event::Apply((key, object))) => set(objects, key, object),
             Ok(Event::Delete((key, _))) => set(objects, key, None),
+            // A new list follows, which reports its own errors.
+            Err(error) if has_expired(&error) => {}
             Err(error) => {
                 let plural = self.plural;
                 // A forbidden list will never complete, and must not keep the whole cache stale.
@@ -239,6 +253,11 @@ impl<T> Reflector<T> {
         }
         true
     }
+}
+
+/// Returns whether the server no longer has the version of a watch, as after each compaction of etcd.
+fn has_expired(error: &watcher::Error) -> bool {
+    matches!(error, watcher::Error::WatchFailed(kube::Error::Api(status)) if status.code == 410)
 }
 
 fn is_forbidden(error: &watcher::Error) -> bool {
@@ -305,6 +324,22 @@ mod tests {
         assert_eq!(apply_all(relist), (vec![false; 2], "abc".to_owned(), true));
         let rest = vec![Event::InitDone, Event::Delete(labels("b"))];
         assert_eq!(apply_all(rest), (vec![true; 2], String::new(), true));
+    }
+
+    #[test]
+    fn expired_version_is_no_watch_failure() {
+        for (code, is_reported) in [(410, false), (429, true)] {
+            let mut cache = ObjectCache::default();
+            let mut reflector = Reflector::new(&mut cache, "namespaces", |cache| &mut cache.labels);
+            let status = serde_json::from_value(serde_json::json!({"code": code})).unwrap();
+            let error = watcher::Error::WatchFailed(kube::Error::Api(status));
+            reflector.apply(&mut cache, Err(error));
+            assert_eq!(
+                cache.broken.contains_key("namespaces"),
+                is_reported,
+                "{code}"
+            );
+        }
     }
 
     #[test]

@@ -20,13 +20,12 @@ use super::live_snapshot::LiveSnapshot;
 use super::views::Route;
 use super::watches::Live;
 use crate::apiserver;
-use crate::cli::args::Server;
 use crate::cli::query::model::leases;
 use crate::cli::query::model::request::{self, RequestInfo};
 use crate::cli::query::model::visibility::HiddenRequests;
 use crate::cli::query::read::{events, pods, requests, unhealthy};
 use crate::cli::query::report::explain::advice::Advice;
-use crate::cli::query::report::explain::deadlocks;
+use crate::cli::query::report::explain::{deadlocks, explain};
 use crate::ledger::{HolderKind, Lease, LimitObject, Name, Uid};
 
 /// The interval at which the details of an open view are reloaded.
@@ -38,6 +37,8 @@ const ROLLOUT_INTERVAL: Duration = Duration::from_secs(15);
 pub(crate) struct DetailLoader {
     live: Arc<Live>,
     route: Route,
+    /// The UID and phase of the request that the route displayed at the last load.
+    subject: Option<(Uid, String)>,
     next: Instant,
 }
 
@@ -46,6 +47,7 @@ impl DetailLoader {
         Self {
             live,
             route: Route::All,
+            subject: None,
             next: Instant::now(),
         }
     }
@@ -53,23 +55,45 @@ impl DetailLoader {
     /// Starts loading the details for a route, unless they were loaded recently. The results appear
     /// in later snapshots.
     pub(crate) fn load(&mut self, route: &Route, snapshot: &Arc<LiveSnapshot>) {
-        if self.route == *route && Instant::now() < self.next {
+        let request = match route {
+            Route::Request(kind, namespace, name) => {
+                snapshot.request(*kind, namespace, name).cloned()
+            }
+            Route::All | Route::Limit(_) | Route::Search(_) => None,
+        };
+        let subject = request
+            .as_ref()
+            .map(|request| (request.view.uid.clone(), request.phase.clone()));
+        if self.route == *route && self.subject == subject && Instant::now() < self.next {
             return;
         }
 
         self.route.clone_from(route);
+        self.subject = subject;
         self.next = Instant::now() + RELOAD_INTERVAL;
 
         let live = Arc::clone(&self.live);
         let snapshot = Arc::clone(snapshot);
         match route.clone() {
-            Route::Request(kind @ (HolderKind::Pod | HolderKind::Job), namespace, name) => {
-                tokio::spawn(
-                    async move { live.load_request(kind, (namespace, name), &snapshot).await },
-                );
+            Route::Request(kind, namespace, name) => {
+                tokio::spawn(async move {
+                    if kind == HolderKind::Pod {
+                        live.read_unmanaged(&(namespace, name)).await;
+                    }
+                    if let Some(request) = request {
+                        live.load_request(&request, &snapshot).await;
+                    }
+                });
             }
             Route::Search(text) => {
-                tokio::spawn(async move { live.find(&text).await });
+                tokio::spawn(async move {
+                    live.find(&text).await;
+                    live.update_cache(|cache| {
+                        let is_new = !cache.details.searched().any(|known| *known == text);
+                        cache.details.searched.insert(text, Instant::now());
+                        is_new
+                    });
+                });
             }
             Route::All => {
                 tokio::spawn(async move {
@@ -88,7 +112,6 @@ impl DetailLoader {
                     )
                 });
             }
-            Route::Request(HolderKind::Claim, ..) => {}
         }
     }
 }
@@ -98,43 +121,26 @@ impl Live {
         self.watches_events && namespace.as_str() == self.namespace
     }
 
-    async fn load_request(&self, kind: HolderKind, key: ObjectKey, snapshot: &LiveSnapshot) {
-        let cached = {
-            let cache = self.cache.lock();
-            let objects = match kind {
-                HolderKind::Job => &cache.jobs,
-                HolderKind::Pod | HolderKind::Claim => &cache.pods,
-            };
-            objects.get(&key).cloned()
-        };
-        let Some(request) = cached else {
-            if kind == HolderKind::Pod {
-                self.read_unmanaged(&key).await;
-            }
-            return;
-        };
-        if request.view.is_gate_open() {
-            return;
-        }
-
-        let uid = &request.view.uid;
-        let target = (!self.has_watched_events(&key.0)).then(|| (uid.clone(), key.0.clone()));
-        let server = Server {
-            client: self.client.clone(),
-            clock: self.clock.clone(),
-            namespace: key.0.to_string(),
-        };
+    /// Loads the advice about a request, and its events if it is waiting.
+    async fn load_request(&self, request: &RequestInfo, snapshot: &LiveSnapshot) {
+        let view = &request.view;
+        let needs_events = view.kind() != HolderKind::Claim
+            && !view.is_gate_open()
+            && !self.has_watched_events(&view.namespace);
+        let target = needs_events.then(|| (view.uid.clone(), view.namespace.clone()));
+        let server = self.server(view.namespace.as_str());
+        let state = explain(request, &snapshot.cluster).state;
         let (latest, advice) = tokio::join!(
             events::of_requests(&self.client, target),
-            Advice::for_waiting(&server, &request, &snapshot.cluster),
+            Advice::read(&server, request, state, &snapshot.cluster, false),
         );
 
-        let advice = Some(advice).filter(|advice| *advice != Advice::default());
+        let advice = (advice != Advice::default()).then_some((state, advice));
         self.update_cache(|cache| {
-            let is_new = cache.details.advice.get(uid) != advice.as_ref();
+            let is_new = cache.details.advice.get(&view.uid) != advice.as_ref();
             match advice {
-                Some(advice) => cache.details.advice.insert(uid.clone(), advice),
-                None => cache.details.advice.remove(uid),
+                Some(advice) => cache.details.advice.insert(view.uid.clone(), advice),
+                None => cache.details.advice.remove(&view.uid),
             };
             cache.details.update_events(latest) || is_new
         });
@@ -222,8 +228,11 @@ impl Live {
         });
     }
 
-    /// Reads a pod that the watches do not cover.
+    /// Reads a pod, unless the watch has it.
     async fn read_unmanaged(&self, key: &ObjectKey) {
+        if self.cache.lock().pods.contains_key(key) {
+            return;
+        }
         let api = requests::api(&self.client, HolderKind::Pod, Some(key.0.as_str()));
         // A pod that cannot be read is treated as deleted. The view's message mentions both cases.
         let found = apiserver::get_opt(&api, key.1.as_str())
@@ -255,17 +264,22 @@ impl Live {
         }
     }
 
+    /// Stores the pods that the watch does not deliver. A copy of any other would outlive its deletion.
     fn store_unmanaged(&self, pods: Vec<DynamicObject>) {
-        let requests = pods.iter().filter_map(|pod| pods::read(pod, None).ok());
+        let requests = pods
+            .iter()
+            .filter(|pod| !self.watches_pod(pod))
+            .filter_map(|pod| pods::read(pod, None).ok());
         let requests: Vec<RequestInfo> = requests.collect();
 
         self.update_cache(|cache| {
-            let mut is_new = false;
+            let is_new = !requests.is_empty();
             for pod in requests {
                 let key: ObjectKey = (pod.view.namespace.clone(), pod.view.name.clone());
-                is_new |= !cache.pods.contains_key(&key);
-                let other = (Instant::now(), Arc::new(pod));
-                cache.details.unmanaged.insert(key, other);
+                cache
+                    .details
+                    .unmanaged
+                    .insert(key, (Instant::now(), Arc::new(pod)));
             }
             is_new
         });

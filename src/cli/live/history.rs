@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use serde::Serialize;
 
-use super::rates::unavailable;
+use crate::cli::query::model::leases;
 use crate::cli::query::report::rows;
 use crate::ledger::{LimitKey, LimitObject, Micros};
 
@@ -97,7 +97,7 @@ fn sample(limit: &LimitObject, now: Micros) -> Sample {
     let row = rows::limit(limit);
     Sample {
         at: now.0 / 1_000_000,
-        in_use: unavailable(limit),
+        in_use: leases::used(limit).saturating_add(leases::external(limit)),
         slots: if is_family(limit) {
             0
         } else {

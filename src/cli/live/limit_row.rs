@@ -1,19 +1,17 @@
 //! Table rows for limits and locks in the live views: usage, blocked requests and state.
 
-use std::collections::BTreeMap;
-
 use serde::Serialize;
 
 use super::live_snapshot::LiveSnapshot;
-use super::rates::unavailable;
-use super::requested::UnreadLimit;
-use crate::api::worker;
 use crate::cli::output::format::{self, Time};
-use crate::cli::output::table::{Tone, printable};
+use crate::cli::output::table::Tone;
+use crate::cli::query::model::request::RequestInfo;
+use crate::cli::query::read::basis::{Source, Statement};
+use crate::cli::query::read::questions::Usage;
 use crate::cli::query::read::snapshot::Unread;
 use crate::cli::query::report::explain::StuckRollout;
 use crate::cli::query::report::rows::{self, LimitRow};
-use crate::ledger::{LimitKey, LimitObject};
+use crate::ledger::{LimitKey, LimitKind, LimitObject, Reason};
 
 /// The row of one limit or lock. A family's numbers are the sums over its workers.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
@@ -23,147 +21,118 @@ pub(crate) struct LiveLimitRow {
     pub(crate) kind: &'static str,
     pub(crate) namespace: String,
     pub(crate) key: String,
-    /// The name of a hashed lock, escaped for display.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) lock_name: Option<String>,
-    /// The key with the original name of its worker, if that differs.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) worker_key: Option<String>,
+    /// The key with the name of a hashed lock or worker, which is a user's text.
+    pub(crate) label: String,
+    /// Whether the limit or lock does not exist.
+    pub(crate) missing: bool,
     /// The total slots, summed over all workers for a family. Absent for a lock.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) slots: Option<u64>,
-    /// Absent if the limit or lock was not read.
+    /// Includes external usage. Absent if the limit or lock is missing or was not read.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) in_use: Option<u64>,
     /// The refill rate, such as `100/60s`. Only for a rate limit.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) rate: Option<String>,
-    /// The number of requests blocked by this limit or lock.
+    /// The number of requests that this limit or lock blocks, and that the view's total includes.
     pub(crate) blocked: usize,
+    /// The number of further requests that it blocks, in namespaces that the view omits.
+    pub(crate) elsewhere: usize,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) since: Option<Time>,
     pub(crate) disabled: bool,
     /// A short description of any unusual state. Empty if there is none.
     pub(crate) state: String,
+    /// The time of the event from which `state` is taken, if the limit or lock was not read.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) reported: Option<Time>,
     /// `bad`, `notable`, `faint` or empty.
     pub(crate) tone: &'static str,
 }
 
-impl LiveLimitRow {
-    /// Returns the name of a hashed lock or worker, or else the key.
-    pub(crate) fn displayed_key(&self) -> &str {
-        self.lock_name
-            .as_ref()
-            .or(self.worker_key.as_ref())
-            .unwrap_or(&self.key)
-    }
+/// Returns whether a limit is a worker's. A limit that only has a worker's name is not.
+pub(super) fn is_worker(snapshot: &LiveSnapshot, limit: &LimitObject) -> bool {
+    limit.owner.is_some() && snapshot.cluster.family_of(&limit.key).is_some()
 }
 
-/// Per-worker limits, grouped by family.
-pub(super) type Workers<'a> = BTreeMap<LimitKey, Vec<&'a LimitObject>>;
-
-pub(super) fn workers(snapshot: &LiveSnapshot) -> Workers<'_> {
-    let mut workers = Workers::new();
-    for limit in snapshot.cluster.limits.values() {
-        if let Some(family) = family_of(snapshot, limit) {
-            workers.entry(family.key.clone()).or_default().push(limit);
-        }
-    }
-    workers
+/// Returns whether the views of `namespace` count a request that `key` blocks.
+pub(super) fn is_counted(namespace: Option<&str>, key: &LimitKey, request: &RequestInfo) -> bool {
+    namespace.is_none_or(|namespace| {
+        namespace == key.namespace.as_str() || namespace == request.view.namespace.as_str()
+    })
 }
 
-/// Returns the family of a worker's limit. A limit that only has a worker's name has none.
-fn family_of<'a>(snapshot: &'a LiveSnapshot, limit: &LimitObject) -> Option<&'a LimitObject> {
-    limit.owner.as_ref()?;
-    snapshot.cluster.family_of(&limit.key)
-}
-
-/// Returns the rows of the limits and locks that match `filter`. Workers are folded into their
-/// family's row.
-pub(super) fn limit_rows(
-    snapshot: &LiveSnapshot,
-    filter: impl Fn(&LimitKey) -> bool,
-) -> Vec<LiveLimitRow> {
-    let workers = workers(snapshot);
-    let visible = snapshot
-        .cluster
-        .limits
-        .values()
-        .filter(|limit| filter(&limit.key) && family_of(snapshot, limit).is_none());
-    visible
-        .map(|limit| limit_row(snapshot, limit, &workers))
-        .collect()
-}
-
-/// Returns the row of one limit or lock. A family's row includes its workers.
+/// Returns the row of one limit or lock in the views of `namespace`. A family's row includes its workers.
 pub(super) fn limit_row(
     snapshot: &LiveSnapshot,
-    object: &LimitObject,
-    workers: &Workers<'_>,
+    key: &LimitKey,
+    namespace: Option<&str>,
 ) -> LiveLimitRow {
-    let workers = workers
-        .get(&object.key)
-        .map(Vec::as_slice)
-        .unwrap_or_default();
-    let health = snapshot
-        .cluster
-        .controllers
-        .health_of(object.key.namespace.as_str());
-    let row = rows::limit(object).with_health(&health);
+    let cluster = &snapshot.cluster;
+    let usage = cluster.usage(key);
+    let (in_use, slots) = match usage {
+        Usage::Known {
+            in_use,
+            external,
+            slots,
+        } => (Some(in_use.saturating_add(external)), slots),
+        Usage::Missing | Usage::Unread(_) => (None, None),
+    };
 
-    let (mut state, mut tone) = row.state();
-    let mut slots = row.slots;
-    let mut in_use = unavailable(object);
-    if row.per_worker {
-        let worker_rows: Vec<_> = workers.iter().map(|worker| rows::limit(worker)).collect();
-        slots = Some(worker_rows.iter().filter_map(|worker| worker.slots).sum());
-        in_use = workers.iter().map(|worker| unavailable(worker)).sum();
-        if state.is_empty() {
-            state = family_state(&worker_rows);
-        }
-    }
+    let health = cluster.controllers.health_of(key.namespace.as_str());
+    let row = cluster
+        .limits
+        .get(key)
+        .map(|limit| rows::limit(limit).with_health(&health));
+    let workers: Vec<&LimitObject> = if row.as_ref().is_some_and(|row| row.per_worker) {
+        cluster.workers(key).collect()
+    } else {
+        Vec::new()
+    };
+    let statement = cluster
+        .unread(key)
+        .and_then(|_| cluster.statement_about(key));
+    let state = match (&row, usage, &statement) {
+        (Some(row), ..) => own_state(row, &workers),
+        (None, Usage::Missing, _) => ("Does not exist".to_owned(), Tone::Bad),
+        (None, _, Some(statement)) => reported_state(key, statement),
+        (None, Usage::Unread(Unread::Denied), None) => ("Not readable".to_owned(), Tone::Faint),
+        (None, Usage::Unread(Unread::NotRead), None) => ("Not read".to_owned(), Tone::Faint),
+        (None, Usage::Known { .. }, None) => (String::new(), Tone::Plain),
+    };
+    let (state, tone) = match state {
+        (_, Tone::Plain) => obstruction(snapshot, key, &workers).unwrap_or(state),
+        _ => state,
+    };
 
-    if tone == Tone::Plain
-        && let Some(stuck) = stuck_rollout(snapshot, &object.key)
-    {
-        state = format!("Rollout {}", stuck.state());
-        tone = Tone::Bad;
-    }
-
-    let mut limits = workers.iter().copied().chain([object]);
-    if tone == Tone::Plain
-        && let Some(stuck) = limits.find(|limit| !snapshot.stuck_holders(limit).is_empty())
-    {
-        state = "Holder stuck".to_owned();
-        tone = if snapshot.has_queue(stuck) {
-            Tone::Bad
-        } else {
-            Tone::Notable
-        };
-    }
-
-    let keys = workers
+    let (blocked, elsewhere): (Vec<_>, Vec<_>) = workers
         .iter()
         .map(|worker| &worker.key)
-        .chain([&object.key]);
-    let waits: Vec<_> = keys.filter_map(|key| snapshot.waits.get(key)).collect();
+        .chain([key])
+        .filter_map(|key| snapshot.waits.by_limit.get(key))
+        .flatten()
+        .partition(|request| is_counted(namespace, key, request));
     LiveLimitRow {
-        kind: row.kind,
-        namespace: row.namespace,
-        worker_key: Some(worker::with_names(&row.key)).filter(|key| *key != row.key),
-        key: row.key,
-        lock_name: snapshot
-            .cluster
-            .lock_names
-            .get(&object.key)
-            .map(|name| printable(&name)),
+        kind: key.kind.word(),
+        namespace: key.namespace.to_string(),
+        key: key.text(),
+        label: cluster.lock_names.display_key(key),
+        missing: usage == Usage::Missing,
         slots,
-        in_use: Some(in_use),
-        rate: row.rate,
-        blocked: waits.iter().map(|wait| wait.requests).sum(),
-        since: waits.iter().map(|wait| wait.since).min().map(Time),
-        disabled: row.mode == Some("Disabled"),
+        in_use,
+        blocked: blocked.len(),
+        elsewhere: elsewhere.len(),
+        since: blocked
+            .iter()
+            .map(|request| Time(request.view.arrival))
+            .min(),
+        disabled: row.as_ref().is_some_and(|row| row.mode == Some("Disabled")),
+        rate: row.and_then(|row| row.rate),
         state,
+        reported: statement.and_then(|statement| match statement.source {
+            Source::Event(time) => time.map(Time),
+            Source::Status => None,
+        }),
         tone: match tone {
             Tone::Bad => "bad",
             Tone::Notable => "notable",
@@ -173,28 +142,52 @@ pub(super) fn limit_row(
     }
 }
 
-/// Returns the row of a requested limit or lock that was not read. It counts only visible requests.
-pub(super) fn unread_row(key: &LimitKey, limit: &UnreadLimit) -> LiveLimitRow {
-    let text = key.text();
-    let state = match limit.why {
-        Unread::Denied => "Not readable",
-        Unread::NotRead => "Not read",
-    };
-    LiveLimitRow {
-        kind: key.kind.word(),
-        namespace: key.namespace.to_string(),
-        worker_key: Some(worker::with_names(&text)).filter(|named| *named != text),
-        key: text,
-        lock_name: None,
-        slots: None,
-        in_use: None,
-        rate: None,
-        blocked: limit.waiting,
-        since: limit.since.map(Time),
-        disabled: false,
-        state: state.to_owned(),
-        tone: "faint",
+/// Returns the state of a limit or lock that was read.
+fn own_state(row: &LimitRow, workers: &[&LimitObject]) -> (String, Tone) {
+    let (state, tone) = row.state();
+    if !row.per_worker || !state.is_empty() {
+        return (state, tone);
     }
+    let workers: Vec<LimitRow> = workers.iter().copied().map(rows::limit).collect();
+    (family_state(&workers), tone)
+}
+
+/// Returns the state that the controller's statement implies for a limit or lock that was not read.
+fn reported_state(key: &LimitKey, statement: &Statement<'_>) -> (String, Tone) {
+    let (state, tone) = match Reason::parse(statement.reason) {
+        Reason::WaitingForSlots if key.kind == LimitKind::Lock => ("Held", Tone::Plain),
+
+        Reason::WaitingForSlots => ("Full", Tone::Plain),
+        Reason::SlotsReserved => ("Reserved", Tone::Plain),
+
+        Reason::LimitPaused => ("Paused", Tone::Notable),
+        reason if reason.needs_attention() => (statement.reason, Tone::Bad),
+        _ => (statement.reason, Tone::Plain),
+    };
+    (state.to_owned(), tone)
+}
+
+/// Returns the state of a limit or lock that has a stuck rollout or a stuck holder.
+fn obstruction(
+    snapshot: &LiveSnapshot,
+    key: &LimitKey,
+    workers: &[&LimitObject],
+) -> Option<(String, Tone)> {
+    if let Some(stuck) = stuck_rollout(snapshot, key) {
+        return Some((format!("Rollout {}", stuck.state()), Tone::Bad));
+    }
+
+    let stuck = workers
+        .iter()
+        .copied()
+        .chain(snapshot.cluster.limits.get(key))
+        .find(|limit| !snapshot.stuck_holders(limit).is_empty())?;
+    let tone = if snapshot.has_queue(stuck) {
+        Tone::Bad
+    } else {
+        Tone::Notable
+    };
+    Some(("Holder stuck".to_owned(), tone))
 }
 
 /// Returns a rollout that cannot get enough of a limit, or of one of its workers.
@@ -203,8 +196,10 @@ pub(super) fn stuck_rollout<'a>(
     key: &LimitKey,
 ) -> Option<&'a StuckRollout> {
     let is_affected = |limit: &LimitKey| {
-        let family = snapshot.cluster.family_of(limit);
-        limit == key || family.is_some_and(|family| family.key == *key)
+        let cluster = &snapshot.cluster;
+        let may_be_worker = cluster.family_of(limit).is_some() || cluster.unread(limit).is_some();
+        let is_below = limit.parent().is_some_and(|(parent, _)| parent == *key);
+        limit == key || (may_be_worker && is_below)
     };
     snapshot
         .stuck_rollouts()

@@ -25,13 +25,14 @@ use crate::cli::query::read::basis::{Basis, Gap};
 use crate::cli::query::read::controller_health::ControllerHealth;
 use crate::cli::query::read::events;
 use crate::cli::query::read::limits::has_namespace_selector;
+use crate::cli::query::read::questions::Waits;
 use crate::cli::query::read::snapshot::{Observed, Snapshot};
 use crate::cli::query::read::unhealthy::Unhealthy;
-use crate::cli::query::report::explain::StuckRollout;
 use crate::cli::query::report::explain::advice::Advice;
 use crate::cli::query::report::explain::deadlocks::Deadlocks;
+use crate::cli::query::report::explain::{State, StuckRollout};
 use crate::ledger::bounds::COUNTED_WITHIN;
-use crate::ledger::{LimitKey, LimitObject, RequestView, Uid, Wait};
+use crate::ledger::{HolderKind, LimitObject, Name, Uid};
 
 /// The minimum interval between snapshots.
 const INTERVAL_MIN: Duration = Duration::from_millis(500);
@@ -49,11 +50,12 @@ pub(crate) struct LiveSnapshot {
     pub(crate) cluster: Snapshot,
     /// `None` if the snapshot is fully live.
     pub(crate) staleness: Option<Staleness>,
-    /// The requests blocked by each limit.
-    pub(crate) waits: BTreeMap<LimitKey, Wait>,
+    pub(crate) waits: Waits,
     pub(crate) history: History,
-    /// Advice to append to the messages of individual pods.
-    pub(crate) advice: BTreeMap<Uid, Advice>,
+    /// Advice about individual requests, with the state for which it was read.
+    pub(crate) advice: BTreeMap<Uid, (State, Advice)>,
+    /// The searches whose lookup of unwatched pods has finished.
+    pub(crate) searched: BTreeSet<String>,
     /// The holders that had a problem when they were last inspected.
     pub(crate) stuck: Vec<Unhealthy>,
     /// The rollouts that were deadlocked when they were last inspected.
@@ -172,6 +174,7 @@ impl LiveSnapshot {
         let mut events = cache.details.events.clone();
         events.extend(events::latest(cache.events.values().cloned()));
         let advice = cache.details.advice.clone();
+        let searched = cache.details.searched().cloned().collect();
         let stuck = cache.details.stuck.clone();
         let deadlocks = cache.details.deadlocks.clone();
         let controllers = cache.controllers.clone();
@@ -202,6 +205,7 @@ impl LiveSnapshot {
         Self {
             staleness,
             advice,
+            searched,
             stuck,
             deadlocks,
             ..Self::new(cluster, history)
@@ -214,6 +218,19 @@ impl LiveSnapshot {
         self.cluster
             .controllers
             .warnings(self.namespaces(namespace))
+    }
+
+    /// Returns the pod, claim or Job of this name.
+    pub(super) fn request(
+        &self,
+        kind: HolderKind,
+        namespace: &Name,
+        name: &Name,
+    ) -> Option<&Arc<RequestInfo>> {
+        self.cluster.requests.values().find(|request| {
+            let view = &request.view;
+            view.kind() == kind && view.namespace == *namespace && view.name == *name
+        })
     }
 
     /// Iterates over the stuck rollouts whose pod is still waiting.
@@ -276,33 +293,16 @@ impl LiveSnapshot {
 
     /// Returns whether requests are waiting for a limit or lock, including those that were not read.
     pub(super) fn has_queue(&self, limit: &LimitObject) -> bool {
-        self.waits.contains_key(&limit.key)
+        self.waits.by_limit.contains_key(&limit.key)
             || limit.status.read().is_some_and(|status| status.waiting > 0)
     }
 
-    /// Iterates over the waiting requests, with the limit or lock that blocks each if that is known.
-    pub(super) fn waiting(&self) -> impl Iterator<Item = (&RequestView, Option<LimitKey>)> {
-        let cluster = &self.cluster;
-        cluster.waiting_requests().chain(held_back(cluster))
-    }
-
     pub(crate) fn new(mut cluster: Snapshot, history: History) -> Self {
-        let mut waits = cluster.waits();
-        for (view, key) in held_back(&cluster) {
-            let Some(key) = key else { continue };
-            let wait = waits.entry(key).or_insert(Wait {
-                requests: 0,
-                since: view.arrival,
-                slots: 0,
-            });
-            wait.requests = wait.requests.saturating_add(1);
-            wait.since = wait.since.min(view.arrival);
-        }
-
         let note = unexplained_note(&cluster);
         cluster.visibility.notes.extend(note);
         Self {
-            waits,
+            waits: cluster.waits(),
+            searched: BTreeSet::new(),
             cluster,
             staleness: None,
             advice: BTreeMap::new(),
@@ -311,19 +311,6 @@ impl LiveSnapshot {
             history,
         }
     }
-}
-
-/// Iterates over the requests that the ledger would grant, but only because it lacks objects.
-fn held_back(cluster: &Snapshot) -> impl Iterator<Item = (&RequestView, Option<LimitKey>)> {
-    cluster
-        .requests
-        .values()
-        .map(|request| &request.view)
-        .filter(|view| cluster.is_granting(&view.uid))
-        .filter_map(|view| match cluster.gap_of(&view.uid)? {
-            Gap::Queue(key) => Some((view, Some(key))),
-            Gap::Limit(..) | Gap::Labels(_) | Gap::Search(_) => Some((view, None)),
-        })
 }
 
 /// Counts the requests whose problems a view would miss, because nothing readable explains them.

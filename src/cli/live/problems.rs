@@ -248,7 +248,7 @@ fn limit(snapshot: &LiveSnapshot, object: &LimitObject) -> Option<ProblemRow> {
         ));
     }
 
-    if !snapshot.waits.contains_key(key) {
+    if !snapshot.waits.by_limit.contains_key(key) {
         return None;
     }
     let full = condition(object, "OverCommitted")?;

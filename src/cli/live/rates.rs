@@ -1,18 +1,9 @@
 //! Extrapolates rate limit usage. A status holds the usage at the time it was written, so the
 //! refill since then is computed here.
 
-use crate::cli::query::model::leases;
 use crate::cli::query::model::lock_names::LockNames;
 use crate::cli::query::read::limits;
 use crate::ledger::{GrantedLease, LimitObject, Micros};
-
-/// Returns the number of unavailable slots: those in use, plus external usage.
-pub(crate) fn unavailable(limit: &LimitObject) -> u64 {
-    let outside = limit
-        .counted_external_usage()
-        .map_or(0, |usage| usage.slots);
-    leases::used(limit).saturating_add(outside)
-}
 
 /// A limit or lock, and the time at which it was observed.
 pub(crate) struct ObservedLimit {

@@ -6,17 +6,17 @@
 use serde::Serialize;
 
 use super::live_snapshot::LiveSnapshot;
-use crate::api::worker;
 use crate::cli::output::format::{self, Time};
 use crate::cli::query::model::leases;
 use crate::cli::query::model::request::RequestInfo;
 use crate::cli::query::read::basis::Basis;
+use crate::cli::query::read::reach::root;
 use crate::cli::query::read::snapshot::Snapshot;
 use crate::cli::query::report::overtaking::Overtakable;
 use crate::cli::query::report::request_status::{read_status, request_status};
 use crate::cli::query::report::{holds, named_slots};
 use crate::ledger::{
-    Amount, LimitKey, LimitObject, Micros, Reason, RequestPhase, RequestStatus, Waiter,
+    Amount, LimitKey, LimitObject, Micros, Mode, Reason, RequestPhase, RequestStatus, Waiter,
 };
 
 /// The maximum number of rows in a table. The remaining objects are reachable through search.
@@ -189,7 +189,14 @@ fn parts(amount: Amount) -> (Option<u64>, Option<String>) {
 }
 
 /// Returns the requests waiting for a limit or lock, or for its per-worker limits, in queue order.
-pub(super) fn queue(snapshot: &LiveSnapshot, limit: &LimitKey) -> Vec<RequestRow> {
+/// Also returns the number of requests beyond [`ROWS_MAX`] rows.
+pub(super) fn queue(snapshot: &LiveSnapshot, limit: &LimitKey) -> (Vec<RequestRow>, usize) {
+    let is_paused = snapshot
+        .cluster
+        .limits
+        .get(limit)
+        .and_then(|limit| limit.spec.read())
+        .is_some_and(|spec| spec.mode == Mode::Paused);
     let waiters = snapshot.cluster.waiters(limit);
     let mut reader = snapshot.cluster.status_reader();
     let mut groups: Vec<WaiterGroup<'_>> = Vec::new();
@@ -216,14 +223,32 @@ pub(super) fn queue(snapshot: &LiveSnapshot, limit: &LimitKey) -> Vec<RequestRow
         let status = read_status(&snapshot.cluster, &mut reader, &waiter.uid)
             .unwrap_or_else(RequestStatus::unevaluated);
         let overtakable = Overtakable::in_queue(&snapshot.cluster, waiter, status.reason());
-        let has_other_cause =
-            status.phase() == RequestPhase::Waiting && !status.reason().is_capacity();
+        let other_limit = snapshot
+            .cluster
+            .blocking_limit(&waiter.uid)
+            .filter(|blocking| {
+                blocking != limit && *blocking != waiter.limit && root(blocking) != *limit
+            });
+        // The view states the limit's own pause once, above the queue.
+        let is_own_pause =
+            is_paused && other_limit.is_none() && status.reason() == Reason::LimitPaused;
+        let has_other_cause = status.phase() == RequestPhase::Waiting
+            && !status.reason().is_capacity()
+            && !is_own_pause;
+        let mut notes = notes(&snapshot.cluster, waiter, limit, overtakable);
+        if !has_other_cause && let Some(other) = other_limit {
+            notes.push(format!(
+                "waiting for {}",
+                snapshot.cluster.lock_names.label(&other)
+            ));
+        }
         let row = RequestRow {
             slots,
             mode,
             place: position.map(|position| position.to_string()),
-            note: note(waiter, limit, overtakable.cell(snapshot.cluster.now)),
-            message: has_other_cause.then_some(status.message),
+            note: (!notes.is_empty()).then(|| notes.join(", ")),
+            message: has_other_cause
+                .then(|| snapshot.cluster.lock_names.substitute(&status.message)),
             ..RequestRow::of(request, snapshot.cluster.now)
         };
         groups.push(WaiterGroup {
@@ -233,23 +258,34 @@ pub(super) fn queue(snapshot: &LiveSnapshot, limit: &LimitKey) -> Vec<RequestRow
         });
     }
 
-    groups.into_iter().map(WaiterGroup::into_row).collect()
+    let rows: Vec<RequestRow> = groups.into_iter().map(WaiterGroup::into_row).collect();
+    let omitted = waiters.len().saturating_sub(count(&rows));
+    (rows, omitted)
+}
+
+/// Returns the number of requests in these rows.
+pub(super) fn count(rows: &[RequestRow]) -> usize {
+    rows.iter().map(|row| row.count).sum()
 }
 
 /// Formats the per-worker limit and the priority of a waiter, and who can overtake it, if notable.
-fn note(waiter: &Waiter, limit: &LimitKey, overtakable: Option<String>) -> Option<String> {
+fn notes(
+    cluster: &Snapshot,
+    waiter: &Waiter,
+    limit: &LimitKey,
+    overtakable: Overtakable,
+) -> Vec<String> {
     let mut notes = Vec::new();
     if waiter.limit != *limit {
-        notes.push(worker::with_names(&waiter.limit.text()));
+        notes.push(cluster.lock_names.display_key(&waiter.limit));
     }
     if waiter.priority != 0 {
         notes.push(format!("priority {}", waiter.priority));
     }
-    if let Some(overtakable) = overtakable {
+    if let Some(overtakable) = overtakable.cell(cluster.now) {
         notes.push(format!("can be overtaken {overtakable}"));
     }
-
-    (!notes.is_empty()).then(|| notes.join(", "))
+    notes
 }
 
 /// Returns whether two requests are waiting for the same thing for the same reason.
@@ -263,6 +299,7 @@ fn can_merge(cluster: &Snapshot, left: &Waiter, right: &Waiter) -> bool {
         (
             cause.filter(|cause| !cause.code().is_capacity()),
             reported.filter(|reason| !reason.is_capacity()),
+            cluster.blocking_limit(&waiter.uid),
         )
     };
     left.namespace == right.namespace
@@ -284,7 +321,7 @@ pub(super) fn found(snapshot: &LiveSnapshot, request: &RequestInfo) -> RequestRo
     };
 
     RequestRow {
-        state: Some(state),
+        state: Some(snapshot.cluster.lock_names.substitute(&state)),
         ..RequestRow::of(request, snapshot.cluster.now)
     }
 }

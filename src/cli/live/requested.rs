@@ -1,68 +1,47 @@
 //! Selects the limits and locks of a namespace's views: its own, and those that its requests name.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use super::live_snapshot::LiveSnapshot;
+use crate::cli::query::read::questions::Usage;
 use crate::cli::query::read::reach::root;
-use crate::cli::query::read::snapshot::Unread;
-use crate::ledger::{LimitKey, Micros};
-
-/// A requested limit or lock that was not read.
-pub(super) struct UnreadLimit {
-    pub(super) why: Unread,
-    /// The number of visible waiting requests that name it.
-    pub(super) waiting: usize,
-    /// When the oldest of them started waiting.
-    pub(super) since: Option<Micros>,
-}
+use crate::ledger::LimitKey;
 
 /// The limits and locks that concern one namespace, or the cluster.
 pub(super) struct Selection<'a> {
     namespace: Option<&'a str>,
     /// The limits and locks of other namespaces that are requested, and their families.
     requested: BTreeSet<LimitKey>,
-    pub(super) unread: BTreeMap<LimitKey, UnreadLimit>,
+    /// The requested ones that were not read, unless the controller reports that they are missing.
+    pub(super) unread: Vec<LimitKey>,
 }
 
 impl<'a> Selection<'a> {
     pub(super) fn new(snapshot: &LiveSnapshot, namespace: Option<&'a str>) -> Self {
         let cluster = &snapshot.cluster;
+        let named: BTreeSet<&LimitKey> = cluster
+            .requests
+            .values()
+            .filter(|request| Some(request.view.namespace.as_str()) == namespace)
+            .flat_map(|request| request.named_keys())
+            .filter(|key| Some(key.namespace.as_str()) != namespace)
+            .collect();
+
         let mut selection = Self {
             namespace,
             requested: BTreeSet::new(),
-            unread: BTreeMap::new(),
+            unread: Vec::new(),
         };
-        let Some(namespace) = namespace else {
-            return selection;
-        };
-
-        let own = cluster
-            .requests
-            .values()
-            .filter(|request| request.view.namespace.as_str() == namespace);
-        for request in own {
-            let view = &request.view;
-            for key in request.named_keys() {
-                if key.namespace == view.namespace {
-                    continue;
-                }
-                let Some(why) = cluster.unread(key) else {
+        for key in named {
+            match cluster.usage(key) {
+                Usage::Known { .. } => {
                     let family = cluster.family_of(key).map(|family| family.key.clone());
                     selection
                         .requested
                         .extend(family.into_iter().chain([key.clone()]));
-                    continue;
-                };
-
-                let limit = selection.unread.entry(key.clone()).or_insert(UnreadLimit {
-                    why,
-                    waiting: 0,
-                    since: None,
-                });
-                if !view.is_gate_open() {
-                    limit.waiting = limit.waiting.saturating_add(1);
-                    limit.since = limit.since.into_iter().chain([view.arrival]).min();
                 }
+                Usage::Unread(_) => selection.unread.push(key.clone()),
+                Usage::Missing => {}
             }
         }
         selection

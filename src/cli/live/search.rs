@@ -2,15 +2,14 @@
 
 use serde::Serialize;
 
-use super::limit_row::{LiveLimitRow, limit_row, unread_row, workers};
+use super::limit_row::{LiveLimitRow, limit_row};
 use super::live_snapshot::LiveSnapshot;
 use super::request_row::{self, ROWS_MAX, RequestRow};
 use super::requested::Selection;
-use crate::api::worker;
 use crate::cli::args::kind;
 use crate::cli::query::model::request::{self, RequestInfo};
 use crate::cli::query::model::workload::Workload;
-use crate::ledger::{LimitKey, LimitObject, Name};
+use crate::ledger::{LimitKey, Name};
 
 /// The results of a search.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
@@ -19,9 +18,11 @@ pub(crate) struct Matches {
     pub(crate) requests: Vec<RequestRow>,
     /// Whether the results were truncated.
     pub(crate) more: bool,
+    /// Whether the lookup of pods that are not watched is still in progress.
+    pub(crate) pending: bool,
 }
 
-/// Finds objects whose name contains `text`, ignoring case. Waiting requests come first.
+/// Finds objects whose name contains `text`, ignoring case. Exact names come first, then waiting requests.
 pub(super) fn search(snapshot: &LiveSnapshot, text: &str, namespace: Option<&str>) -> Matches {
     let wanted = query_forms(text);
     let has = |names: &[String]| {
@@ -34,17 +35,15 @@ pub(super) fn search(snapshot: &LiveSnapshot, text: &str, namespace: Option<&str
 
     let selection = Selection::new(snapshot, namespace);
     let is_match = |key: &LimitKey| has(&names_of_limit(snapshot, key));
-    let mut limits: Vec<&LimitObject> = snapshot
+    let mut limits: Vec<&LimitKey> = snapshot
         .cluster
         .limits
-        .values()
-        .filter(|limit| selection.contains(&limit.key) && is_match(&limit.key))
+        .keys()
+        .filter(|key| selection.contains(key))
+        .chain(&selection.unread)
+        .filter(|key| is_match(key))
         .collect();
-    let unread = selection
-        .unread
-        .iter()
-        .filter(|(key, _)| is_match(key))
-        .map(|(key, limit)| unread_row(key, limit));
+    limits.sort_by_cached_key(|key| snapshot.cluster.lock_names.display_key(key) != text);
 
     let mut requests: Vec<&RequestInfo> = snapshot
         .cluster
@@ -55,24 +54,25 @@ pub(super) fn search(snapshot: &LiveSnapshot, text: &str, namespace: Option<&str
         .collect();
     requests.sort_by_key(|request| {
         let view = &request.view;
-        (view.is_gate_open(), &view.namespace, &view.name)
+        let is_exact = text.rsplit('/').next() == Some(view.name.as_str());
+        (!is_exact, view.is_gate_open(), &view.namespace, &view.name)
     });
 
     let more = limits.len().max(requests.len()) > ROWS_MAX;
     limits.truncate(ROWS_MAX);
     requests.truncate(ROWS_MAX);
 
-    let workers = workers(snapshot);
     let limits = limits
         .into_iter()
-        .map(|limit| limit_row(snapshot, limit, &workers));
+        .map(|key| limit_row(snapshot, key, namespace));
     let requests = requests
         .into_iter()
         .map(|request| request_row::found(snapshot, request));
     Matches {
-        limits: limits.chain(unread).take(ROWS_MAX).collect(),
+        limits: limits.collect(),
         requests: requests.collect(),
         more,
+        pending: !snapshot.searched.contains(text),
     }
 }
 
@@ -97,11 +97,10 @@ fn query_forms(text: &str) -> Vec<String> {
 }
 
 fn names_of_limit(snapshot: &LiveSnapshot, key: &LimitKey) -> Vec<String> {
-    let names = [worker::with_names(&key.text()), key.text()]
-        .into_iter()
-        .chain(snapshot.cluster.lock_names.get(key));
+    let names = [snapshot.cluster.lock_names.display_key(key), key.text()];
     let prefixes = [key.namespace.as_str(), key.kind.word()];
     names
+        .into_iter()
         .flat_map(|name| prefixes.map(|prefix| format!("{prefix}/{name}")))
         .collect()
 }

@@ -67,7 +67,7 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), CliError> {
     // Connect before entering raw mode, so that errors print normally.
     let live = Live::start(&arguments.scope, arguments.max_priority).await?;
     let requested = (!arguments.all_namespaces).then_some(&*live.namespace);
-    let namespace = live.view_namespace(requested);
+    let namespace = live.view_namespace(requested).await?;
     let live = Arc::new(live);
     let snapshots = SnapshotPublisher::spawn(Arc::clone(&live));
 

@@ -56,7 +56,9 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), CliError> {
     let address = listener.local_addr().map_err(bind_error)?;
 
     let live = Arc::new(Live::start(&arguments.scope, arguments.max_priority).await?);
-    let namespace = live.view_namespace(arguments.scope.explicit_namespace());
+    let namespace = live
+        .view_namespace(arguments.scope.explicit_namespace())
+        .await?;
 
     let token = token()?;
     output::print_line(&format!("http://{address}/#token={token}"))?;

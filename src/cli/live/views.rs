@@ -7,22 +7,25 @@ use serde::Serialize;
 
 use super::change_commands::change_commands;
 use super::history::Sample;
-use super::limit_row::{LiveLimitRow, limit_row, limit_rows, stuck_rollout, unread_row, workers};
+use super::limit_row::{LiveLimitRow, is_counted, is_worker, limit_row, stuck_rollout};
 use super::live_snapshot::LiveSnapshot;
 use super::problems::{ProblemRow, problems, watched_holders};
 use super::request::{RequestDetail, request_detail};
 use super::request_row::{self, ROWS_MAX, RequestRow};
-use super::requested::{Selection, UnreadLimit};
+use super::requested::Selection;
 use super::search::{Matches, search};
 use crate::cli::command_line::{CommandLine, changes};
 use crate::cli::output::format::Time;
-use crate::cli::query::model::request::{self, RequestInfo};
+use crate::cli::query::model::{leases, request};
 use crate::cli::query::read::loaded;
+use crate::cli::query::read::questions::Usage;
 use crate::cli::query::read::snapshot::{LimitLookup, Unread};
 use crate::cli::query::report::mode::Inactive;
 use crate::cli::query::report::named_slots::{self, PausedName};
 use crate::cli::query::report::rows;
-use crate::ledger::{HolderKind, LimitKey, LimitKind, LimitObject, Name, SEGMENT_SEPARATOR};
+use crate::ledger::{
+    HolderKind, LimitKey, LimitKind, LimitObject, Micros, Name, SEGMENT_SEPARATOR,
+};
 
 /// The location that a view displays.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -75,12 +78,17 @@ pub(crate) struct All {
     /// The number of waiting requests, including those that are in no queue, for example because
     /// their limit does not exist.
     pub(crate) waiting: usize,
+    /// The number of these that no row of `limits` counts: they are in no queue, their limit does not
+    /// exist, or it is unknown which limit blocks them.
+    pub(crate) unqueued: usize,
     /// The time at which the oldest of these requests started waiting.
     pub(crate) since: Option<Time>,
     pub(crate) trouble: Vec<ProblemRow>,
     pub(crate) limits: Vec<LiveLimitRow>,
     /// The number of limits and locks omitted because of [`ROWS_MAX`].
     pub(crate) more: usize,
+    /// The number of idle locks on demand, which have no row.
+    pub(crate) idle: usize,
     /// The command that creates a first limit. Only if there is none, and nothing is waiting.
     #[serde(skip_serializing_if = "Option::is_none")]
     create: Option<String>,
@@ -110,7 +118,11 @@ pub(crate) struct Limit {
     /// The number of workers omitted because of [`ROWS_MAX`].
     pub(crate) more_workers: usize,
     pub(crate) holders: Vec<RequestRow>,
+    /// The number of holders omitted because of [`ROWS_MAX`].
+    pub(crate) more_holders: usize,
     pub(crate) queue: Vec<RequestRow>,
+    /// The number of waiting requests omitted because of [`ROWS_MAX`].
+    pub(crate) more_waiting: usize,
     /// Commands that modify the limit, as (description, command).
     pub(crate) changes: Vec<(String, String)>,
 }
@@ -122,41 +134,41 @@ pub(crate) fn view(snapshot: &LiveSnapshot, route: &Route, namespace: Option<&st
         Route::Search(text) => View::Found(search(snapshot, text, namespace)),
         Route::Limit(key) => match snapshot.cluster.limit(key) {
             LimitLookup::Read(object) => View::Limit(Box::new(limit(snapshot, object))),
-            LimitLookup::Absent => View::Gone {
-                message: format!("{key} does not exist"),
-            },
-            LimitLookup::Unread(why) => match Selection::new(snapshot, namespace).unread.get(key) {
-                Some(unread) => View::Limit(Box::new(unread_limit(snapshot, key, unread))),
-                None => View::Gone {
-                    message: why.describe(key),
-                },
-            },
-        },
-        Route::Request(kind, namespace, name) => {
-            let is_match = |request: &&std::sync::Arc<RequestInfo>| {
-                let view = &request.view;
-                view.kind() == *kind && view.namespace == *namespace && view.name == *name
-            };
-            match snapshot.cluster.requests.values().find(is_match) {
-                Some(request) => View::Why(Box::new(request_detail(snapshot, request))),
-                None => gone(&format!("{} {namespace}/{name}", kind.word())),
+            LimitLookup::Absent | LimitLookup::Unread(_) => {
+                without_object(snapshot, key, namespace)
             }
-        }
+        },
+        Route::Request(kind, namespace, name) => match snapshot.request(*kind, namespace, name) {
+            Some(request) => View::Why(Box::new(request_detail(snapshot, request))),
+            None => gone(&format!("{} {namespace}/{name}", kind.word())),
+        },
     }
 }
 
-/// Returns the CLI commands that are equivalent to a view.
-pub(crate) fn commands(route: &Route, namespace: Option<&str>) -> Vec<String> {
+/// Returns the CLI commands that are equivalent to a view, unless they would fail.
+pub(crate) fn commands(
+    snapshot: &LiveSnapshot,
+    route: &Route,
+    namespace: Option<&str>,
+) -> Vec<String> {
+    let cluster = &snapshot.cluster;
     let commands = match route {
         Route::All => vec![match namespace {
             Some(namespace) => CommandLine::sluice("limits").namespace(namespace),
             None => CommandLine::sluice("limits -A"),
         }],
         Route::Search(_) => Vec::new(),
-        Route::Limit(key) => vec![
-            CommandLine::sluice("holders").target(key),
-            CommandLine::sluice("queue").target(key),
-        ],
+        Route::Limit(key) if cluster.unread(key) == Some(Unread::Denied) => Vec::new(),
+        Route::Limit(key) => {
+            let queue = CommandLine::sluice("queue").target(key);
+            if cluster.usage(key) != Usage::Missing {
+                vec![CommandLine::sluice("holders").target(key), queue]
+            } else if cluster.waiters(key).is_empty() {
+                Vec::new()
+            } else {
+                vec![queue]
+            }
+        }
         Route::Request(kind, namespace, name) => {
             let name = request::short(*kind, name.as_str());
             vec![CommandLine::sluice("why").arg(name).namespace(namespace)]
@@ -172,61 +184,99 @@ fn gone(object: &str) -> View {
 }
 
 fn all(snapshot: &LiveSnapshot, namespace: Option<&str>) -> All {
-    let is_selected = |other: &Name| namespace.is_none_or(|namespace| namespace == other.as_str());
+    let cluster = &snapshot.cluster;
     let selection = Selection::new(snapshot, namespace);
-    let mut limits = limit_rows(snapshot, |key| selection.contains(key));
-    limits.extend(
-        selection
-            .unread
-            .iter()
-            .map(|(key, limit)| unread_row(key, limit)),
-    );
+    let (idle, listed): (Vec<&LimitObject>, Vec<&LimitObject>) = cluster
+        .limits
+        .values()
+        .filter(|limit| selection.contains(&limit.key) && !is_worker(snapshot, limit))
+        .partition(|limit| rows::is_idle_on_demand(limit) && !snapshot.has_queue(limit));
+    let mut limits: Vec<LiveLimitRow> = listed
+        .iter()
+        .map(|limit| &limit.key)
+        .chain(&selection.unread)
+        .map(|key| limit_row(snapshot, key, namespace))
+        .collect();
     // Limits without a queue come last, sorted by name.
     limits.sort_by_cached_key(|row| {
-        let name = (row.namespace.clone(), row.displayed_key().to_owned());
+        let name = (row.namespace.clone(), row.label.clone());
         (row.since.is_none(), row.since, name)
     });
     let more = limits.len().saturating_sub(ROWS_MAX);
     limits.truncate(ROWS_MAX);
 
-    let arrivals: Vec<_> = snapshot
-        .waiting()
-        .filter(|(request, limit)| {
-            is_selected(&request.namespace)
-                || limit
-                    .as_ref()
-                    .is_some_and(|limit| is_selected(&limit.namespace))
+    let mut arrivals: Vec<Micros> = snapshot
+        .waits
+        .unqueued
+        .iter()
+        .filter(|request| {
+            namespace.is_none_or(|namespace| namespace == request.view.namespace.as_str())
         })
-        .map(|(request, _)| request.arrival)
+        .map(|request| request.view.arrival)
         .collect();
+    let mut unqueued = arrivals.len();
+    for (key, requests) in &snapshot.waits.by_limit {
+        let counted = requests
+            .iter()
+            .filter(|request| is_counted(namespace, key, request));
+        if cluster.usage(key) == Usage::Missing {
+            unqueued = unqueued.saturating_add(counted.clone().count());
+        }
+        arrivals.extend(counted.map(|request| request.view.arrival));
+    }
 
     // Requests that are waiting without any limit have a problem of their own.
-    let is_unused = limits.is_empty() && arrivals.is_empty();
+    let is_unused = limits.is_empty() && idle.is_empty() && arrivals.is_empty();
     let mut trouble = problems(snapshot, &watched_holders(snapshot), namespace);
     trouble.truncate(ROWS_MAX);
+    for problem in &mut trouble {
+        problem.message = cluster.lock_names.substitute(&problem.message);
+    }
     All {
         waiting: arrivals.len(),
+        unqueued,
         since: arrivals.into_iter().min().map(Time),
         trouble,
         create: is_unused.then(|| changes::create_example(namespace).to_string()),
         limits,
         more,
+        idle: idle.len(),
     }
 }
 
-/// Returns the view of a limit or lock that was not read, which has only the visible requests.
-fn unread_limit(snapshot: &LiveSnapshot, key: &LimitKey, limit: &UnreadLimit) -> Limit {
-    let mut message = limit.why.describe(key);
-    if limit.why == Unread::Denied {
+/// Returns the view of a limit or lock that is missing or was not read, which has only the visible requests.
+fn without_object(snapshot: &LiveSnapshot, key: &LimitKey, namespace: Option<&str>) -> View {
+    let cluster = &snapshot.cluster;
+    let (queue, more_waiting) = request_row::queue(snapshot, key);
+    let label = cluster.lock_names.label(key);
+    let usage = cluster.usage(key);
+    let mut message = match usage {
+        Usage::Missing => format!("{label} does not exist"),
+        Usage::Known { .. } => format!("{label} is created when a request needs it"),
+        Usage::Unread(why) => why.describe(key),
+    };
+    if queue.is_empty() && !Selection::new(snapshot, namespace).unread.contains(key) {
+        return View::Gone { message };
+    }
+
+    if usage == Usage::Unread(Unread::Denied) {
         message.push_str(&format!(
             "; to view its usage and holders, you need the sluice-viewer role in namespace {}",
             key.namespace
         ));
     }
+    if let Usage::Unread(_) = usage
+        && let Some(statement) = cluster.statement_about(key)
+    {
+        message = format!(
+            "{}; {message}",
+            cluster.lock_names.substitute(statement.message)
+        );
+    }
 
-    Limit {
-        line: unread_row(key, limit),
-        message: Some(message),
+    View::Limit(Box::new(Limit {
+        line: limit_row(snapshot, key, None),
+        message: (usage != Usage::Missing).then_some(message),
         slot_names: None,
         paused_names: Vec::new(),
         name_notes: Vec::new(),
@@ -235,34 +285,44 @@ fn unread_limit(snapshot: &LiveSnapshot, key: &LimitKey, limit: &UnreadLimit) ->
         workers: Vec::new(),
         more_workers: 0,
         holders: Vec::new(),
-        queue: request_row::queue(snapshot, key),
+        more_holders: 0,
+        queue,
+        more_waiting,
         changes: Vec::new(),
-    }
+    }))
 }
 
 fn limit(snapshot: &LiveSnapshot, object: &LimitObject) -> Limit {
-    let workers = workers(snapshot);
-    let line = limit_row(snapshot, object, &workers);
+    let cluster = &snapshot.cluster;
+    let line = limit_row(snapshot, &object.key, None);
     let row = rows::limit(object);
+    let (queue, more_waiting) = request_row::queue(snapshot, &object.key);
+    let workers: Vec<&LimitObject> = cluster
+        .workers(&object.key)
+        .filter(|worker| is_worker(snapshot, worker))
+        .collect();
 
     let mut holders = request_row::holders(snapshot, object);
-    let own = workers
-        .get(&object.key)
-        .map(Vec::as_slice)
-        .unwrap_or_default();
-    for worker in own {
+    for worker in &workers {
         let mut worker_holders = request_row::holders(snapshot, worker);
         for holder in &mut worker_holders {
-            let note = crate::api::worker::with_names(&worker.key.text());
-            holder.note.get_or_insert(note);
+            holder
+                .note
+                .get_or_insert_with(|| cluster.lock_names.display_key(&worker.key));
         }
         holders.extend(worker_holders);
     }
     holders.truncate(ROWS_MAX);
-
-    let mut lines: Vec<LiveLimitRow> = own
+    let leases = workers
         .iter()
-        .map(|worker| limit_row(snapshot, worker, &workers))
+        .copied()
+        .chain([object])
+        .flat_map(leases::entries);
+    let more_holders = leases.count().saturating_sub(request_row::count(&holders));
+
+    let mut lines: Vec<LiveLimitRow> = workers
+        .iter()
+        .map(|worker| limit_row(snapshot, &worker.key, None))
         .collect();
     lines.sort_by_key(|line| (Reverse(line.blocked), line.since));
     lines.truncate(ROWS_MAX);
@@ -296,9 +356,11 @@ fn limit(snapshot: &LiveSnapshot, object: &LimitObject) -> Limit {
         past,
         per_worker: row.per_worker,
         workers: lines,
-        more_workers: own.len().saturating_sub(ROWS_MAX),
+        more_workers: workers.len().saturating_sub(ROWS_MAX),
         holders,
-        queue: request_row::queue(snapshot, &object.key),
+        more_holders,
+        queue,
+        more_waiting,
         changes: change_commands(object),
         line,
     }

@@ -3,6 +3,7 @@
 use kube::api::DynamicObject;
 use serde_json::{Value, json};
 
+use super::history::History;
 use super::limit_row::LiveLimitRow;
 use super::live_snapshot::LiveSnapshot;
 use super::problems::ProblemRow;
@@ -13,6 +14,7 @@ use super::views::{All, Limit, Route, View, commands, view};
 use crate::cli::fixtures::{self, NOW, limit, live_snapshot, lock, waiting};
 use crate::cli::query::model::leases;
 use crate::cli::query::model::lock_names::LockNames;
+use crate::cli::query::model::visibility::Listing;
 use crate::cli::query::read::controller_health::{ControllerHealth, Controllers};
 use crate::ledger::{HolderKind, LimitKey, LimitKind, Micros};
 
@@ -316,7 +318,10 @@ fn pod_view_matches_sluice_why() {
     assert_eq!(why.holders[0].name, "holder");
     let gone = Route::Request(HolderKind::Claim, "team".into(), "a".into());
     assert!(matches!(view(&snapshot, &gone, None), View::Gone { .. }));
-    assert_eq!(commands(&gone, None), ["sluice why claim/a -n team"]);
+    assert_eq!(
+        commands(&snapshot, &gone, None),
+        ["sluice why claim/a -n team"]
+    );
 }
 
 #[test]
@@ -484,10 +489,7 @@ fn hashed_lock_is_displayed_and_found_by_its_name() {
     let mut snapshot = live_snapshot(&[lock(key.name.as_str(), json!({}), &[])], &[pod]);
     snapshot.cluster.lock_names.record_name(&key, name);
     let row = all(&snapshot).limits.remove(0);
-    assert_eq!(
-        (row.displayed_key(), &row.key),
-        (r"feature/ABC\n12", &key.text())
-    );
+    assert_eq!((row.label.as_str(), &row.key), (name, &key.text()));
     let detail = why(&snapshot, "deploy").answer.limits.remove(0);
     assert_eq!(detail.lock_name.as_deref(), Some(name));
     match view(
@@ -558,4 +560,80 @@ fn every_command_of_a_worker_or_family_states_its_scope() {
             assert!(is_scoped, "{description}: {command}");
         }
     }
+}
+
+#[test]
+fn long_queue_counts_the_requests_that_it_omits() {
+    let pods: Vec<_> = (0..214)
+        .map(|index| waiting(&format!("pod-{index}"), 1, slots("gpu")))
+        .collect();
+    let gpu = [limit("gpu", json!({"slots": 1}), &[("holder", 1)])];
+    let view = limit_view(&live_snapshot(&gpu, &pods), "gpu");
+    assert_eq!(
+        (view.queue.len(), view.more_waiting, view.more_holders),
+        (200, 14, 0)
+    );
+}
+
+#[test]
+fn pause_is_stated_once_and_not_in_each_row() {
+    let limits = [
+        fixtures::paused_at_nine(limit("db", json!({"slots": 1}), &[])),
+        limit("gpu", json!({"slots": 1}), &[]),
+    ];
+    let snapshot = live_snapshot(&limits, &[waiting("pod", 1, slots("db, gpu"))]);
+    assert_eq!(limit_view(&snapshot, "db").queue[0].message, None);
+    let elsewhere = limit_view(&snapshot, "gpu")
+        .queue
+        .remove(0)
+        .message
+        .unwrap();
+    assert!(elsewhere.contains("team/db is paused"), "{elsewhere}");
+}
+
+#[test]
+fn only_idle_active_locks_on_demand_are_folded() {
+    let on_demand = json!({"idleSeconds": 3600});
+    let mut locks = [
+        lock("idle", on_demand.clone(), &[]),
+        lock("held", on_demand.clone(), &[("holder", "Exclusive")]),
+        fixtures::paused_at_nine(lock("paused", on_demand, &[])),
+        lock("permanent", json!({}), &[]),
+    ];
+    for lock in &mut locks {
+        lock.data["status"]["waiting"] = 0.into();
+    }
+    let all = all(&live_snapshot(&locks, &[]));
+    let keys: Vec<&str> = all.limits.iter().map(|row| row.key.as_str()).collect();
+    assert_eq!((keys, all.idle), (vec!["held", "paused", "permanent"], 1));
+}
+
+/// An older controller's event does not name its limit.
+#[test]
+fn request_for_several_unread_limits_is_not_blamed_on_a_guess() {
+    let pods = [
+        waiting("one", 1, slots("closed/db")),
+        waiting("two", 2, slots("closed/db, closed/gpu")),
+    ];
+    let mut cluster = fixtures::snapshot(&[], &pods);
+    for uid in ["uid-one", "uid-two"] {
+        let event = ("WaitingForSlots".to_owned(), "full".to_owned());
+        cluster.events.insert(uid.into(), event.into());
+    }
+    fixtures::restrict(
+        &mut cluster,
+        &[("team", Listing::Read), ("closed", Listing::Denied)],
+    );
+
+    let snapshot = LiveSnapshot::new(cluster, History::default());
+    let View::All(all) = view(&snapshot, &Route::All, Some("team")) else {
+        panic!();
+    };
+    let rows: Vec<_> = all
+        .limits
+        .iter()
+        .map(|row| (&*row.key, row.blocked, &*row.state))
+        .collect();
+    assert_eq!(rows, [("db", 1, "Full"), ("gpu", 0, "Not readable")]);
+    assert_eq!((all.waiting, all.unqueued), (2, 1));
 }

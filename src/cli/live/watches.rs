@@ -12,7 +12,7 @@ use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::api::core::v1::{Event, Namespace, Pod};
 use kube::api::{ApiResource, DynamicObject, ListParams};
 use kube::runtime::watcher::Config;
-use kube::{Client, Resource};
+use kube::{Client, Resource, ResourceExt as _};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
@@ -22,14 +22,14 @@ use super::rates::ObservedLimit;
 use super::server_health;
 use crate::api::{ConcurrencyLimit, Lock, SlotClaim, names};
 use crate::cli::api_error::is_forbidden;
-use crate::cli::args::Scope;
 use crate::cli::args::connection;
+use crate::cli::args::{Scope, Server};
 use crate::cli::error::{CliError, failed};
 use crate::cli::objects::PAGE_SIZE;
 use crate::cli::query::model::lock_names::LockNames;
 use crate::cli::query::model::visibility::{Coverage, HiddenRequests, Listing, Part, Visibility};
 use crate::cli::query::read::controller_health::Controllers;
-use crate::cli::query::read::{claims, events, jobs, pods};
+use crate::cli::query::read::{claims, events, jobs, limits, pods};
 use crate::client::{self, ServerClock};
 use crate::controller::lists::{self, Listable};
 use crate::controller::translate::{LimitWire, ParseGuard, PodWire, label_map, limit_of};
@@ -49,6 +49,8 @@ pub(crate) struct Live {
     pub(super) clock: ServerClock,
     /// The user's read permissions, probed at startup.
     pub(super) visibility: Visibility,
+    /// The scope of the pod watch.
+    pod_scope: ListScope,
     /// Whether the controller's events in the current namespace are watched.
     pub(super) watches_events: bool,
     /// Signals that the cache has changed.
@@ -101,6 +103,7 @@ impl Live {
             cache: SharedCache::default(),
             clock,
             visibility: Visibility::default(),
+            pod_scope: ListScope::Nothing,
             watches_events: false,
             changed: watch::Sender::default(),
             restart: watch::Sender::default(),
@@ -165,11 +168,31 @@ impl Live {
 
     /// Returns the namespace to restrict the views to: the requested one, or the current one if the
     /// user can read no other.
-    pub(crate) fn view_namespace(&self, requested: Option<&str>) -> Option<String> {
-        if requested.is_none() && self.visibility.limits != Coverage::Cluster {
-            return Some(self.namespace.clone());
+    ///
+    /// # Errors
+    /// Fails if that namespace does not exist.
+    pub(crate) async fn view_namespace(
+        &self,
+        requested: Option<&str>,
+    ) -> Result<Option<String>, CliError> {
+        let namespace = match requested {
+            Some(namespace) => namespace,
+            None if self.visibility.limits == Coverage::Cluster => return Ok(None),
+            None => &self.namespace,
+        };
+        if limits::namespace_is_missing(&self.server(namespace), namespace).await {
+            return Err(limits::no_namespace(namespace));
         }
-        requested.map(str::to_owned)
+        Ok(Some(namespace.to_owned()))
+    }
+
+    /// Returns the connection in the form that commands use.
+    pub(super) fn server(&self, namespace: &str) -> Server {
+        Server {
+            client: self.client.clone(),
+            clock: self.clock.clone(),
+            namespace: namespace.to_owned(),
+        }
     }
 
     /// Records the user's list permissions. `requests` holds the scopes for pods, claims and Jobs,
@@ -256,7 +279,26 @@ impl Live {
         self.spawn_watch(&LOCKS, list_scope, all(), |cache| &mut cache.locks, locks);
     }
 
+    /// Returns whether a pod matches the scope and the selectors of [`Self::watch_pods`].
+    pub(super) fn watches_pod(&self, pod: &DynamicObject) -> bool {
+        let is_in_scope = match self.pod_scope {
+            ListScope::All => true,
+            ListScope::Namespace => pod.metadata.namespace.as_ref() == Some(&self.namespace),
+            ListScope::Nothing => false,
+        };
+        let is_managed = pod
+            .labels()
+            .get(names::MANAGED)
+            .is_some_and(|value| value == names::MANAGED_VALUE);
+        let has_terminated = matches!(
+            pod.data["status"]["phase"].as_str(),
+            Some("Succeeded" | "Failed")
+        );
+        is_in_scope && is_managed && !has_terminated
+    }
+
     fn watch_pods(&mut self, list_scope: ListScope, priority_max: Option<i32>) {
+        self.pod_scope = list_scope;
         // Terminated pods hold nothing.
         let ours = Config::default()
             .labels(&format!("{}={}", names::MANAGED, names::MANAGED_VALUE))
@@ -371,7 +413,15 @@ impl Live {
         };
 
         let api = connection::api::<K>(&self.client, &source.1(), namespace);
-        let watch = move || lists::watch_pages(api.clone(), selected.clone(), PAGE_SIZE);
+        let on_start = self.on_watch_start(source.0);
+        let watch = move || {
+            lists::watch_pages(
+                api.clone(),
+                selected.clone(),
+                PAGE_SIZE,
+                Arc::clone(&on_start),
+            )
+        };
         let cache = self.cache.clone();
         let changed = self.changed.clone();
         let mut restart = self.restart.subscribe();
@@ -397,6 +447,17 @@ impl Live {
                 }
             }
         });
+    }
+
+    /// Returns a callback that clears the error of a kind whose watch has resumed.
+    fn on_watch_start(&self, plural: &'static str) -> Arc<dyn Fn() + Send + Sync> {
+        let cache = self.cache.clone();
+        let changed = self.changed.clone();
+        Arc::new(move || {
+            if cache.lock().broken.remove(plural).is_some() {
+                changed.send_replace(());
+            }
+        })
     }
 
     /// Spawns a task that polls the health of the controllers.

@@ -64,6 +64,11 @@ impl ListOutput {
         self.no_headers || self.is_names()
     }
 
+    /// Returns whether every object needs a row, so that a table must not summarise any.
+    pub(crate) fn lists_all(&self) -> bool {
+        self.no_headers || self.format != ListFormat::Table
+    }
+
     /// Returns the width that a table should fit. `None` for a pipe and for `-o wide`.
     pub(crate) fn width(&self) -> Option<usize> {
         let (width, _) = terminal_size::terminal_size_of(std::io::stdout())?;

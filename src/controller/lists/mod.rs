@@ -23,7 +23,7 @@ use kube::runtime::watcher::{self, Config, Error, Event};
 use super::transport::{ByteCount, Failure};
 pub(crate) use super::wire::Listable;
 use super::wire::after_retry_delay;
-use super::wire::short_watch::{self, WatchSeconds};
+use super::wire::short_watch::{self, OnStart, WatchSeconds};
 use super::wire::watch_backoff::with_backoff;
 pub(super) use lister::LIST_TIMEOUT;
 use lister::{Listed, Lister, Method};
@@ -34,18 +34,25 @@ pub(super) fn watch<K: Listable>(
     selector: Config,
     seconds: WatchSeconds,
 ) -> BoxStream<'static, watcher::Result<Event<K>>> {
-    list_and_watch(api, selector, seconds, Method::Unpaged)
+    list_and_watch(api, selector, seconds, Method::Unpaged, None)
 }
 
-/// Like [`watch`], but starts with a paginated list.
+/// Like [`watch`], but starts with a paginated list, and reports each accepted watch request.
 #[cfg(feature = "cli")]
 pub(crate) fn watch_pages<K: Listable>(
     api: Api<K>,
     selector: Config,
     page_size: u32,
+    on_start: OnStart,
 ) -> BoxStream<'static, watcher::Result<Event<K>>> {
     let method = Method::Paged { page_size };
-    list_and_watch(api, selector, WatchSeconds::shortest(), method)
+    list_and_watch(
+        api,
+        selector,
+        WatchSeconds::shortest(),
+        method,
+        Some(on_start),
+    )
 }
 
 fn list_and_watch<K: Listable>(
@@ -53,6 +60,7 @@ fn list_and_watch<K: Listable>(
     selector: Config,
     seconds: WatchSeconds,
     method: Method,
+    on_start: Option<OnStart>,
 ) -> BoxStream<'static, watcher::Result<Event<K>>> {
     let watched = api.clone();
     let params = watch_params(&selector);
@@ -67,7 +75,14 @@ fn list_and_watch<K: Listable>(
             Err(error) => (Err(Error::InitialListFailed(error)), None),
         };
         let changes = version.map(|version| {
-            short_watch::changes(watched.clone(), params.clone(), version, seconds.clone()).boxed()
+            short_watch::changes(
+                watched.clone(),
+                params.clone(),
+                version,
+                seconds.clone(),
+                on_start.clone(),
+            )
+            .boxed()
         });
         stream::iter([event]).chain(stream::iter(changes).flatten())
     });
@@ -107,7 +122,7 @@ pub(super) fn changes_since<K: Listable>(
     version: String,
 ) -> BoxStream<'static, watcher::Result<Event<K>>> {
     let params = watch_params(selector);
-    let changes = short_watch::changes(api, params, version, WatchSeconds::shortest());
+    let changes = short_watch::changes(api, params, version, WatchSeconds::shortest(), None);
     with_backoff(changes.boxed()).boxed()
 }
 

@@ -4,6 +4,7 @@
 //! client opens a new connection for each watch request, so such a server delays events only until
 //! the next one. Tested by `tests/it/faults/api_servers.rs`.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::stream::{self, BoxStream};
@@ -49,7 +50,12 @@ impl WatchSeconds {
     }
 }
 
+/// A callback for each watch request that the server accepts. A quiet kind has no event that would
+/// show its recovery from an error.
+pub(crate) type OnStart = Arc<dyn Fn() + Send + Sync>;
+
 struct ShortWatch<K> {
+    on_start: Option<OnStart>,
     seconds: WatchSeconds,
     api: Api<K>,
     params: WatchParams,
@@ -69,8 +75,10 @@ pub(in crate::controller) fn changes<K: Listable>(
     params: WatchParams,
     version: String,
     seconds: WatchSeconds,
+    on_start: Option<OnStart>,
 ) -> impl Stream<Item = watcher::Result<Event<K>>> + Send {
     let watch = ShortWatch {
+        on_start,
         seconds,
         api,
         params,
@@ -110,7 +118,8 @@ impl<K: Listable> ShortWatch<K> {
                         .filter(|version| !version.is_empty());
                     return Some(Ok(Event::Delete(object)));
                 }
-                // The server sends one shortly before each timeout, so the version does not expire.
+                // The watch cache sends one shortly before each timeout. Events are not cached, so
+                // their version expires when etcd is compacted.
                 Some(Ok(WatchEvent::Bookmark(mark))) => {
                     self.version = Some(mark.metadata.resource_version);
                     continue;
@@ -145,6 +154,9 @@ impl<K: Listable> ShortWatch<K> {
         }
 
         self.events = started?.boxed();
+        if let Some(on_start) = &self.on_start {
+            on_start();
+        }
         self.ends_at = Instant::now() + Duration::from_secs(seconds.into());
         Ok(())
     }
@@ -201,6 +213,7 @@ mod tests {
             WatchParams::default(),
             "1".to_owned(),
             seconds,
+            None,
         ))
         .count()
         .await;

@@ -56,7 +56,7 @@ impl Grid {
         });
         column(
             "KEY",
-            &|limit| format::short(limit.kind, limit.displayed_key()),
+            &|limit| format::short(limit.kind, &limit.label),
             &|request| format!("{} {}", request.kind, request.name),
         );
         let usage_bar = |limit: &LiveLimitRow| {
@@ -66,12 +66,12 @@ impl Grid {
         column("", &usage_bar, &empty);
         column("IN-USE", &in_use, &empty);
         column("SLOTS", &slots, &empty);
-        column("WAITING", &|limit| limit.blocked.to_string(), &empty);
+        column("WAITING", &waiting, &empty);
         column("SINCE", &|limit| age(limit.since, now), &|request| {
             format::age(now, request.since.0)
         });
-        column("STATE", &|limit| limit.state.clone(), &|request| {
-            printable(request.state.as_deref().unwrap_or_default())
+        column("STATE", &|limit| state(limit, now), &|request| {
+            request.state.clone().unwrap_or_default()
         });
         grid
     }
@@ -113,11 +113,11 @@ impl Grid {
         }
     }
 
-    /// Appends a column. `cells` must have one item per row.
+    /// Appends a column, and escapes its cells. `cells` must have one item per row.
     fn column(&mut self, heading: &'static str, cells: impl IntoIterator<Item = String>) {
         self.headings.push(heading);
         for (row, cell) in self.rows.iter_mut().zip(cells) {
-            row.cells.push(cell);
+            row.cells.push(printable(&cell));
         }
     }
 }
@@ -130,14 +130,12 @@ fn name(row: &RequestRow) -> String {
 }
 
 fn owner(row: &RequestRow) -> String {
-    printable(
-        &row.user
-            .iter()
-            .chain(&row.owner)
-            .map(String::as_str)
-            .collect::<Vec<_>>()
-            .join(": "),
-    )
+    row.user
+        .iter()
+        .chain(&row.owner)
+        .map(String::as_str)
+        .collect::<Vec<_>>()
+        .join(": ")
 }
 
 fn amount(row: &RequestRow) -> String {
@@ -149,12 +147,30 @@ fn amount(row: &RequestRow) -> String {
 }
 
 fn detail(row: &RequestRow) -> String {
-    printable(
-        row.message
-            .as_deref()
-            .or(row.note.as_deref())
-            .unwrap_or_default(),
-    )
+    row.message
+        .clone()
+        .or_else(|| row.note.clone())
+        .unwrap_or_default()
+}
+
+/// Returns `3`, or `3+1` if another request is waiting in a namespace that the view omits.
+fn waiting(limit: &LiveLimitRow) -> String {
+    match limit.elsewhere {
+        0 => limit.blocked.to_string(),
+        elsewhere => format!("{}+{elsewhere}", limit.blocked),
+    }
+}
+
+/// Returns the state of a limit or lock, with the age of the event that reports it.
+pub(super) fn state(limit: &LiveLimitRow, now: Micros) -> String {
+    match limit.reported {
+        Some(time) => format!(
+            "{} (reported {} ago)",
+            limit.state,
+            format::age(now, time.0)
+        ),
+        None => limit.state.clone(),
+    }
 }
 
 fn age(since: Option<Time>, now: Micros) -> String {

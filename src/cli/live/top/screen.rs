@@ -8,15 +8,16 @@ use ratatui::text::Line as Text;
 use ratatui::widgets::{Paragraph, Row, Table, TableState, Wrap};
 
 use super::columns;
-use super::grid::Grid;
+use super::grid::{self, Grid};
 use crate::cli::command_line::CommandLine;
 use crate::cli::live::limit_row::LiveLimitRow;
 use crate::cli::live::problems::ProblemKind;
+use crate::cli::live::request::RequestDetail;
 use crate::cli::live::request_row::{ROWS_MAX, RequestRow};
 use crate::cli::live::views::{Limit, Route, View};
 use crate::cli::output::format;
 use crate::cli::output::table::{printable, truncate};
-use crate::cli::query::report::explain::Explanation;
+use crate::cli::query::report::rows;
 use crate::ledger::Micros;
 
 /// The maximum number of problems displayed above the limits. `sluice ui` displays all of them.
@@ -167,9 +168,14 @@ impl Screen {
     }
 
     pub(super) fn draw(&self, frame: &mut Frame<'_>) {
-        let warnings = Paragraph::new(self.warnings.iter().map(Text::raw).collect::<Vec<_>>())
-            .style(Style::new().fg(Color::Red))
-            .wrap(Wrap { trim: true });
+        let warnings = Paragraph::new(
+            self.warnings
+                .iter()
+                .map(|warning| Text::raw(printable(warning)))
+                .collect::<Vec<_>>(),
+        )
+        .style(Style::new().fg(Color::Red))
+        .wrap(Wrap { trim: true });
         let width = frame.area().width;
         let lines: usize = self
             .warnings
@@ -181,25 +187,32 @@ impl Screen {
             _ => self.problems(width),
         };
 
+        let omitted = self.omitted();
         let heights = [
             Constraint::Length(u16::try_from(lines).unwrap_or(u16::MAX)),
             Constraint::Length(1),
             Constraint::Length(u16::try_from(problems.len()).unwrap_or(0)),
             Constraint::Min(1),
+            Constraint::Length(u16::from(omitted.is_some())),
             Constraint::Length(1),
         ];
-        let [first, head, problem_area, body, foot] = Layout::vertical(heights).areas(frame.area());
+        let [first, head, problem_area, body, below, foot] =
+            Layout::vertical(heights).areas(frame.area());
 
         let bold = Style::new().add_modifier(Modifier::BOLD);
         frame.render_widget(warnings, first);
-        frame.render_widget(Text::styled(self.title(), bold), head);
+        frame.render_widget(Text::styled(printable(&self.title()), bold), head);
         frame.render_widget(Paragraph::new(problems), problem_area);
+
+        frame.render_widget(
+            Text::styled(omitted.unwrap_or_default(), Color::DarkGray),
+            below,
+        );
 
         let mut state = TableState::new();
         match &self.view {
             Some(View::Why(detail)) => {
-                let text = Paragraph::new(format_explanation(&detail.answer, self.now))
-                    .wrap(Wrap { trim: false });
+                let text = Paragraph::new(format_explanation(detail)).wrap(Wrap { trim: false });
                 frame.render_widget(text, body);
             }
             Some(View::All(_) | View::Found(_) | View::Limit(_)) => {
@@ -218,6 +231,32 @@ impl Screen {
             ),
         };
         frame.render_widget(Text::styled(text, style), foot);
+    }
+
+    /// Returns the line that counts the objects without a row, if there are any.
+    fn omitted(&self) -> Option<String> {
+        let counts = match self.view.as_ref()? {
+            View::All(all) => [
+                (all.more, format!("{} more limits and locks", all.more)),
+                (all.idle, rows::idle_locks(all.idle)),
+            ],
+            View::Limit(limit) => [
+                (
+                    limit.more_holders,
+                    format!("{} more holding", limit.more_holders),
+                ),
+                (
+                    limit.more_waiting,
+                    format!("{} more waiting", limit.more_waiting),
+                ),
+            ],
+            View::Why(_) | View::Found(_) | View::Gone { .. } => return None,
+        };
+        let parts: Vec<String> = counts
+            .into_iter()
+            .filter_map(|(count, text)| (count > 0).then_some(text))
+            .collect();
+        (!parts.is_empty()).then(|| format!("{}; press / to search", parts.join(", ")))
     }
 
     /// Returns one line for each of the first problems, and one that counts the others.
@@ -253,7 +292,11 @@ impl Screen {
         match &self.view {
             None => "loading…".to_owned(),
             Some(View::All(all)) => {
-                let count = all.limits.len().saturating_add(all.more);
+                let count = all
+                    .limits
+                    .len()
+                    .saturating_add(all.more)
+                    .saturating_add(all.idle);
                 format!(
                     "{scope}: {}, {} waiting  {at}",
                     format::limits_and_locks(count),
@@ -262,7 +305,7 @@ impl Screen {
             }
             Some(View::Limit(limit)) => {
                 let line = &limit.line;
-                let state = match line.state.as_str() {
+                let state = match grid::state(line, self.now).as_str() {
                     "" => String::new(),
                     state => format!(", {state}"),
                 };
@@ -270,14 +313,12 @@ impl Screen {
                     (Some(in_use), Some(slots)) => format!("{in_use} in use of {slots}"),
                     (Some(0), None) => "free".to_owned(),
                     (Some(holders), None) => format!("held by {holders}"),
+                    (None, _) if line.missing => "no usage".to_owned(),
                     (None, _) => "usage unknown".to_owned(),
                 };
                 format!(
                     "{} {}/{}: {usage}, {} waiting{state}  {at}",
-                    line.kind,
-                    line.namespace,
-                    line.displayed_key(),
-                    line.blocked
+                    line.kind, line.namespace, line.label, line.blocked
                 )
             }
             Some(View::Why(detail)) => detail.headline(),
@@ -285,7 +326,7 @@ impl Screen {
                 let count = found.limits.len().saturating_add(found.requests.len());
                 format!("{scope}: {count} found")
             }
-            Some(View::Gone { message }) => printable(message),
+            Some(View::Gone { message }) => message.clone(),
         }
     }
 
@@ -362,13 +403,10 @@ fn lines(text: &str, width: u16) -> usize {
     text.chars().count().div_ceil(width)
 }
 
-fn format_explanation(detail: &Explanation, now: Micros) -> String {
-    let lines: Vec<String> = detail
-        .lines(now)
-        .iter()
-        .map(|line| printable(line))
-        .collect();
-    format!("{}\n\n{}\n", detail.reason, lines.join("\n"))
+fn format_explanation(detail: &RequestDetail) -> String {
+    // The title has the headline.
+    let lines = detail.text.get(1..).unwrap_or_default();
+    format!("{}\n\n{}\n", detail.answer.reason, lines.join("\n"))
 }
 
 fn limit(line: &LiveLimitRow) -> Option<Route> {

@@ -14,6 +14,7 @@ use hyper::body::{Bytes, Frame, Incoming};
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
 use serde::Serialize;
+use serde_json::Value;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until};
@@ -25,12 +26,17 @@ use crate::cli::live::live_snapshot::{LiveSnapshot, SnapshotPublisher, Staleness
 use crate::cli::live::views::{Route, View, commands, view};
 use crate::cli::live::watches::Live;
 use crate::cli::output::format;
+use crate::cli::output::table::printable;
+use crate::ledger::manual;
 use crate::listener::{accept, bounded_http};
 
 /// The interval after which an idle stream sends an empty line as a keepalive.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(5);
 /// The minimum interval between two views on one stream.
 const VIEW_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The section whose address is a prefix of all addresses in the manual.
+const ANY_PAGE: &str = "";
 
 type Body = UnsyncBoxBody<Bytes, Infallible>;
 
@@ -53,6 +59,8 @@ struct ViewPayload<'a> {
     /// The reason why the view is stale or only partly live.
     fault: Option<&'a str>,
     place: &'a str,
+    /// The address of the manual. The page links only to addresses below it.
+    manual: String,
     /// Equivalent CLI commands.
     same: &'a [String],
     /// Reasons why nothing is being granted, displayed at the top.
@@ -114,7 +122,6 @@ impl UiServer {
         let page = ViewStream {
             details: DetailLoader::new(Arc::clone(&self.live)),
             snapshots: self.snapshots.subscribe(),
-            commands: commands(&route, self.namespace.as_deref()),
             route,
             server: self,
             last: None,
@@ -139,7 +146,6 @@ struct ViewStream {
     server: Arc<UiServer>,
     snapshots: watch::Receiver<Option<Arc<LiveSnapshot>>>,
     route: Route,
-    commands: Vec<String>,
     /// The last view sent, with its warnings, notes and staleness.
     last: Option<(View, [Vec<String>; 2], Option<Staleness>)>,
     /// The earliest time to send the next view.
@@ -195,7 +201,8 @@ impl ViewStream {
                 old: matches!(snapshot.staleness, Some(Staleness::Stale(_))),
                 fault,
                 place: &self.server.scope(),
-                same: &self.commands,
+                manual: manual(ANY_PAGE),
+                same: &commands(&snapshot, &self.route, self.server.namespace.as_deref()),
                 warnings,
                 leaderless: snapshot.is_leaderless(self.server.namespace.as_deref()),
                 notes,
@@ -203,9 +210,20 @@ impl ViewStream {
             };
 
             // Serializing strings and numbers cannot fail.
-            let text = serde_json::to_string(&payload).unwrap_or_default();
-            return Some(format!("{text}\n"));
+            let mut payload = serde_json::to_value(&payload).unwrap_or_default();
+            escape(&mut payload);
+            return Some(format!("{payload}\n"));
         }
+    }
+}
+
+/// Escapes the control characters of every string, since any of them may contain a user's text.
+fn escape(value: &mut Value) {
+    match value {
+        Value::String(text) => *text = printable(text),
+        Value::Array(items) => items.iter_mut().for_each(escape),
+        Value::Object(fields) => fields.values_mut().for_each(escape),
+        Value::Null | Value::Bool(_) | Value::Number(_) => {}
     }
 }
 

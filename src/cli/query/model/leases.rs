@@ -44,3 +44,10 @@ pub(crate) fn used(limit: &LimitObject) -> u64 {
         .map_or(0, Level::slots);
     held(limit).saturating_add(level)
 }
+
+/// Returns the number of slots that are used outside Sluice, and count against the limit.
+pub(crate) fn external(limit: &LimitObject) -> u64 {
+    limit
+        .counted_external_usage()
+        .map_or(0, |usage| usage.slots)
+}

@@ -12,7 +12,7 @@ use kube::api::DynamicObject;
 use crate::api::key::quoted;
 use crate::api::{names, worker};
 use crate::cli::args::lock_name;
-use crate::ledger::LimitKey;
+use crate::ledger::{LimitKey, LimitKind, SEGMENT_SEPARATOR};
 
 /// The verified names of locks.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -50,6 +50,12 @@ impl LockNames {
         self.0.get(key).cloned()
     }
 
+    /// Returns the key as the user wrote it: with the name of a hashed lock or worker, unescaped.
+    pub(crate) fn display_key(&self, key: &LimitKey) -> String {
+        self.get(key)
+            .unwrap_or_else(|| worker::with_names(&key.text()))
+    }
+
     /// Returns the subject of a message about a limit or lock, with its name escaped and truncated.
     pub(crate) fn label(&self, key: &LimitKey) -> String {
         match self.0.get(key) {
@@ -60,9 +66,22 @@ impl LockNames {
 
     /// Replaces the hashed locks and workers in one of the ledger's messages with their names.
     pub(crate) fn substitute(&self, message: &str) -> String {
-        let replace =
-            |text: String, key: &LimitKey| text.replace(&key.to_string(), &self.label(key));
-        self.0.keys().fold(worker::with_names(message), replace)
+        // Looking up the few locks of a message is faster than searching it for thousands.
+        let mentioned = message.split("lock ").skip(1).filter_map(|rest| {
+            let (namespace, rest) = rest.split_once('/')?;
+            let text = rest
+                .split(|character: char| !character.is_ascii_alphanumeric() && character != ':')
+                .next()?;
+            let name = text.trim_end_matches(':').replace(':', SEGMENT_SEPARATOR);
+            Some(LimitKey::new(
+                LimitKind::Lock,
+                namespace.into(),
+                name.into(),
+            ))
+        });
+        mentioned.fold(worker::with_names(message), |text, key| {
+            text.replace(&key.to_string(), &self.label(&key))
+        })
     }
 }
 

@@ -5,12 +5,42 @@
 //! `tests/it/cli/views`.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
-use super::snapshot::Snapshot;
+use super::basis::{Basis, Gap, Source, Statement};
+use super::snapshot::{LimitLookup, Snapshot, Unread};
+use crate::cli::query::model::leases;
+use crate::cli::query::model::request::RequestInfo;
 use crate::ledger::{
-    Amount, BlockingServices, LimitKey, Name, OldPods, Overtaking, RequestView, StatusReader, Uid,
-    Uncounted, Wait, Waiter, WorkloadCapacity,
+    Amount, BlockingServices, LimitKey, LimitKind, LimitObject, Name, OldPods, Overtaking, Reason,
+    RequestView, StatusReader, Uid, Uncounted, Waiter, WorkloadCapacity,
 };
+
+/// The usage of a limit or lock.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Usage {
+    /// A family has the sums over its workers.
+    Known {
+        /// The slots that are held or not refilled yet, or the holders of a lock.
+        in_use: u64,
+        /// The slots that are used outside Sluice.
+        external: u64,
+        /// `None` for a lock or an invalid spec.
+        slots: Option<u64>,
+    },
+    /// It does not exist, according to a list or to the controller.
+    Missing,
+    Unread(Unread),
+}
+
+/// The waiting requests. Each appears exactly once.
+#[derive(Default)]
+pub(crate) struct Waits {
+    /// The requests that each limit or lock blocks, as its `status.waiting` counts them.
+    pub(crate) by_limit: BTreeMap<LimitKey, Vec<Arc<RequestInfo>>>,
+    /// The requests that are in no queue, or whose blocking limit is unknown.
+    pub(crate) unqueued: Vec<Arc<RequestInfo>>,
+}
 
 impl Snapshot {
     /// Returns the limits and locks that a request names. A family is not resolved to its worker.
@@ -52,9 +82,162 @@ impl Snapshot {
         self.ledger.waiting_requests()
     }
 
-    /// Returns the requests that each limit or lock blocks.
-    pub(crate) fn waits(&self) -> BTreeMap<LimitKey, Wait> {
-        self.ledger.waits()
+    /// Returns the limit or lock that blocks a waiting request, if that is known.
+    pub(crate) fn blocking_limit(&self, uid: &Uid) -> Option<LimitKey> {
+        let computed = || self.cause(uid)?.limit().cloned();
+        match self.basis(uid) {
+            Basis::Computed => computed(),
+            Basis::Reported(_) => {
+                computed().or_else(|| self.only_candidate(uid, self.gap_of(uid)?))
+            }
+            Basis::Unknown(gap) => self.only_candidate(uid, gap),
+        }
+    }
+
+    /// Returns the limit of a gap, unless another limit of the request may block it just as well.
+    fn only_candidate(&self, uid: &Uid, gap: Gap) -> Option<LimitKey> {
+        match gap {
+            Gap::Limit(key, _) => {
+                let is_only = self.named_limits(uid).iter().all(|named| *named == key);
+                is_only.then_some(key)
+            }
+            Gap::Labels(key) | Gap::Search(key) | Gap::Queue(key) => Some(key),
+        }
+    }
+
+    /// Returns the key by which a request names a limit: the same, its family's or a worker's.
+    fn named_as(&self, uid: &Uid, key: &LimitKey) -> Option<LimitKey> {
+        let is_worker_of = |worker: &LimitKey, family: &LimitKey| {
+            worker.parent().is_some_and(|(parent, _)| parent == *family)
+        };
+        let named = self.named_limits(uid);
+        if named.contains(key) {
+            return Some(key.clone());
+        }
+        named
+            .into_iter()
+            .find(|named| is_worker_of(key, named) || is_worker_of(named, key))
+    }
+
+    /// Assigns each waiting request to the limit or lock that blocks it.
+    pub(crate) fn waits(&self) -> Waits {
+        let waiting = self
+            .ledger
+            .waiting_requests()
+            .filter_map(|(view, _)| self.requests.get(&view.uid));
+        // The ledger would grant these, but only because it lacks objects.
+        let held_back = self.requests.values().filter(|request| {
+            self.is_granting(&request.view.uid) && self.gap_of(&request.view.uid).is_some()
+        });
+
+        let mut waits = Waits::default();
+        for request in waiting.chain(held_back).map(Arc::clone) {
+            match self.queue_of(&request.view.uid) {
+                Some(key) => waits.by_limit.entry(key).or_default().push(request),
+                None => waits.unqueued.push(request),
+            }
+        }
+        waits
+    }
+
+    /// Returns the limit or lock that counts a request as waiting. A family counts for a worker that
+    /// has no limit, or whose limit was not read.
+    fn queue_of(&self, uid: &Uid) -> Option<LimitKey> {
+        let key = self.blocking_limit(uid)?;
+        let reason = match self.basis(uid) {
+            Basis::Reported(statement) => Some(Reason::parse(statement.reason)),
+            Basis::Computed | Basis::Unknown(_) => self.cause(uid).map(|cause| cause.code()),
+        };
+        if reason == Some(Reason::NamespaceNotAllowed) {
+            return None;
+        }
+
+        let family = || self.family_of(&key).map(|family| family.key.clone());
+        let counting = match self.limit(&key) {
+            LimitLookup::Read(_) if reason == Some(Reason::NameTaken) => family(),
+            LimitLookup::Read(_) => None,
+            LimitLookup::Absent => family(),
+            LimitLookup::Unread(_) => self.named_as(uid, &key),
+        };
+        Some(counting.unwrap_or(key))
+    }
+
+    /// Returns the controller's latest statement about a request that an unread limit or lock blocks.
+    /// One about the limit's state takes precedence over one about a single request.
+    pub(crate) fn statement_about(&self, key: &LimitKey) -> Option<Statement<'_>> {
+        let is_blocked = |uid: &Uid| {
+            self.blocking_limit(uid)
+                .and_then(|blocking| self.named_as(uid, &blocking))
+                .is_some_and(|named| named == *key)
+        };
+        let rank = |statement: &Statement<'_>| {
+            let is_about_request = matches!(
+                Reason::parse(statement.reason),
+                Reason::ExceedsLimit
+                    | Reason::NoDecay
+                    | Reason::PodsOnly
+                    | Reason::SlotTimeout
+                    | Reason::WorkerUnknown
+            );
+            let time = match statement.source {
+                Source::Event(time) => time,
+                Source::Status => None,
+            };
+            (!is_about_request, time)
+        };
+
+        self.ledger
+            .waiters(key)
+            .iter()
+            .filter(|waiter| is_blocked(&waiter.uid))
+            .filter_map(|waiter| match self.basis(&waiter.uid) {
+                Basis::Reported(statement) => Some(statement),
+                Basis::Computed | Basis::Unknown(_) => None,
+            })
+            .max_by_key(rank)
+    }
+
+    /// Returns the usage of a limit or lock. A worker without a limit is idle, not missing.
+    pub(crate) fn usage(&self, key: &LimitKey) -> Usage {
+        match self.limit(key) {
+            LimitLookup::Read(limit) => self.usage_of(limit),
+            LimitLookup::Absent => self.usage_of_idle_worker(key).unwrap_or(Usage::Missing),
+            LimitLookup::Unread(why) => match self.statement_about(key) {
+                Some(statement) if Reason::parse(statement.reason) == Reason::LimitNotFound => {
+                    Usage::Missing
+                }
+                Some(_) | None => Usage::Unread(why),
+            },
+        }
+    }
+
+    fn usage_of(&self, limit: &LimitObject) -> Usage {
+        let is_family = limit.spec.read().is_some_and(|spec| spec.family.is_some());
+        let parts: Vec<&LimitObject> = if is_family {
+            self.workers(&limit.key).collect()
+        } else {
+            vec![limit]
+        };
+        let sum = |of: fn(&LimitObject) -> u64| {
+            parts.iter().copied().map(of).fold(0, u64::saturating_add)
+        };
+
+        let has_slots = limit.key.kind == LimitKind::Limit && limit.spec.read().is_some();
+        Usage::Known {
+            in_use: sum(leases::used),
+            external: sum(leases::external),
+            slots: has_slots.then(|| sum(|part| part.spec.read().map_or(0, |spec| spec.capacity))),
+        }
+    }
+
+    fn usage_of_idle_worker(&self, key: &LimitKey) -> Option<Usage> {
+        let (_, worker) = key.parent()?;
+        let family = self.family_of(key)?.spec.read()?;
+        Some(Usage::Known {
+            in_use: 0,
+            external: 0,
+            slots: Some(family.for_worker(&worker).capacity),
+        })
     }
 
     /// Returns a reader of computed statuses, which apply only if [`Self::basis`] selects them.

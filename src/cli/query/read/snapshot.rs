@@ -53,7 +53,7 @@ impl Unread {
 }
 
 /// The objects that were listed or watched, and what the user could not read.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(crate) struct Observed {
     pub(crate) limits: Vec<LimitObject>,
     pub(crate) lock_names: LockNames,
@@ -168,7 +168,7 @@ impl Snapshot {
     }
 
     /// Returns whether the ledger has started to grant a request. The controller need not have.
-    pub(crate) fn is_granting(&self, uid: &Uid) -> bool {
+    pub(super) fn is_granting(&self, uid: &Uid) -> bool {
         self.ledger.request_state(uid) == Some(RequestState::Granting)
     }
 

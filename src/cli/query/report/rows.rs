@@ -33,6 +33,9 @@ pub(crate) struct LimitRow {
     /// Name with which a lock was created on demand. Only if the key is its hash.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) lock_name: Option<String>,
+    /// The key as the user wrote it, for tables.
+    #[serde(skip)]
+    label: String,
     /// Name of the worker, as in pod labels. Only for a worker's limit.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) worker: Option<String>,
@@ -166,6 +169,7 @@ pub(crate) fn limit(limit: &LimitObject) -> LimitRow {
         key: limit.key.text(),
         name: limit.key.name.to_string(),
         lock_name: None,
+        label: LockNames::default().display_key(&limit.key),
         worker: parent.map(|(_, segment)| crate::api::worker::name(segment.as_str()).into_owned()),
         slots: slots(limit),
         rate: spec
@@ -188,7 +192,7 @@ pub(crate) fn limit(limit: &LimitObject) -> LimitRow {
 }
 
 /// Returns the total slots of a limit, or `None` for a lock or an invalid spec.
-pub(super) fn slots(limit: &LimitObject) -> Option<u64> {
+fn slots(limit: &LimitObject) -> Option<u64> {
     match limit.key.kind {
         LimitKind::Limit => limit.spec.read().map(|spec| spec.capacity),
         LimitKind::Lock => None,
@@ -206,8 +210,26 @@ fn family_total(limit: &LimitObject) -> Option<u64> {
 pub(crate) fn named_limit(object: &LimitObject, names: &LockNames) -> LimitRow {
     LimitRow {
         lock_name: names.get(&object.key),
+        label: names.display_key(&object.key),
         ..limit(object)
     }
+}
+
+/// Returns whether a lock on demand is only awaiting its deletion. There can be one for each customer, so
+/// tables count such locks instead of listing them.
+pub(crate) fn is_idle_on_demand(object: &LimitObject) -> bool {
+    let is_on_demand = object.key.kind == LimitKind::Lock
+        && object.spec.read().is_some_and(|spec| spec.idle.is_some());
+    if !is_on_demand {
+        return false;
+    }
+    let row = limit(object);
+    row.in_use == 0 && row.waiting == 0 && row.mode == Some("Active") && row.ready != Some(false)
+}
+
+/// Returns a phrase such as `3 idle locks on demand`.
+pub(crate) fn idle_locks(count: usize) -> String {
+    format!("{} on demand", format::counted(count, "idle lock"))
 }
 
 /// Renders a table of limits and locks. `namespaces` adds the NAMESPACE column.
@@ -215,9 +237,7 @@ pub(crate) fn limit_table(rows: &[LimitRow], namespaces: bool) -> String {
     let has_rates = rows.iter().any(|row| row.rate.is_some());
     Columns::new(rows)
         .column_if(namespaces, "NAMESPACE", |row| row.namespace.as_str())
-        .column("KEY", |row| {
-            format::short(row.kind, row.lock_name.as_ref().unwrap_or(&row.key))
-        })
+        .column("KEY", |row| format::short(row.kind, &row.label))
         .column("SLOTS", LimitRow::slots_text)
         .column_if(has_rates, "RATE", |row| row.rate.as_deref().unwrap_or("-"))
         .column("IN-USE", |row| Cell::toned(row.in_use_text(), row.load()))

@@ -69,12 +69,29 @@ const link = it => `#/${it.kind}/${path(it)}`;
 /** Lets a long name wrap after a separator instead of within a word. Browsers do that only for hyphens. */
 const wrappable = name => name.split(/(?<=[/.:_])/).map((part, index) => [index > 0 && h("wbr", {}), part]);
 /** A lock's name is a user's text, so its writing direction must not affect its neighbours. */
-const named = it => [h("span.faint", {}, `${it.namespace}/`), h("wbr", {}), it.lockName ? h("bdi", {}, wrappable(it.lockName)) : wrappable(it.workerKey ?? it.key ?? it.name)];
+const named = it => [h("span.faint", {}, `${it.namespace}/`), h("wbr", {}), h("bdi", {}, wrappable(it.label))];
+const tags = row => [row.kind === "lock" && h("span.tag", {}, "lock"), row.rate && h("span.tag", {}, row.rate)];
+/** The state of a limit or lock, with the age of the event that reports it. */
+const state = row => [row.state, row.reported && h("span.faint", {}, " (reported ", age(row.reported), " ago)")];
 const command = text => h("span.command", {}, h("code", {}, text), h("button", { type: "button", "data-copy": text, "aria-label": `Copy: ${text}` }, "Copy"));
 
-/** Text in which commands between backticks can be copied, and times are those of this place. A user's text, quoted as ("..."), stays as it is. */
-const prose = text => text.split(/(\("(?:[^"\\]|\\.)*"\)|`[^`]+`|\d{4}-\d\d-\d\dT[\d:]+Z)/).map((part, at) => at % 2 === 0 || part[0] === "(" ? part
-  : part[0] === "`" ? command(part.slice(1, -1)) : new Date(part).toLocaleString([], { dateStyle: "medium", timeStyle: "short" }));
+let manual; // the address of the manual
+
+/** Links the pages of the manual. Any other address may be a user's text. */
+const linked = text => text.split(manual).map((part, index) => {
+  if (index === 0) return part;
+  const page = part.match(/^(?:[\w-]+\/)*[\w-]+\.md(?:#[\w-]+)?/)?.[0];
+  return page ? [h("a.further", { href: manual + page, rel: "noreferrer" }, manual + page), part.slice(page.length)] : manual + part;
+});
+
+/**
+ * Text in which commands between backticks can be copied, and times are those of this place. A user's text, quoted as ("...") or
+ * lock "...", stays as it is.
+ */
+const prose = text => text.split(/((?:\(|lock )"(?:[^"\\]|\\.)*"|`[^`]+`|\d{4}-\d\d-\d\d(?:T[\d:]+Z| [\d:]+ UTC))/).map((part, at) => at % 2 === 0 ? linked(part)
+  : part.endsWith('"') ? part
+  : part[0] === "`" ? command(part.slice(1, -1))
+  : new Date(part.replace(" UTC", "Z").replace(" ", "T")).toLocaleString([], { dateStyle: "medium", timeStyle: "short" }));
 
 // ---- pictures; the same numbers stand beside them as text
 
@@ -118,7 +135,7 @@ const amountCell = it => h("td.number", {}, it.slots ?? it.mode);
 const ageCell = it => h("td.number", {}, age(it.since));
 
 function used(it) {
-  if (it.inUse === undefined) return "unknown";
+  if (it.inUse === undefined) return it.missing ? "does not exist" : "unknown";
   if (it.kind === "lock") return ["free", "held"][it.inUse] ?? `${it.inUse} sharing`;
   return it.disabled ? "off" : `${it.inUse} of ${it.slots ?? "?"}`;
 }
@@ -133,11 +150,11 @@ function dot(it) {
 
 function limitTable(title, kind, items, heading = "Limit", label = named) {
   return items.length > 0 && table(title, `limits.${kind}`, items, it => it.kind + path(it), [
-    [heading, it => h("th", { scope: "row" }, dot(it), h("a", { href: link(it) }, label(it)), it.kind === "lock" && h("span.tag", {}, "lock"), it.rate && h("span.tag", {}, it.rate))],
+    [heading, it => h("th", { scope: "row" }, dot(it), h("a", { href: link(it) }, label(it)), tags(it))],
     ["In use", use],
-    [">Waiting", it => h("td.number", {}, it.blocked > 0 && it.blocked, it.blocked > 0 && h("span.unit", {}, " waiting"))],
+    [">Waiting", it => h("td.number", {}, it.blocked > 0 && it.blocked, it.blocked > 0 && h("span.unit", {}, " waiting"), it.elsewhere > 0 && h("span.name", {}, `+${it.elsewhere} elsewhere`))],
     [">Longest wait", ageCell],
-    ["State", it => h("td", { class: it.tone }, it.state)],
+    ["State", it => h("td", { class: it.tone }, state(it))],
   ]);
 }
 
@@ -167,12 +184,15 @@ function idle(limits, isCalm) {
   return isCalm || limits.length <= 10 ? rows : h("details", {}, h("summary", {}, `${limits.length} limits and locks without a queue`), rows);
 }
 
-function all({ limits, trouble, waiting, since, create, more: rest }) {
+function all({ limits, trouble, waiting, unqueued, since, create, more: rest, idle: idleLocks }) {
   limits = steady(limits);
-  const queued = limits.filter(it => it.blocked), quiet = limits.filter(it => !it.blocked);
-  const title = waiting ? [`${waiting} waiting for slots, the longest for `, age(since)] : [limits.length ? "Nothing is waiting for slots" : "No limits or locks found"];
+  const queued = limits.filter(it => it.blocked || it.elsewhere), quiet = limits.filter(it => !queued.includes(it));
+  const title = waiting ? [`${waiting} waiting for slots, the longest for `, age(since)] : [limits.length + idleLocks ? "Nothing is waiting for slots" : "No limits or locks found"];
   return ["All limits", h("h1", {}, title), create && h("p", {}, "Create a limit with: ", command(create)),
-    troubles(trouble), limitTable("With a queue", "busy", queued), idle(quiet, queued.length === 0), more(rest, "limits and locks")];
+    troubles(trouble), limitTable("With a queue", "busy", queued),
+    unqueued > 0 && h("p.faint.unqueued", {}, `${unqueued} of the waiting requests ${unqueued === 1 ? "is" : "are"} in no known queue.`),
+    idle(quiet, queued.length === 0), more(rest, "limits and locks"),
+    idleLocks > 0 && h("p.faint", {}, `${idleLocks} idle ${idleLocks === 1 ? "lock" : "locks"} on demand. Use the search to find one.`)];
 }
 
 /** The user and the end time of a hold. */
@@ -187,8 +207,8 @@ function hold({ user, until }) {
 const isShared = (home, requests) => requests.some(it => it.namespace !== home);
 
 /** A pod or claim, or several neighbours with the same owner. */
-const who = namesNamespace => it => h("th", { scope: "row" }, h("a", { href: link(it) }, it.owner ?? it.name), namesNamespace && h("span.faint", {}, ` in ${it.namespace}`), h("span.name", {}, it.count > 1 ? `${it.count} pods` : it.owner && it.name, it.note && `${it.count > 1 || it.owner ? " · " : ""}${it.note}`),
-  hold(it) && h("span.name", {}, hold(it)), it.message && h("span.notable.name", {}, it.message));
+const who = namesNamespace => it => h("th", { scope: "row" }, h("a", { href: link(it) }, it.owner ?? it.name), namesNamespace && h("span.faint", {}, ` in ${it.namespace}`), h("span.name", {}, it.count > 1 ? h("a.further", { href: `#/find/${encodeURIComponent(it.owner)}` }, `${it.count} pods`) : it.owner && it.name, it.note && `${it.count > 1 || it.owner ? " · " : ""}${it.note}`),
+  hold(it) && h("span.name", {}, hold(it)), it.message && h("span.notable.name", {}, prose(it.message)));
 
 function past(it) {
   const [first, last] = [it.past[0], it.past.at(-1)];
@@ -228,7 +248,7 @@ const folded = (key, summary, content) => h("details", { "data-key": key }, h("s
 /** The body of a family's page. It starts with the longest queues and the waiting requests, and folds long lists so that those fit a screen. */
 function family(limit, namesNamespace) {
   const [queuesMax, unfoldedMax] = [5, 10];
-  const workerName = worker => wrappable((worker.workerKey ?? worker.key).slice(limit.key.length + 1));
+  const workerName = worker => wrappable(worker.label.slice(limit.key.length + 1));
   const workerTable = (title, kind, rows) => limitTable(title, `${kind}.workers`, rows, "Worker", workerName);
   const workers = steady(limit.workers);
   const first = workers.filter(worker => worker.blocked).slice(0, queuesMax);
@@ -244,37 +264,41 @@ function family(limit, namesNamespace) {
 }
 
 function limit(it) {
-  if (it.inUse === undefined) return [path(it), h("h1", {}, named(it)), h("p.note", {}, it.message), waiters(it.queue, false)];
+  const title = `${it.namespace}/${it.label}`;
+  const head = [h("h1", {}, named(it), it.kind === "lock" && h("span.tag", {}, "lock")), it.state && h("p", { class: it.tone }, state(it), it.message && [": ", prose(it.message)])];
+  const omitted = [more(it.moreHolders, "holders"), more(it.moreWaiting, "waiting requests")];
   const shared = isShared(it.namespace, [...it.holders, ...it.queue]);
+  // A limit that is missing or was not read has no history.
+  if (it.past.length === 0) return [title, head, waiters(it.queue, shared), omitted];
   const body = it.perWorker ? family(it, shared) : [past(it), slotNames(it), h("div.columns", { "data-key": "columns" }, holders("Holding", it.holders, shared), waiters(it.queue, shared))];
-  return [it.lockName ?? path(it),
-    h("h1", {}, named(it)), it.state && h("p", { class: it.tone }, it.state, it.message && [": ", prose(it.message)]),
-    it.rate && h("p.rate", {}, `Rate limit: refills ${it.rate}${it.perWorker ? " for each worker" : ""}`), body,
+  return [title, head,
+    it.rate && h("p.rate", {}, `Rate limit: refills ${it.rate}${it.perWorker ? " for each worker" : ""}`), body, omitted,
     h("details", { "data-key": "changes" }, h("summary", {}, `Change this ${it.kind}`), h("dl", {}, it.changes.map(([what, how]) => [h("dt", {}, what), h("dd", {}, command(how))])))];
 }
 
 function why(it) {
   const columns = [
-    ["Limit", it => h("th", { scope: "row" }, h("a", { href: link(it) }, named(it)), it.slotNames && h("span.name.slot-names", {}, it.slotNames.join(", ")))],
+    ["Limit", it => h("th", { scope: "row" }, h("a", { href: link(it) }, named(it.row)), tags(it.row), it.slotNames && h("span.name.slot-names", {}, it.slotNames.join(", ")))],
     [">Slots", amountCell],
-    ["In use", it => use({ ...it, slots: it.of })],
+    ["In use", it => use(it.row)],
     [">Place", it => h("td.number", {}, it.held ? "held" : it.position ?? "–")],
   ];
-  const answer = `${it.kind === "SlotClaim" ? "claim" : it.kind.toLowerCase()} ${path(it)} ${it.how}: ${it.reason}\n${it.message}`;
+  const limits = it.limits.map((detail, index) => ({ ...detail, row: it.requested[index] }));
   const sentence = text => `${text[0].toUpperCase()}${text.slice(1)}. `;
-  const told = [it.brief.length > 0 && h("p.lead", {}, it.brief.map(sentence)), it.advice && h("p.lines", {}, prose(it.advice))];
+  const told = [it.brief.length > 0 && h("p.lead", {}, it.brief.map(sentence)), h("p.lines", {}, it.lines.map((line, index) => [index > 0 && "\n", prose(line)])),
+    it.podRules && h("p", {}, `Requested by pod rules: ${it.podRules}.`)];
   return [it.name,
     h("p.crumb", {}, `${it.owner ?? it.kind} in ${it.namespace}`), h("h1", {}, it.name),
     h("div.answer", {}, told, hold(it) && h("p", {}, hold(it), "."), h("p.faint", {}, it.state === "Waiting" ? ["Has been waiting for ", age(it.since)] : it.how, "."), it.command && command(it.command)),
-    h("p", {}, h("button", { type: "button", "data-copy": answer }, "Copy explanation")),
+    h("p", {}, h("button", { type: "button", "data-copy": it.text.join("\n") }, "Copy explanation")),
     it.holders.length > 0 && holders("Current holders", it.holders, isShared(it.namespace, it.holders)),
-    it.limits.length > 0 && table("Requested limits", "shares", it.limits, path, columns)];
+    limits.length > 0 && table("Requested limits", "shares", limits, link, columns)];
 }
 
-function found({ limits, requests, more: rest }) {
+function found({ limits, requests, more: rest, pending }) {
   const columns = [["Who", who(isShared(requests[0]?.namespace, requests))], ["State", it => h("td", {}, it.state)], [">Age", ageCell]];
   const any = limits.length + requests.length > 0;
-  return ["Search", h("h1", {}, any ? "Search results" : "Nothing found"),
+  return ["Search", h("h1", {}, any ? "Search results" : pending ? "Searching…" : "Nothing found"),
     !any && h("p", {}, "Search for limits and locks, and for the pods, claims, Jobs and Deployments that request them. To find any other pod, enter its full name."),
     limitTable("Limits", "quiet", limits),
     requests.length > 0 && table("Pods and claims", "people", requests, link, columns), more(rest, "limits, pods or claims")];
@@ -285,6 +309,15 @@ const gone = it => ["Gone", h("h1", {}, it.message)];
 const views = { all, limit, why, found, gone };
 
 const nowhere = () => ["Not found", h("h1", {}, "Page not found"), h("p", {}, h("a.further", { href: "#/" }, "All limits"))];
+
+let drawn; // the route on the screen
+
+/** Draws a page that has no data of the server. */
+function drawWithoutData(view, page) {
+  drawn = view;
+  draw(page);
+  $("same").replaceChildren();
+}
 
 function draw([title, ...parts]) {
   document.title = `${title} · Sluice`;
@@ -300,7 +333,8 @@ function underOutage(title, alerts, parts) {
   return [`No leader · ${title}`, h("h1.bad", {}, "No leader is elected, so nothing is being granted"), alerts, parts.map(demote)];
 }
 
-function show({ now, old, fault, place, same, warnings, leaderless, notes, shown }) {
+function show({ now, old, fault, place, manual: address, same, warnings, leaderless, notes, shown }) {
+  manual = address;
   still = old ? Date.parse(now) : 0;
   if (!old) late = Date.parse(now) - Date.now();
   const [title, ...parts] = views[shown.view](shown);
@@ -363,19 +397,23 @@ async function follow() {
     try {
       const answer = await Promise.race([fetch(`view${view}`, { headers: { authorization: `Bearer ${token}` }, signal }), silence()]);
       if (answer.status === 401) return stop(`${token ? "This link has expired" : "This browser has not stored the token"}. Open the link printed by sluice ui`);
-      if (answer.headers.get("content-type") !== "application/x-ndjson") return draw(nowhere());
+      if (answer.headers.get("content-type") !== "application/x-ndjson") return drawWithoutData(view, nowhere());
       lines = answer.body.pipeThrough(new TextDecoderStream()).getReader();
       for (let text = "", read; !(read = await Promise.race([lines.read(), silence()])).done;) {
         const [rest, newest] = (text + read.value).split("\n").reverse();
         text = rest;
         heard = Date.now();
-        if (newest) show(JSON.parse(newest));
-        if (newest && opens === view) openFirst();
+        if (!newest) continue;
+        const data = JSON.parse(newest);
+        drawn = view;
+        show(data);
+        if (opens === view) openBest(data.shown);
       }
     } catch { /* reported below */ }
     lines?.cancel().catch(() => {});
     if (signal.aborted) return;
     stop(heard ? `No connection since ${clock(heard)}` : "No connection");
+    if (drawn !== view) drawWithoutData(view, ["No connection", h("h1", {}, "No connection to sluice ui"), h("p", {}, "This page appears when the command responds again.")]);
     await new Promise(done => setTimeout(done, 1000));
   }
 }
@@ -391,15 +429,19 @@ document.addEventListener("visibilitychange", () => {
 document.querySelector(".skip").addEventListener("click", event => { event.preventDefault(); $("main").focus(); });
 
 let typed = 0; // the timer that begins a search when typing pauses
-let opens; // the search whose first result is to be opened
-function openFirst() {
-  const first = document.querySelector("main th a");
-  if (!first) return;
+let opens; // the search whose best result is to be opened
+/** Opens the result that has exactly the searched name. Otherwise opens the first one, once the search has finished. */
+function openBest({ limits, requests, pending }) {
+  const results = [...limits, ...requests];
+  const exact = results.find(result => (result.label ?? result.name) === searched());
+  if (!exact && pending) return;
   opens = undefined;
-  first.click();
+  const best = exact ?? results[0];
+  if (best) location.hash = link(best);
 }
 $("search").addEventListener("input", () => {
   const text = $("search").value.trim();
+  opens = undefined;
   // A search is one entry in the browser's history, not one for each letter.
   history[searched() ? "replaceState" : "pushState"](null, "", text ? `#/find/${encodeURIComponent(text)}` : "#/");
   clearTimeout(typed);
@@ -414,7 +456,7 @@ $("search").form.addEventListener("submit", event => {
 });
 document.addEventListener("click", async ({ target }) => {
   if (!target.dataset.copy) return;
-  const said = target.textContent;
+  const said = target.hasAttribute("aria-label") ? "Copy" : "Copy explanation";
   try {
     await navigator.clipboard.writeText(target.dataset.copy);
     target.textContent = "Copied";
@@ -424,7 +466,7 @@ document.addEventListener("click", async ({ target }) => {
 document.addEventListener("keydown", event => {
   const typing = event.target === $("search");
   if (event.key === "/" && !typing && $("keys").checked) { event.preventDefault(); $("search").select(); }
-  const links = [...document.querySelectorAll("main th a")];
+  const links = [...document.querySelectorAll("main th > a")];
   const step = { ArrowDown: 1, ArrowUp: -1 }[event.key];
   const next = links[links.indexOf(document.activeElement) + step];
   if (next && (typing || links.includes(document.activeElement))) { event.preventDefault(); next.focus(); }

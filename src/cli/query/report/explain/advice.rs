@@ -1,7 +1,7 @@
 //! Collects the advice about one request that needs further API requests.
 
 use super::rollout::OwnWait;
-use super::{Explanation, deadlocks, holders, template};
+use super::{Explanation, State, deadlocks, holders, template};
 use crate::cli::args::Server;
 use crate::cli::query::model::diagnosis::Diagnosis;
 use crate::cli::query::model::health::Severity;
@@ -20,11 +20,37 @@ pub(crate) struct Advice {
     pub(crate) is_rollout_stuck: bool,
     /// A command that replaces the suggested one.
     command: Option<String>,
+    /// A reason that replaces the computed one.
+    pub(super) reason: Option<Reason>,
+    /// The description of an annotation that is on the wrong object.
+    misplaced: Option<String>,
 }
 
 impl Advice {
+    /// Reads the advice for a request in `state`. If `is_workload`, it represents all pods of its workload.
+    pub(crate) async fn read(
+        server: &Server,
+        request: &RequestInfo,
+        state: State,
+        snapshot: &Snapshot,
+        is_workload: bool,
+    ) -> Self {
+        let of_state = async {
+            if state == State::Waiting {
+                Self::for_waiting(server, request, snapshot).await
+            } else {
+                holders::of_holder(server, request, state, snapshot, is_workload).await
+            }
+        };
+        let (misplaced, advice) = tokio::join!(template::misplaced(server, request), of_state);
+        Self {
+            misplaced,
+            ..advice
+        }
+    }
+
     /// Reads the workload of a waiting request and the holders that block it.
-    pub(crate) async fn for_waiting(
+    pub(super) async fn for_waiting(
         server: &Server,
         request: &RequestInfo,
         snapshot: &Snapshot,
@@ -86,6 +112,12 @@ impl Advice {
 
     /// Adds the advice to an explanation.
     pub(crate) fn add_to(&self, explanation: &mut Explanation) {
+        if let Some(misplaced) = &self.misplaced {
+            explanation.add(Diagnosis::of_fact(misplaced));
+        }
+        if let Some(reason) = self.reason {
+            explanation.reason = reason.as_str().into();
+        }
         if self.replaces == Some(explanation.reason()) {
             explanation.replace_status(self.diagnosis.clone());
         } else {

@@ -2,7 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use super::{Explanation, State};
+use super::State;
+use super::advice::Advice;
 use crate::cli::args::Server;
 use crate::cli::query::model::health::Severity;
 use crate::cli::query::model::leases;
@@ -38,15 +39,15 @@ pub(super) async fn blocking(
     found
 }
 
-/// Adds the problems of a pod that holds slots. For a workload, also adds the other holders of the same limits that need
+/// Describes the problems of a pod that holds slots. For a workload, also describes the other holders of the same limits that need
 /// proof, because the pod that represents the workload may be a healthy one.
-pub(crate) async fn add_to_holder(
-    explanation: &mut Explanation,
+pub(super) async fn of_holder(
     server: &Server,
     pod: &RequestInfo,
+    state: State,
     snapshot: &Snapshot,
     is_workload: bool,
-) {
+) -> Advice {
     let uid = &pod.view.uid;
     let mut keys: BTreeSet<LimitKey> = pod
         .view
@@ -61,16 +62,15 @@ pub(crate) async fn add_to_holder(
     let only = (!is_workload).then_some(uid);
     let mut found = inspect(server, &existing(snapshot, &keys), only).await;
     let is_own = |holder: &Unhealthy| holder.lease.uid == *uid;
-    found.retain(|holder| {
-        holder.needs_proof || (is_own(holder) && explanation.state == State::Held)
-    });
+    found.retain(|holder| holder.needs_proof || (is_own(holder) && state == State::Held));
 
+    let mut advice = Advice::default();
     let is_unconfirmed = |holder: &Unhealthy| holder.problem.severity == Severity::Unconfirmed;
     if found
         .iter()
         .any(|holder| is_own(holder) && holder.needs_proof && is_unconfirmed(holder))
     {
-        explanation.reason = Reason::AwaitingProof.as_str().into();
+        advice.reason = Some(Reason::AwaitingProof);
     }
 
     // Each limit reports the same problem, unless it needs a separate release.
@@ -80,10 +80,11 @@ pub(crate) async fn add_to_holder(
     if pod.unscheduled.is_some() {
         let own = found.extract_if(.., |holder| is_own(holder) && !holder.needs_proof);
         for remedy in own.filter_map(|holder| holder.remedy()) {
-            explanation.add(remedy.advice);
+            advice.diagnosis.merge(remedy.advice);
         }
     }
-    explanation.add(unhealthy::diagnose(&found));
+    advice.diagnosis.merge(unhealthy::diagnose(&found));
+    advice
 }
 
 /// Describes the leases of a pod that no longer exists.

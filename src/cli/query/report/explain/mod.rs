@@ -10,6 +10,7 @@ mod progress;
 mod rollout;
 mod state;
 pub(crate) mod template;
+mod text;
 
 use std::borrow::Cow;
 
@@ -20,16 +21,17 @@ use crate::cli::command_line::CommandLine;
 use crate::cli::output::format::{self, Time};
 use crate::cli::output::table::Tone;
 use crate::cli::query::model::diagnosis::Diagnosis;
-use crate::cli::query::model::leases;
 use crate::cli::query::model::request::{self, RequestInfo};
+use crate::cli::query::read::questions::Usage;
 use crate::cli::query::read::snapshot::Snapshot;
 use crate::cli::query::report::holds::{self, Hold};
 use crate::cli::query::report::overtaking::{Overtakable, is_blocked_by_holders};
-use crate::cli::query::report::{named_slots, rows, suggest};
+use crate::cli::query::report::{named_slots, suggest};
 use crate::ledger::{Amount, HolderKind, LimitKey, Micros, Reason};
 use classify::{classify, entries};
 pub(crate) use rollout::StuckRollout;
 pub(crate) use state::State;
+pub(crate) use text::text;
 
 /// The state of a pod, claim or Job, and the reason for it.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, JsonSchema)]
@@ -128,9 +130,11 @@ impl Explanation {
         diagnosis.lines(self.command.as_deref())
     }
 
-    /// Returns the message with each of its parts on a separate line.
+    /// Like [`Self::lines`], without the command, the requester and the holds.
     pub(crate) fn message_lines(&self) -> Vec<String> {
-        self.diagnosis.lines(None)
+        let mut diagnosis = self.diagnosis.clone();
+        diagnosis.facts.extend(self.overtaking_rule.clone());
+        diagnosis.lines(None)
     }
 
     /// Returns lines that name the requester, and the holds that block the request.
@@ -155,6 +159,10 @@ impl Explanation {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct LimitDetail {
+    #[serde(skip)]
+    pub(crate) limit: LimitKey,
+    #[serde(skip)]
+    usage: Usage,
     /// `limit` or `lock`.
     pub(crate) kind: &'static str,
     /// Namespace of the limit or lock.
@@ -181,8 +189,8 @@ pub(crate) struct LimitDetail {
     /// Time of the grant. Only if held.
     #[serde(skip_serializing_if = "Option::is_none")]
     since: Option<String>,
-    /// Total slots. Absent for a lock, and for a limit that does not exist or that you do not have
-    /// permission to read.
+    /// Total slots, for a family those of all its workers. Absent for a lock, and for a limit that
+    /// does not exist or that you do not have permission to read.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) of: Option<u64>,
     /// Number of slots held, or number of holders of a lock. For a rate limit, includes used slots
@@ -327,7 +335,12 @@ fn limit_details(pod: &RequestInfo, snapshot: &Snapshot) -> Vec<LimitDetail> {
     }
 
     let detail = |(key, amount): (LimitKey, Amount)| {
-        let limit = snapshot.limits.get(&key);
+        let usage = snapshot.usage(&key);
+        let (in_use, of) = match usage {
+            Usage::Known { in_use, slots, .. } => (Some(in_use), slots),
+            Usage::Missing => (Some(0), None),
+            Usage::Unread(_) => (None, None),
+        };
         let lease = held
             .iter()
             .find(|(limit, ..)| limit.key == key)
@@ -345,12 +358,11 @@ fn limit_details(pod: &RequestInfo, snapshot: &Snapshot) -> Vec<LimitDetail> {
             held: lease.is_some(),
             token: lease.map(|lease| lease.token.0),
             since: lease.map(|lease| format::time(lease.granted_at)),
-            of: limit.and_then(rows::slots),
-            in_use: snapshot
-                .unread(&key)
-                .is_none()
-                .then(|| limit.map_or(0, leases::used)),
+            of,
+            in_use,
             position: snapshot.position(uid, &key),
+            usage,
+            limit: key,
         }
     };
     requested.into_iter().map(detail).collect()
