@@ -218,7 +218,7 @@ def trace(folder: Path, calls: int) -> list[Call]:
 
 
 def create(limits: str, minute: int) -> None:
-    """Creates the limits of one run, as `docs/llm-rate-limits.md` computes them."""
+    """Creates the limits of one run, as `docs/rate-limits.md` computes them."""
     for kind, slots, refill in (
         ("calls", CALLS // 10, CALLS * 9 // 10),
         ("tokens", ACCOUNT // 20, ACCOUNT * 9 // 10),
