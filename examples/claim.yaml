@@ -1,5 +1,5 @@
 # A claim for two slots of matlab and a shared lock. The sluice command and the SDK normally create claims for you; see
-# docs/claims.md. Nothing renews this claim, so it is revoked one minute after it is granted. To release it earlier:
+# docs/scripts.md. Nothing renews this claim, so it is revoked one minute after it is granted. To release it earlier:
 #   kubectl patch sclaim by-hand --type=merge -p '{"spec": {"release": true}}'
 apiVersion: sluice.dev/v1alpha1
 kind: SlotClaim

@@ -1,6 +1,6 @@
 # Twelve test runs share three staging environments. Each pod learns which environment it got, and mounts only that
 # environment's URL. It mounts a file, because a mounted directory becomes empty when any of the Secrets is updated.
-# The column SLOT of `sluice holders` has the names. See docs/named-slots.md.
+# The column SLOT of `sluice holders` has the names. See docs/workers.md.
 #
 #   kubectl apply -f examples/named-slots.yaml
 #   sluice holders staging

@@ -1,4 +1,4 @@
-# Gives the limit `warehouse` 50 slots overnight, and 5 otherwise. See docs/autoscaling.md.
+# Gives the limit `warehouse` 50 slots overnight, and 5 otherwise. See docs/capacity.md.
 apiVersion: v1
 kind: ServiceAccount
 metadata: {name: warehouse-scaler}

@@ -1,4 +1,4 @@
-"""Types and validation for the keyword arguments of requests. docs/claims.md describes each option."""
+"""Types and validation for the keyword arguments of requests. docs/scripts.md describes each option."""
 
 from __future__ import annotations
 

@@ -40,7 +40,7 @@ const TIMED: &str = "(test_back_offs_stop_queued_calls_and_overlap \
 const VERSIONS: [&str; 5] = ["3.11", "3.12", "3.13", "3.14", "3.15"];
 
 /// The page whose examples define every name that they use.
-const COMPLETE_PROGRAMS: &str = "docs/llm-rate-limits.md";
+const COMPLETE_PROGRAMS: &str = "docs/rate-limits.md";
 
 /// The start of a file of excerpts, which may use undefined names and missing packages.
 const EXCERPTS_PRELUDE: &str = "\

@@ -16,6 +16,8 @@ import sluice
 from conftest import TIMEOUT, Backend, wait_for_usage
 from sluice._options import Options
 
+GUIDE = Path(__file__).parents[2] / "docs/python.md"
+
 
 def test_tour_example_runs(capsys: pytest.CaptureFixture[str]) -> None:
     runpy.run_path(str(Path(__file__).parents[2] / "examples/python/tour.py"))
@@ -30,15 +32,14 @@ def test_type_checked_program_uses_every_public_name() -> None:
     assert set(re.findall(r"\bsluice\.(\w+)", program.read_text())) == set(sluice.__all__)
 
 
-def run_recipe(heading: str, guide: str = "recipes", **names: object) -> None:
-    """Runs the Python block under a heading of a guide, with these global names."""
-    page = (Path(__file__).parents[2] / f"docs/{guide}.md").read_text()
-    section = page.split(f"\n## {heading}\n")[1].split("\n## ")[0]
+def run_recipe(heading: str, **names: object) -> None:
+    """Runs the Python block under a heading of the guide, with these global names."""
+    section = GUIDE.read_text().split(f"\n## {heading}\n")[1].split("\n## ")[0]
     exec(section.split("```python\n")[1].split("```")[0], names)
 
 
 def test_recipe_for_skipping_a_run(backend: Backend, client: sluice.Client, capsys: pytest.CaptureFixture[str]) -> None:
-    heading = "Skip a run while the previous one is running"
+    heading = "Take a lock"
     backend.create({}, ("sync",))
     previous = backend.client().lock("sync", timeout=TIMEOUT)
 
@@ -58,15 +59,16 @@ def test_recipe_for_skipping_a_run(backend: Backend, client: sluice.Client, caps
         pass
 
 
-@pytest.mark.parametrize("guide", ["python", "locks"])
 def test_guide_prints_what_its_comments_state(
-    backend: Backend, client: sluice.Client, capsys: pytest.CaptureFixture[str], guide: str
+    backend: Backend, client: sluice.Client, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    page = (Path(__file__).parents[2] / f"docs/{guide}.md").read_text()
+    page = GUIDE.read_text()
     limits = {key: int(slots) for key, slots in re.findall(r"^sluice create (\w+) --slots (\d+)", page, re.M)}
-    backend.create(limits, tuple(re.findall(r"(?:sluice create lock/|kind: Lock\nmetadata: {name: )(\w+)", page)))
-    program = "\n".join(re.findall(r"```python\n(.*?)```", page, re.S))
-    exec(program, {})
+    backend.create(limits, tuple(re.findall(r"sluice create lock/(\w+)", page)))
+    # The last section has excerpts for frameworks, which `tests/engines` and `programs/tasks.py` cover.
+    examples, _ = page.split("\n## Shut down cleanly\n")
+    program = "\n".join(re.findall(r"```python\n(.*?)```", examples, re.S))
+    exec(program, {"sync_orders": lambda: None})
     expected = re.findall(r"print\(.*  # (.*)", program)
     assert expected
     assert capsys.readouterr().out.splitlines() == expected
@@ -82,22 +84,8 @@ def test_recipe_for_a_lock_per_partition(backend: Backend, client: sluice.Client
         with other.lock("orders/2026-03-02", create=True, timeout=TIMEOUT):
             loaded.append(message)
 
-    run_recipe("Lock a branch, table or partition by name", "locks", sluice=sluice, print=load_partition)
+    run_recipe("Lock a partition by name", sluice=sluice, print=load_partition)
     assert loaded == ["loading"]
-
-
-def test_recipe_for_a_laptop(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.delenv("KUBERNETES_SERVICE_HOST", raising=False)
-    held = []
-
-    def simulate() -> None:
-        limit = sluice.look("matlab")
-        held.append(limit and limit.held)
-
-    previous = sluice.client()
-    run_recipe("Develop on a laptop without a cluster", simulate=simulate)
-    sluice.use(previous)
-    assert held == [1]
 
 
 @pytest.mark.parametrize("function", [sluice.concurrency, sluice.Client.concurrency])

@@ -1,4 +1,4 @@
-"""Tests usage reported after the fact, embedded per-minute limits, and the examples in `docs/llm-rate-limits.md`."""
+"""Tests usage reported after the fact, embedded per-minute limits, and the examples in `docs/rate-limits.md`."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ import sluice
 from conftest import TIMEOUT, Backend, Cluster
 from test_forks import run_in_child
 
-PAGE = Path(__file__).parents[2] / "docs/llm-rate-limits.md"
+PAGE = Path(__file__).parents[2] / "docs/rate-limits.md"
 NEVER = {"slots": 1, "perSeconds": 3600}
 """A rate so slow that at most one slot refills during a test."""
 
@@ -255,7 +255,7 @@ def ask(example: dict[str, Any], prompt: str) -> None:
 
 def test_documented_limits_match_with_and_without_a_cluster() -> None:
     created = {}
-    for key, slots, text in re.findall(r"^sluice create (\S+) --slots (\d+) --decay (\S+)", PAGE.read_text(), re.M):
+    for key, slots, text in re.findall(r"sluice create (llm-\S+) --slots (\d+) --decay (\S+)", PAGE.read_text()):
         rate = sluice.Rate.parse(text)
         created[key] = {"slots": int(slots), "decay": {"slots": rate.slots, "perSeconds": rate.per}}
     assert created == run_example("def limits")["limits"](500, 30_000)

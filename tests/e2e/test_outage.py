@@ -57,7 +57,7 @@ def test_work_survives_an_api_outage(cluster, installation, namespace):
     # The nodes are disconnected one at a time, so the call that detects the outage can start before `began`.
     calls = read_calls(namespace)
     during = [(start, wait, bypassed) for start, wait, bypassed in calls if began < start + wait and start < ended]
-    # Some pod networks lose the TCP reset. The server is then silent, for which docs/outages.md has a longer wait.
+    # Some pod networks lose the TCP reset. The server is then silent, for which docs/failures.md has a longer wait.
     is_refused = {"1\n": True, "143\n": False}[(namespace.directory / "nc").read_text()]
     longest = max(wait for _, wait, _ in during)
     assert longest < 2.5 if is_refused else 5 <= longest < 6.5, longest

@@ -37,7 +37,7 @@ def is_ready(pod):
 @contextmanager
 def recipe(heading, installation, namespace, directory, labels):
     """Runs a recipe's commands, and installs its values until the block exits. Pods with these labels must match."""
-    section = (REPOSITORY / "docs/recipes.md").read_text().split(f"\n## {heading}\n")[1].split("\n## ")[0]
+    section = (REPOSITORY / "docs/pod-rules.md").read_text().split(f"\n## {heading}\n")[1].split("\n## ")[0]
     commands, values = (re.search(f"```{it}\n(.*?)```", section, re.DOTALL)[1] for it in ["sh", "yaml"])
     for line in commands.splitlines():
         command = line.replace("$NAMESPACE", namespace.name)

@@ -97,7 +97,7 @@ class Namespace:
         self.cluster.request("POST", f"/apis/sluice.dev/v1alpha1/namespaces/{self.name}/concurrencylimits", limit)
 
     def allow_claims(self) -> None:
-        """Lets programs in the namespace's pods acquire slots, with the command of docs/claims.md."""
+        """Lets programs in the namespace's pods acquire slots, with the command of docs/scripts.md."""
         self.run(f"kubectl create rolebinding claims --clusterrole=sluice-claimer --serviceaccount={self.name}:default")
 
     def pod_spec(self, **fields: Any) -> Json:

@@ -1,10 +1,10 @@
-"""The snippets of the manual."""
+"""The snippets of the manual, and the example files that it links to."""
 
 import re
 from pathlib import Path
 
 REPOSITORY = Path(__file__).resolve().parents[2]
-NAMES = ("integrations", "install", "python-frameworks", "locks")
+NAMES = ("integrations", "install", "python")
 PAGES = "".join((REPOSITORY / f"docs/{page}.md").read_text() for page in NAMES)
 
 
@@ -19,10 +19,20 @@ def snippets(heading: str, language: str) -> list[str]:
     return re.findall(rf"^```{language}\n(.*?)^```", section(heading), re.DOTALL | re.MULTILINE)
 
 
-def snippet(heading: str, language: str, changes: dict[str, str] | None = None) -> str:
-    """Returns a section's only code block in this language. Each key of `changes` must occur once, and is replaced."""
-    [code] = snippets(heading, language)
+def changed(code: str, changes: dict[str, str] | None) -> str:
+    """Returns the code with each key of `changes` replaced. Each must occur once."""
     for old, new in (changes or {}).items():
         assert code.count(old) == 1, f"expected {old!r} once in:\n{code}"
         code = code.replace(old, new)
     return code
+
+
+def snippet(heading: str, language: str, changes: dict[str, str] | None = None) -> str:
+    """Returns a section's only code block in this language."""
+    [code] = snippets(heading, language)
+    return changed(code, changes)
+
+
+def example(name: str, changes: dict[str, str] | None = None) -> str:
+    """Returns a file of `examples/integrations`."""
+    return changed((REPOSITORY / "examples/integrations" / name).read_text(), changes)

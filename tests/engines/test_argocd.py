@@ -10,11 +10,12 @@ from pathlib import Path
 import pytest
 from argocd import ArgoCd
 from cluster import HOLDER, Namespace, control_plane
-from manual import REPOSITORY, snippet, snippets
+from manual import REPOSITORY, example, snippet
 from processes import DEADLINE_SECONDS, wait_for
 from tools import Tool
 
-HOOK, HEALTH_CHECK = snippets("Argo CD", "yaml")
+HOOK = snippet("Argo CD", "yaml")
+HEALTH_CHECK = example("argocd-health.yaml")
 RELEASE = "prod-sluice"
 """Differs from the manual's name, because the names of the bindings start with it."""
 

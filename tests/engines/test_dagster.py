@@ -6,15 +6,11 @@ import time
 from contextlib import closing
 
 import pytest
-from manual import snippet
+from manual import example, snippet
 from processes import wait_for
 from tools import Tool
 
-IMPORTS = """\
-import time
-from dagster import AssetExecutionContext, Failure, asset, job
-from dagster_k8s import PipesK8sClient
-"""
+IMPORTS = "from dagster import job\n"
 
 NO_TELEMETRY = "telemetry: {enabled: false}\n"
 
@@ -73,7 +69,7 @@ def test_launcher_leaves_its_job_in_the_queue_without_on_timeout(dagster, namesp
 
 def materialize(dagster, namespace, changes, preamble=""):
     changes = {"context=context,": f"context=context, namespace={namespace.name!r},", **changes}
-    (dagster.home / "example.py").write_text(IMPORTS + preamble + snippet("Dagster Pipes", "python", changes))
+    (dagster.home / "example.py").write_text(preamble + example("dagster_pipes.py", changes))
     return dagster.start("dagster", "asset", "materialize", "-f", "example.py", "--select", "train")
 
 

@@ -1,4 +1,4 @@
-"""Runs the recipes of docs/python-frameworks.md under real web servers, and sends each SIGTERM during a request."""
+"""Runs the recipes of docs/python.md under real web servers, and sends each SIGTERM during a request."""
 
 import http.client
 import os

@@ -2,13 +2,15 @@
 
 import re
 
-from manual import section, snippet
+from manual import example, snippet
 from processes import wait_for
+
+PIPELINE = example("tekton-pipeline.yaml")
 
 
 def step(verb, run):
     """Returns the arguments of the recipe's step with this verb, for one run."""
-    [arguments] = re.findall(rf"command: \[/sluice, ({verb}, .*)\]", section("Tekton"))
+    [arguments] = re.findall(rf"command: \[/sluice, ({verb}, .*)\]", PIPELINE)
     return arguments.replace("$(params.id)", run).split(", ")
 
 
@@ -16,7 +18,7 @@ def start_run(namespace, run):
     """Runs the `lock` task, and creates the pod of the `deploy` task, which ignores its deletion for ten minutes."""
     namespace.sluice(*step("hold", run))
 
-    task = section("Tekton").split("kind: Task\n")[1].split("```")[0]
+    task = PIPELINE.split("kind: Task\n")[1]
     requests = re.findall(r'(sluice\.dev/[a-z-]+): "([a-z-]+)"', task)
     annotations = [f"--annotations={key}={value}" for key, value in requests]
     annotations.append("--annotations=testenv.sluice.dev/stop-after=600s")

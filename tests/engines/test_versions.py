@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 from manual import REPOSITORY
 
-PAGE = (REPOSITORY / "docs/platforms.md").read_text()
+PAGE = (REPOSITORY / "docs/production.md").read_text()
 
 
 @pytest.mark.parametrize("tool", ["airflow", "dagster", "prefect", "servers"])

@@ -1,21 +1,23 @@
-//! Tests the manifests in docs/autoscaling.md, which resize a limit with a
+//! Tests the manifests in docs/capacity.md, which resize a limit with a
 //! HorizontalPodAutoscaler or a CronJob.
 
 use kube::api::{Api, ApiResource, GroupVersionKind, Patch, PatchParams};
 use kube::core::DynamicObject;
 use serde_json::{Value, json};
 
-use crate::support::{Fixture, Markdown, read_repository_file};
+use crate::support::{Fixture, read_page, read_repository_file};
 
-/// The metric in that page. With a CRD of this name, the API server responds like a metrics adapter.
+/// The metric in the example. With a CRD of this name, the API server responds like a metrics adapter.
 const METRIC: &str = "warehouse-slots";
 
-/// Returns the manifests in that page and its example file, each with its kind.
+/// Returns the manifests in that page and its example files, each with its kind.
 fn manifests() -> Vec<(String, Value)> {
-    let page = read_repository_file("docs/autoscaling.md");
-    let page = Markdown::parse(&page.replace("warehouse_slots", METRIC));
-    let example = read_repository_file("examples/scaling-cronjobs.yaml");
-    let blocks = page.blocks("yaml").chain([example.as_str()]);
+    let page = read_page("docs/capacity.md");
+    let cron_jobs = read_repository_file("examples/scaling-cronjobs.yaml");
+    let autoscaler =
+        read_repository_file("examples/scaling-hpa.yaml").replace("warehouse_slots", METRIC);
+    let examples = [cron_jobs.as_str(), autoscaler.as_str()];
+    let blocks = page.blocks("yaml").chain(examples);
     let documents = blocks.flat_map(|it| it.split("\n---\n"));
     let read = |text: &str| {
         let manifest: Value = serde_yaml::from_str(text).unwrap();

@@ -1,4 +1,4 @@
-"""The Celery tasks from docs/python-frameworks.md. The broker is a directory, and the worker enqueues its tasks."""
+"""The Celery tasks from docs/python.md. The broker is a directory, and the worker enqueues its tasks."""
 
 from __future__ import annotations
 

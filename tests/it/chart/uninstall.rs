@@ -171,7 +171,7 @@ mod long {
     use super::*;
     use crate::support::run_async;
 
-    /// The namespace's administrator binds the role, as docs/claims.md describes.
+    /// The namespace's administrator binds the role, as docs/scripts.md describes.
     #[tokio::test]
     async fn command_keeps_its_lock_through_an_uninstall_and_a_reinstall() {
         let mut release = RunningRelease::cluster_wide(1, &[]).await;

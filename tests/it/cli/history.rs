@@ -1,4 +1,4 @@
-//! Tests `sluice history` and docs/history.md with the logs of a real controller.
+//! Tests `sluice history` and docs/monitoring.md with the logs of a real controller.
 //!
 //! The test nodes have no kubelet, so a mock API server serves those logs.
 
@@ -13,10 +13,11 @@ use serde_json::{Value, json};
 use super::column;
 use crate::support::tools::tool;
 use crate::support::{
-    Fixture, Markdown, Output, SLUICE, Shell, commands, read_repository_file, run_to_exit, words,
+    Fixture, Markdown, Output, SLUICE, Shell, commands_under, read_repository_file, run_to_exit,
+    words,
 };
 
-const PAGE: &str = "docs/history.md";
+const PAGE: &str = "docs/monitoring.md";
 
 /// Starts an API server with the controller pods `a`, whose container has restarted, and `b`, whose
 /// kubelet is unreachable. Returns its kubeconfig.
@@ -229,7 +230,11 @@ async fn examples_work_as_documented() {
     let query = block("jq ").to_owned();
     let exports = block("logcli ").split("\n\n");
     let exports = exports.map(str::to_owned);
-    for line in commands(PAGE).into_iter().chain([query]).chain(exports) {
+    for line in commands_under(PAGE, "History")
+        .into_iter()
+        .chain([query])
+        .chain(exports)
+    {
         let line = line
             .replace("--at 03:00", &second.strftime("--at %T").to_string())
             .replace("2026-12-26T02:00:00", &second.strftime("%FT%T").to_string());

@@ -8,7 +8,7 @@ use sluice_testenv::write_script;
 use super::output_json;
 use super::run::{Running, UNTIL_GO};
 use crate::support::tools::Process;
-use crate::support::{Fixture, Output, Shell, commands, run_to_exit};
+use crate::support::{Fixture, Output, Shell, commands_under, run_to_exit};
 
 /// Writes a script that prints these uses, and returns its path.
 fn script(folder: &tempfile::TempDir, uses: &str) -> String {
@@ -233,7 +233,7 @@ async fn licence_examples_work_as_documented() {
     shell.install("lmutil", &format!("cat <<'END'\n{LMSTAT}\nEND"));
     shell.install("psql", "echo '10.0.0.9 12'");
     let mut printed = String::new();
-    for line in commands("docs/external-usage.md") {
+    for line in commands_under("docs/capacity.md", "Subtract usage outside Sluice") {
         printed.push_str(&shell.run(&line).await);
     }
     for expected in ["/matlab: 7 used outside", "/database: 12 used outside"] {

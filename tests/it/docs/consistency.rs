@@ -15,7 +15,7 @@ const MODULE_ROOTS: [(&str, &str); 8] = [
     ("", "crates/core/src"),
     ("", "tests/histories"),
     ("", "tests/chaos/tests"),
-    ("", "tests/workloads/tests"),
+    ("", "tests/sdk-sim/tests"),
     ("api::", "crates/api/src"),
     ("client::", "crates/client/src"),
 ];
@@ -152,7 +152,7 @@ fn every_reason_and_metric_is_documented() {
             ("docs/troubleshooting.md", "`"),
         ),
         (
-            "src/cli/commands/release/record.rs",
+            "src/cli/change/release/record.rs",
             "\"reason\":",
             1,
             ("docs/troubleshooting.md", "`"),
@@ -210,13 +210,14 @@ fn documents() -> Vec<PathBuf> {
         "tests/README.md",
         "CHANGELOG.md",
         "SECURITY.md",
+        "benches/README.md",
         "charts/sluice/README.md",
         "crates/bridge/README.md",
         "crates/client/README.md",
         "python/PACKAGE.md",
         "release/README.md",
         "tests/failures.md",
-        "tests/models/README.md",
+        "tests/protocol-models/README.md",
         "tests/prefect.md",
         "tests/testenv/README.md",
     ] {

@@ -1,23 +1,50 @@
 //! Pastes guides into a shell from top to bottom, and compares each result with the page.
 //! `python/tests/test_example.py` runs their Python blocks.
 
-use super::recipes::NEED_JOBS;
 use crate::chart::running_release::RunningRelease;
 use crate::support::transcript::{documented_output, has_shape, steps};
-use crate::support::{Fixture, Markdown, Shell, TestNamespace, read_page};
+use crate::support::{Fixture, Shell, TestNamespace, read_page};
 
 /// `sleep 60` lasts until the test ends, and `sleep 1` until `sleep 60` has started.
 const SLEEP: &str = r#"if [ "$1" = 60 ]; then : > ~/started; wait_for=~/finished; else wait_for=~/started; fi
 while [ -d ~ ] && [ ! -e "$wait_for" ]; do /bin/sleep 0.1; done"#;
 
-/// The user's own programs in the guides and recipes.
+/// The user's own programs in the guides.
 const PROGRAMS: &str =
-    "backfill export-reports helm nightly-load notify-send python run-model simulate sync-orders";
-/// The commands that set a variable for the rest of a page.
-const ASSIGNMENTS: [&str; 3] = ["PIPELINE=", "NODE=", "export SLUICE_WORKER="];
+    "backfill deploy export-reports git nightly-load python run-model simulate sync-orders";
+/// The command that sets a variable for the rest of a page.
+const ASSIGNMENT: &str = "PIPELINE=";
+
+/// The pages to paste, and their sections that need a generated name, existing objects or Helm.
+/// Those sections have dedicated tests.
+const GUIDES: [(&str, &[&str]); 8] = [
+    ("docs/pods.md", &[]),
+    ("docs/pod-rules.md", &["Enforce a limit"]),
+    ("docs/python.md", &[]),
+    (
+        "docs/queueing.md",
+        &["Move an urgent Job ahead of other Jobs"],
+    ),
+    ("docs/rate-limits.md", &[]),
+    ("docs/scripts.md", &["Hold slots without a process"]),
+    ("docs/teams.md", &[]),
+    ("docs/workers.md", &["Named slots"]),
+];
+
+/// Returns a page's commands and their output, without those of the omitted sections.
+fn steps_without(page: &str, omitted: &[&str]) -> Vec<(String, String)> {
+    let page = read_page(page);
+    let mut remaining = steps(&page);
+    for heading in omitted {
+        let section = steps(&page.section(heading));
+        remaining.retain(|step| !section.contains(step));
+    }
+    assert!(!remaining.is_empty());
+    remaining
+}
 
 /// Follows one guide in the fixture's namespace with this index. The chart must be installed.
-async fn paste(fixture: &Fixture, index: usize, guide: &Markdown) {
+async fn paste(fixture: &Fixture, index: usize, guide: Vec<(String, String)>) {
     let team = fixture.nth_namespace(index);
     let shell = Shell::open(team.plane(), team.namespace()).await;
     shell.install("sleep", SLEEP);
@@ -30,7 +57,7 @@ async fn paste(fixture: &Fixture, index: usize, guide: &Markdown) {
         .await;
     let mut session = format!("set -e; cd; NAMESPACE={}\n", team.namespace());
 
-    for (command, expected) in steps(guide) {
+    for (command, expected) in guide {
         let script = format!(
             "{session}{}",
             command
@@ -40,7 +67,7 @@ async fn paste(fixture: &Fixture, index: usize, guide: &Markdown) {
         let is_query = [" get ", " holders ", " can-i "]
             .iter()
             .any(|it| command.contains(it));
-        if ASSIGNMENTS.iter().any(|start| command.starts_with(start)) {
+        if command.starts_with(ASSIGNMENT) {
             session = script + "\n";
         } else if is_query {
             let matches = async || {
@@ -65,7 +92,7 @@ const DIAGNOSES: [(&str, &str); 4] = [
     ("README.md", "sluice why job/simulate"),
     ("docs/troubleshooting.md", "sluice why job/simulate"),
     ("docs/troubleshooting.md", "sluice queue matlab"),
-    ("docs/troubleshooting.md", "sluice version"),
+    ("docs/upgrading.md", "sluice version"),
 ];
 
 /// Starts the example Job, and compares the stderr and stdout of each diagnosis with its page.
@@ -92,38 +119,17 @@ async fn compare_diagnoses(team: &TestNamespace) {
 
 #[tokio::test]
 async fn guides_work_when_pasted() {
-    let pages = [
-        "pods",
-        "locks",
-        "claims",
-        "jobs",
-        "rate-limits",
-        "python",
-        "workers",
-    ];
-    let mut guides = Vec::from(pages.map(|page| read_page(&format!("docs/{page}.md"))));
-    // Each recipe starts in a new namespace. The first heading is the page's title.
-    let recipes = read_page("docs/recipes.md");
-    let sections = recipes
-        .headings()
-        .skip(1)
-        .filter(|heading| !NEED_JOBS.contains(heading))
-        .map(|heading| recipes.section(heading));
-    guides.extend(sections.filter(|recipe| !steps(recipe).is_empty()));
-    assert!(guides.len() > 20, "only {} guides", guides.len());
-
-    let release = RunningRelease::for_namespaces(guides.len() + 1, async |_| {}).await;
+    let release = RunningRelease::for_namespaces(GUIDES.len() + 1, async |_| {}).await;
     for team in ["team-a", "team-b"] {
         release
             .fixture
             .run_kubectl(&format!("create namespace {team}"));
     }
-    let pasted = guides
-        .iter()
-        .enumerate()
-        .map(|(index, guide)| paste(&release.fixture, index, guide));
+    let pasted = GUIDES.iter().enumerate().map(|(index, (page, omitted))| {
+        paste(&release.fixture, index, steps_without(page, omitted))
+    });
     tokio::join!(
         futures::future::join_all(pasted),
-        compare_diagnoses(release.fixture.nth_namespace(guides.len())),
+        compare_diagnoses(release.fixture.nth_namespace(GUIDES.len())),
     );
 }

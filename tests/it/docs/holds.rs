@@ -1,9 +1,9 @@
-//! Runs the commands in docs/holds.md, and checks that they behave as documented.
+//! Runs the commands for holds in docs/scripts.md, and checks that they behave as documented.
 
 use crate::cli::hold::assert_ends_in_hours;
-use crate::support::{Fixture, Shell, commands, read_page};
+use crate::support::{Fixture, Shell, commands_under, read_page};
 
-const PAGE: &str = "docs/holds.md";
+const PAGE: &str = "docs/scripts.md";
 /// The random name of the first hold, as the page shows it.
 const EXAMPLE: &str = "hold-7xk2p";
 
@@ -11,7 +11,8 @@ const EXAMPLE: &str = "hold-7xk2p";
 async fn examples_work_as_documented() {
     let fixture = Fixture::new("cli-holds-page").await;
     let shell = Shell::open(fixture.plane(), fixture.namespace()).await;
-    let [create, hold, holders, extend, release] = commands(PAGE).try_into().unwrap();
+    let commands = commands_under(PAGE, "Hold slots without a process");
+    let [create, hold, holders, extend, release] = commands.try_into().unwrap();
 
     shell.run(&create).await;
     let printed = shell.run(&hold).await;
@@ -35,7 +36,7 @@ async fn examples_work_as_documented() {
 
     // Each job of the pipeline is a separate shell.
     shell.run("sluice create lock/production").await;
-    let page = read_page("docs/locks.md");
+    let page = read_page(PAGE);
     let jobs = page
         .blocks("sh")
         .filter(|block| block.contains("$PIPELINE"));

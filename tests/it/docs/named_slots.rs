@@ -1,4 +1,4 @@
-//! Runs the commands and applies the manifests in docs/named-slots.md, and checks that they behave
+//! Runs the commands and applies the manifests for named slots in docs/workers.md, and checks that they behave
 //! as documented.
 
 use std::collections::BTreeSet;
@@ -7,16 +7,22 @@ use k8s_openapi::api::core::v1::Pod;
 use serde_json::{Value, json};
 use sluice::api::names;
 
-use crate::support::{Fixture, PodFacts as _, Shell, commands, read_page, read_repository_file};
+use crate::support::{
+    Fixture, PodFacts as _, Shell, commands_under, read_page, read_repository_file,
+};
 
-const PAGE: &str = "docs/named-slots.md";
+const PAGE: &str = "docs/workers.md";
+const SECTION: &str = "Named slots";
 const ENVIRONMENTS: [&str; 3] = ["amber", "birch", "cedar"];
 
-/// Returns the page's manifests: a Job, a pod and a Deployment.
-fn manifests() -> [String; 3] {
-    let page = read_page(PAGE);
-    let blocks = page.blocks("yaml").map(str::to_owned);
-    blocks.collect::<Vec<_>>().try_into().unwrap()
+/// Returns the Job of the example file, and the section's pod. `tests/e2e` runs that file on real
+/// nodes, which also covers its volume.
+fn manifests() -> [String; 2] {
+    let example = read_repository_file("examples/named-slots.yaml");
+    let (_, job) = example.rsplit_once("\n---\n").unwrap();
+    let section = read_page(PAGE).section(SECTION);
+    let [pod] = Vec::from_iter(section.blocks("yaml")).try_into().unwrap();
+    [job, pod].map(str::to_owned)
 }
 
 /// Applies a manifest with the gate and label that admission would add. The shared control plane
@@ -80,9 +86,9 @@ async fn examples_work_as_documented() {
     let fixture = Fixture::new("cli-named-page").await;
     let shell = Shell::open(fixture.plane(), fixture.namespace()).await;
     shell.install("train", "echo $CUDA_VISIBLE_DEVICES");
-    let lines = commands(PAGE).into_iter();
+    let lines = commands_under(PAGE, SECTION).into_iter();
     let mut reader = Reader { shell, lines };
-    let [job, pod, deployment] = manifests();
+    let [job, pod] = manifests();
 
     let environment = reader.run_through("sluice run --slots staging").await;
     assert_eq!(environment, "amber\n");
@@ -91,21 +97,13 @@ async fn examples_work_as_documented() {
     let environments = wait_for_values(&fixture, "ENVIRONMENT", 3).await;
     assert_eq!(environments, ENVIRONMENTS.map(str::to_owned).into());
 
-    assert_eq!(reader.run_through("sluice run --slots gpu").await, "0,1\n");
+    assert_eq!(reader.run_through("sluice run --slots cuda").await, "0,1\n");
     let class = json!({"apiVersion": "node.k8s.io/v1", "kind": "RuntimeClass", "metadata": {"name": "nvidia"}, "handler": "nvidia"});
     let create = format!("echo '{class}' | kubectl create -f -");
     reader.shell.run(&create).await;
     apply_gated(&fixture, &pod).await;
     let devices = wait_for_values(&fixture, "CUDA_VISIBLE_DEVICES", 1).await;
     assert_eq!(devices, ["2,3".to_owned()].into());
-
-    reader.run_through("sluice create node-id").await;
-    apply_gated(&fixture, &deployment).await;
-    assert_eq!(wait_for_values(&fixture, "NODE_ID", 3).await.len(), 3);
-    // The spare name lets a rolling update finish.
-    let rollout = "kubectl rollout restart deploy/ids && kubectl rollout status deploy/ids";
-    reader.shell.run(&format!("{rollout} --timeout=60s")).await;
-    assert_eq!(wait_for_values(&fixture, "NODE_ID", 3).await.len(), 3);
 
     let holders = reader.run_through("sluice holders").await;
     for expected in ENVIRONMENTS.into_iter().chain(["disk full"]) {
@@ -116,22 +114,15 @@ async fn examples_work_as_documented() {
     assert!(environments.contains("dune"), "{environments:?}");
     reader.run_through("sluice set slots").await;
     assert_eq!(reader.lines.next(), None);
-    let (staging, gpu) = tokio::join!(fixture.get_limit("staging"), fixture.get_limit("gpu"));
+    let (staging, cuda) = tokio::join!(fixture.get_limit("staging"), fixture.get_limit("cuda"));
     assert_eq!(staging.spec()["slots"], 2);
     assert_eq!(staging.spec()["slotNames"][3], "dune");
     assert_eq!(staging.spec()["pausedNames"]["birch"], Value::Null);
-    assert_eq!(gpu.spec()["pausedNames"]["worker-1:2"], "ECC errors");
+    assert_eq!(cuda.spec()["pausedNames"]["worker-1:2"], "ECC errors");
     // The holders of retired names keep them.
     assert_eq!(
         wait_for_values(&fixture, "ENVIRONMENT", 4).await,
         environments
     );
     fixture.finish().await;
-}
-
-/// `tests/e2e` runs the example file on real nodes, which also covers the page's volume.
-#[test]
-fn example_file_contains_the_documented_job() {
-    let [job, ..] = manifests();
-    assert!(read_repository_file("examples/named-slots.yaml").ends_with(&job));
 }

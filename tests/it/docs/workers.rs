@@ -17,96 +17,52 @@ fn code<const N: usize>(page: &str, language: &str, separator: &str) -> [String;
     Vec::from_iter(parts.map(str::to_owned)).try_into().unwrap()
 }
 
+/// Returns the lines of a section's shell blocks, of which there must be exactly `N`.
+fn lines_under<const N: usize>(heading: &str) -> [String; N] {
+    let section = read_page(GUIDE).section(heading);
+    let lines = section.blocks("sh").flat_map(str::lines);
+    Vec::from_iter(lines.map(str::to_owned)).try_into().unwrap()
+}
+
 #[tokio::test]
 async fn page_behaves_as_documented() {
-    // `recipes` tests the parts that this test ignores.
-    let [
-        gpu,
-        render,
-        exports,
-        _tenants,
-        process,
-        preview,
-        extended,
-        step,
-    ] = code(GUIDE, "yaml", "\n---\n");
-    let [
-        resize,
-        _create_exports,
-        _export,
-        _create_total,
-        _create_tenants,
-        drain,
-        applied,
-        ready,
-        drained,
-        restore,
-        run,
-        advertise,
-    ] = code(GUIDE, "sh", "\n");
-    let [get, select, scale] = code("docs/families.md", "sh", "\n");
+    // `recipes` and `named_slots` test the other sections.
+    let [gpu, render, ..] = code::<5>(GUIDE, "yaml", "\n---\n");
+    let [resize, drain, resume] = lines_under("Resize or drain one worker");
+    let [run] = lines_under("Use it from a program");
     let fixture = Fixture::new("workers-page").await;
     let shell = Shell::open(fixture.plane(), fixture.namespace()).await;
     shell.install("run-model", "sluice holders gpu");
-    for family in [gpu, exports, preview] {
-        fixture.apply(&family).await;
-    }
+    fixture.apply(&gpu).await;
     apply_gated(&fixture, &render).await;
     fixture.wait_for_granted("render").await;
     fixture.wait_for_holders("gpu--worker-1", ["render"]).await;
     fixture.wait_for_held_and_waiting("gpu", 1, 0).await;
 
-    // The test's nodes run no containers, so the shell runs their commands.
-    for manifest in [&process, &extended, &step] {
-        shell
-            .run(&format!(
-                "kubectl apply --dry-run=server -f - <<'END'\n{manifest}\nEND"
-            ))
-            .await;
-    }
-    let step: Value = serde_yaml::from_str(&step).unwrap();
-    let step = step["spec"]["containers"][0]["command"][2]
-        .as_str()
-        .unwrap();
-    for (variable, command) in [("SLUICE_WORKER", &*run), ("NODE", step)] {
-        let holders = shell
-            .run(&format!("export {variable}=gke--{variable}; {command}"))
-            .await;
-        assert!(holders.contains(&format!("gke--{variable}")), "{holders}");
-    }
-    let node = "NODE=$(kubectl get node -o jsonpath='{.items[0].metadata.name}')";
-    let node = shell
-        .run(&format!("{node}; {advertise} --dry-run=server -o json"))
-        .await;
-    let node: Value = serde_json::from_str(&node).unwrap();
-    assert_eq!(node["status"]["capacity"]["example.com/build"], json!("2"));
+    let holders = shell.run(&run).await;
+    assert!(holders.contains("laptop"), "{holders}");
 
-    for (family, label, slots) in [("exports", "customer", 5), ("preview", "branch", 1)] {
-        for index in 0..=slots {
-            let pod = fixture.pod(&format!("{family}-{index}")).slots(family);
-            pod.label(label, "big_co").create().await;
-        }
-        fixture.wait_for_held_and_waiting(family, slots, 1).await;
-    }
-    for command in [get, select] {
-        assert!(shell.run(&command).await.contains("big_co"), "{command}");
-    }
+    shell.run(&resize).await;
+    let family = fixture.get_limit("gpu").await;
+    assert_eq!(family.spec()["perWorker"]["overrides"]["worker-1"], 4);
 
-    for command in [scale, resize, drain, applied, ready] {
-        shell.run(&command).await;
-    }
+    tokio::join!(shell.run(&drain), fixture.delete_pod("render"));
+    assert!(
+        fixture
+            .get_limit("gpu--worker-1")
+            .await
+            .holders()
+            .is_empty()
+    );
+    let next = fixture.pod("next").slots("gpu").worker("worker-1");
+    next.create().await;
+    let is_paused = async || fixture.run_sluice("why next").contains("driver update");
     fixture
-        .pod("next")
-        .slots("gpu")
-        .worker("worker-1")
-        .create()
+        .wait_for("the pause to block the pod", is_paused)
         .await;
-    fixture.delete_pod("render").await;
-    fixture
-        .wait_for_held_and_waiting("gpu--worker-1", 0, 1)
-        .await;
-    shell.run(&drained).await;
-    shell.run(&restore).await;
+    fixture.assert_gated("next").await;
+
+    shell.run(&resume).await;
     fixture.wait_for_granted("next").await;
     fixture.finish().await;
 }
@@ -118,14 +74,14 @@ async fn servicing_an_idle_worker_leaves_its_size_as_it_was() {
     fixture.create_limit("gpu", spec).await;
     let before = fixture.get_limit("gpu").await;
     let shell = Shell::open(fixture.plane(), fixture.namespace()).await;
-    let first_command = |text: &str| text.split('`').nth(1).unwrap().to_owned();
+    let [_resize, drain, resume] = lines_under("Resize or drain one worker");
 
     for (worker, slots) in [("Small_1", 1), ("usual", 4)] {
-        let advice = fixture.assert_sluice_fails(&format!("pause gpu:{worker}"));
-        let drained = shell.run(&first_command(&advice)).await;
-        assert!(drained.contains(&format!("was {slots})")), "{drained}");
-        shell.run(&first_command(&drained)).await;
-        assert_eq!(fixture.get_limit("gpu").await.spec(), before.spec());
+        for command in [&drain, &resume] {
+            shell.run(&command.replace("worker-1", worker)).await;
+        }
+        let after = fixture.get_limit("gpu").await;
+        assert_eq!(after.spec()["perWorker"], before.spec()["perWorker"]);
 
         let details = crate::cli::output_json(&fixture, &format!("get gpu:{worker}"));
         assert_eq!(

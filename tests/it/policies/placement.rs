@@ -105,7 +105,7 @@ impl Manifest {
         object
     }
 
-    /// A pod's request counts, or else a Job's (docs/jobs.md).
+    /// A pod's request counts, or else a Job's (docs/pods.md).
     fn effective_place(&self) -> Option<&'static str> {
         let count = if self.kind.ends_with("Job") { 2 } else { 1 };
         let mut places = self.places.iter().copied().rev().take(count);
@@ -122,12 +122,12 @@ impl Manifest {
             .map(|it| self.at(it))
             .unwrap_or_default();
         let mut all = self.places.iter().flat_map(|place| self.at(place));
-        // By default, an annotation cannot raise the priority (docs/defaults.md).
+        // By default, an annotation cannot raise the priority (docs/concepts.md).
         all.all(|(key, value)| effective.get(key) == Some(&value) && value != "10")
     }
 
     /// A manifest proves a mistake if it has a request, and an annotation whose value is not the one in effect, or an action on
-    /// timeout without a timeout (docs/pod-reference.md).
+    /// timeout without a timeout (docs/workloads.md).
     fn proves_mistake(&self) -> bool {
         let pod = self.places.last().unwrap();
         let effective = self.at(self.effective_place().unwrap_or(pod));

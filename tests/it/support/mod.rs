@@ -55,7 +55,7 @@ pub(crate) use self::pod::PodFacts;
 pub(crate) use self::proxy::{Link, Proxy};
 pub(crate) use self::proxy_response::ProxyResponse;
 pub(crate) use self::random_load::RandomLoad;
-pub(crate) use self::shell::{Shell, commands, read_page};
+pub(crate) use self::shell::{Shell, commands, commands_under, read_page};
 pub(crate) use self::slot_names::{name_annotations, rule_message, three_names};
 pub(crate) use sluice_testenv::Listener;
 

@@ -16,7 +16,15 @@ pub(crate) fn read_page(path: &str) -> Markdown {
 
 /// Returns the `kubectl` and `sluice` commands in a document: from `sh` blocks, and after a `$` in `console` blocks.
 pub(crate) fn commands(document: &str) -> Vec<String> {
-    let page = read_page(document);
+    commands_in(&read_page(document))
+}
+
+/// Like [`commands`], for the section with this heading.
+pub(crate) fn commands_under(document: &str, heading: &str) -> Vec<String> {
+    commands_in(&read_page(document).section(heading))
+}
+
+fn commands_in(page: &Markdown) -> Vec<String> {
     let lines = page.all_blocks().flat_map(|(language, code)| {
         let typed = move |line| match language {
             "sh" => Some(line),

@@ -8,10 +8,8 @@ use serde_json::json;
 use super::reader::{Reader, Recipe};
 use crate::support::{Fixture, PodFacts as _, TestNamespace};
 
-pub(super) const URGENT: &str = "Move an urgent Job ahead of other Jobs";
-pub(super) const CANCEL: &str = "Cancel waiting Jobs, but no running one";
-/// The recipes that act on the reader's existing Jobs, and so do nothing in a new namespace.
-pub(in crate::docs) const NEED_JOBS: [&str; 2] = [URGENT, CANCEL];
+const URGENT: &str = "Move an urgent Job ahead of other Jobs";
+const CANCEL: &str = "Cancel waiting Jobs, but no running one";
 
 /// Creates Jobs of the limit `matlab` in this order, and waits until each has its pods.
 async fn create_jobs(fixture: &Fixture, jobs: &[(&str, u32)]) {
@@ -62,7 +60,7 @@ async fn urgent_jobs_go_first_and_demote_nobody() {
     let spec = json!({"slots": 1, "allowedNamespaces": {"from": "All"}});
     fixture.create_ready_limit_with("matlab", spec).await;
     let reader = Reader::open(&fixture).await;
-    let [create_class, annotate] = Recipe::named(URGENT).commands();
+    let [create_class, annotate] = Recipe::on_page("docs/queueing.md", URGENT).commands();
     let (team, neighbour) = (fixture.nth_namespace(0), fixture.nth_namespace(1));
     let key = format!("{}/matlab", fixture.namespace());
 
@@ -109,7 +107,7 @@ async fn only_the_labelled_jobs_that_have_not_started_are_cancelled() {
     fixture.run_kubectl("label jobs work work-2 later run=nightly");
     let running = running_pods(&fixture).await;
 
-    let recipe = Recipe::named(CANCEL);
+    let recipe = Recipe::on_page("docs/workloads.md", CANCEL);
     let [list, delete] = recipe.blocks("sh").try_into().unwrap();
     let listed = reader.run(&format!("set -e; cd\n{list}")).await;
     assert!(

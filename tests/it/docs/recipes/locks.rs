@@ -6,17 +6,18 @@ use sluice::client::OnDemandLock;
 use super::reader::{Reader, Recipe};
 use crate::support::{Fixture, read_repository_file};
 
-pub(super) const SKIP: &str = "Skip a run while the previous one is running";
+const PAGE: &str = "docs/scripts.md";
+const SKIP: &str = "Skip a run while the previous one is running";
 const BRANCH: &str = "Lock a branch, table or partition by name";
 const ONE_REPLICA: &str = "Run something in one replica";
-pub(super) const MIGRATE: &str = "Migrate a database from one replica at a time";
+const MIGRATE: &str = "Migrate a database from one replica at a time";
 
 #[tokio::test]
 async fn overlapping_run_is_skipped_and_failures_are_reported() {
     let fixture = Fixture::new("cli-recipe-skip").await;
     let reader = Reader::open(&fixture).await;
     reader.install_blocking("sync-orders");
-    let [create, sync] = Recipe::named(SKIP).commands();
+    let [create, sync] = Recipe::on_page(PAGE, SKIP).commands();
     assert_eq!(reader.exit_code(&sync).await, 1, "the lock is missing");
     reader.run(&create).await;
     fixture
@@ -42,7 +43,7 @@ async fn each_branch_has_a_lock_that_needs_the_documented_permission() {
     let fixture = Fixture::new("cli-recipe-branch").await;
     let reader = Reader::open(&fixture).await;
     reader.install_blocking("deploy-preview");
-    let [deploy, role, binding] = Recipe::on_page("docs/locks.md", BRANCH).commands();
+    let [deploy, role, binding] = Recipe::on_page(PAGE, BRANCH).commands();
     let deploy = deploy.replace(
         "feature/ABC_12 -- echo deploying",
         "$BRANCH -- deploy-preview",
@@ -99,7 +100,7 @@ async fn one_replica_runs_the_scheduler() {
 echo "start $RUN" >> ~/log
 while [ -d ~ ]; do sleep 0.05; done"#;
     reader.install("python", scheduler);
-    let [create, schedule] = Recipe::on_page("docs/locks.md", ONE_REPLICA).commands();
+    let [create, schedule] = Recipe::on_page(PAGE, ONE_REPLICA).commands();
     reader.run(&create).await;
     let kubeconfig = reader.claimer("shop").await;
     let replica = async |name: &str| {
@@ -148,7 +149,7 @@ async fn replicas_migrate_in_turn() {
     let reader = Reader::open(&fixture).await;
     reader.install_blocking("migrate");
     reader.install_claimer_role().await;
-    let recipe = Recipe::named(MIGRATE);
+    let recipe = Recipe::on_page(PAGE, MIGRATE);
     for line in recipe.lines() {
         reader.run(&line.replace("--clusterrole=", "--role=")).await;
     }
@@ -177,13 +178,13 @@ async fn replicas_migrate_in_turn() {
     let in_turn = ["start replica", "end replica"].repeat(3);
     assert_eq!(reader.log().await, in_turn);
     // The replicas keep running without the lock.
-    fixture.wait_for_lock_holders("schema", []).await;
+    fixture.wait_for_lock_holders("migration", []).await;
     fixture.finish().await;
 }
 
 #[test]
 fn migration_image_copies_the_binary_from_its_path_in_the_image() {
-    let recipe = Recipe::named(MIGRATE);
+    let recipe = Recipe::on_page(PAGE, MIGRATE);
     let copy = recipe.blocks("dockerfile")[0];
     let source = copy.split_whitespace().nth(2).unwrap();
     let entrypoint = format!("ENTRYPOINT [\"{source}\"]");

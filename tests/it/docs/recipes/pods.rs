@@ -5,8 +5,8 @@ use std::time::Instant;
 use super::reader::{Reader, Recipe};
 use crate::support::{Fixture, PodFacts as _};
 
-pub(super) const PRIORITY: &str = "Run a nightly load ahead of a backfill";
-pub(super) const PACE: &str = "Pace a mass start of pods";
+const PRIORITY: &str = "Run a nightly load ahead of a backfill";
+const PACE: &str = "Pace a mass start of pods";
 const TENANTS: &str = "Cap each tenant under a global limit";
 
 /// Creates a gated pod with the annotations of the recipe's only manifest.
@@ -25,7 +25,7 @@ async fn nightly_load_overtakes_a_queued_backfill() {
     let reader = Reader::open(&fixture).await;
     reader.install_blocking("backfill");
     reader.install_blocking("nightly-load");
-    let recipe = Recipe::named(PRIORITY);
+    let recipe = Recipe::on_page("docs/queueing.md", PRIORITY);
     let [create, backfill, load] = recipe.commands();
     reader.run(&create).await;
     for name in ["a", "b", "c", "d"] {
@@ -63,7 +63,7 @@ async fn pods_start_no_faster_than_burst_and_refill_allow() {
     const PER_SECOND: f64 = 5.0;
     let fixture = Fixture::new("cli-recipe-pace").await;
     let reader = Reader::open(&fixture).await;
-    let recipe = Recipe::named(PACE);
+    let recipe = Recipe::on_page("docs/rate-limits.md", PACE);
     let [create] = recipe.commands();
     // All pods queue first, so that slow pod creation cannot pass for pacing.
     reader.run(&format!("{create} --mode Paused")).await;

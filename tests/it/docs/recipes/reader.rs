@@ -1,4 +1,4 @@
-//! Extracts a recipe from the page, and runs its commands with mock programs.
+//! Extracts a recipe from a page, and runs its commands with mock programs.
 
 use std::time::Duration;
 
@@ -8,8 +8,6 @@ use sluice::api::ClaimPhase;
 use crate::chart::helm::rendered;
 use crate::support::{Fixture, Markdown, Shell, TIMEOUT_SECONDS, phase_of, read_page, reason_of};
 
-pub(super) const PAGE: &str = "docs/recipes.md";
-
 /// A mock program that logs its start, runs until [`Reader::unblock`], logs its end, and exits with
 /// `$CODE`. It also exits when a failed test removes the home directory.
 const BLOCKING: &str = r#"echo "start $RUN" >> ~/log
@@ -17,14 +15,10 @@ while [ -d ~ ] && [ ! -e ~/unblocked ]; do sleep 0.05; done
 echo "end $RUN" >> ~/log
 exit ${CODE:-0}"#;
 
-/// One section of the page.
+/// One section of a page.
 pub(super) struct Recipe(Markdown);
 
 impl Recipe {
-    pub(super) fn named(heading: &str) -> Self {
-        Self::on_page(PAGE, heading)
-    }
-
     pub(super) fn on_page(page: &str, heading: &str) -> Self {
         Self(read_page(page).section(heading))
     }
