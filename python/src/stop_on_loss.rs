@@ -9,6 +9,9 @@
 //! The exception never reaches code after the block. The GIL orders the two sides: the `thread`
 //! checks that the frame is in the body and raises without releasing the GIL, and [`Block::end`] takes
 //! an exception that is still pending before any other bytecode runs. Tested by `tests/test_loss.py`.
+//!
+//! The loss wakes a separate thread, so that the I/O thread never takes the GIL. Each block has a
+//! separate exception class, so an inner block cannot convert that of an outer one.
 
 mod statement;
 mod target;

@@ -2,6 +2,9 @@
 //!
 //! `kubectl describe` lists events that have no `lastTimestamp` in the order of their names. Like
 //! Kubernetes, Sluice therefore ends each name with the event's time in hexadecimal nanoseconds.
+//!
+//! A retry has the same name, so a 409 is success. The estimate of the server's clock is a lower
+//! bound, so where clocks agree, `SlotsGranted` precedes the scheduler's events.
 
 use std::collections::VecDeque;
 

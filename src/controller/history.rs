@@ -1,4 +1,4 @@
-//! The history log: one structured line per grant, adoption and release (docs/history.md).
+//! The history log: one structured line per grant, adoption and release (docs/monitoring.md).
 //!
 //! The reconciler numbers the lines and passes them through a bounded channel to a dedicated thread, so
 //! a stalled log stream cannot block it. A line that does not fit is dropped and counted, and

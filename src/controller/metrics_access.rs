@@ -6,6 +6,9 @@
 //! - A cached token is reviewed again outside the queue, at most once per [`REFRESH_AFTER`].
 //! - Other tokens wait for their review in arrival order. Each occupies a connection, so at most
 //!   `listener::CONNECTIONS_MAX` are waiting, and the listener evicts those of the busiest client.
+//!
+//! A rate limit that rejected the excess would lock the scraper out after every restart. Reviews
+//! use a separate connection, outside the release's FlowSchema, so they delay no grant.
 
 mod review;
 #[cfg(test)]

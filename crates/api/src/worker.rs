@@ -6,6 +6,10 @@
 //! the name. The hash distinguishes a mapped segment from an ordinary one.
 //!
 //! Object names and grant records store the result, so the mapping must never change.
+//!
+//! The suffix is a bit string in base 32, least significant bit first, without trailing zeros. It
+//! has the low 30 bits of the value's FNV-1a hash, and then one bit per letter and run of
+//! punctuation, which is set if the stem differs there.
 
 use std::borrow::Cow;
 

@@ -5,6 +5,9 @@
 //! blocked event loop, would start its call in a window that was never charged for it, together
 //! with all others granted in the meantime. Such a take is repeated. Tested by `tests/sdk-sim`,
 //! `tests/sdk_shared/rates.rs` and `tests/embedded.rs`.
+//!
+//! If a debt arises while calls are queued, the first to be granted retains its grant until the
+//! debt is paid. The others forfeit theirs as payments, and queue again.
 
 mod debt;
 

@@ -3,6 +3,10 @@
 //! The controller only watches labelled objects, so it would otherwise never observe objects that
 //! admission missed or that were edited manually. Only the leader sweeps, when `schedule` decides.
 //! Tested by `tests/it/scenarios/{past_admission,unguarded}.rs`.
+//!
+//! Rare sweeps suffice, because the policy *request* denies an annotated pod without the gate and
+//! label, so only an administrator's edit creates one. They are more frequent where that policy is
+//! missing or does not apply.
 
 pub(super) mod initial_search;
 mod schedule;

@@ -2,6 +2,9 @@
 //!
 //! All of them use one interval: the time in which the budget pays for one round, at the size that
 //! each list had when it last ran.
+//!
+//! Safety does not depend on these lists, but a lost deletion blocks its slots for one interval.
+//! They read the server's cache, so they repair its own losses only if they reach another server.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

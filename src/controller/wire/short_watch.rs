@@ -3,6 +3,8 @@
 //! A watch on a frozen API server, or on one that has lost etcd, looks like a quiet cluster. The
 //! client opens a new connection for each watch request, so such a server delays events only until
 //! the next one. Tested by `tests/it/faults/api_servers.rs`.
+//!
+//! This assumes that the load balancer removes a server that is not ready.
 
 use std::sync::Arc;
 use std::time::Duration;

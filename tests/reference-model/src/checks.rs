@@ -121,7 +121,7 @@ impl Model {
     }
 
     /// "Each granted slot has a unique name", and "a paused name is not granted again"
-    /// (named-slots.md).
+    /// (workers.md).
     fn are_names_valid(&self, names: &[String], demand: &Demand, limit: Limit<'_>) -> bool {
         if !limit.has("slotNames") {
             return names.is_empty();

@@ -149,7 +149,7 @@ impl Holder {
     }
 
     /// "When you reactivate or recreate a limit, Sluice first counts the running pods." A startup
-    /// limit counts a pod "only if this limit granted it" (startup-limits.md).
+    /// limit counts a pod "only if this limit granted it" (pod-rules.md).
     fn is_adopted_by(&self, limit: Limit<'_>) -> bool {
         serves(limit.spec, self.request.namespace) && self.startup_timeout(limit).is_none()
     }
@@ -171,7 +171,7 @@ impl Holder {
     }
 
     /// A pod is counted "until it is Ready", and "for at most `timeoutSeconds`", which a failover
-    /// restarts (startup-limits.md).
+    /// restarts (pod-rules.md).
     fn has_completed_startup(&self, limit: Limit<'_>, clock: Clock) -> bool {
         let start = self.started_at.max(clock.round_start);
         self.startup_timeout(limit).is_some()

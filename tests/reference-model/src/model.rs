@@ -9,7 +9,7 @@ use crate::manifests::{Limit, Manifests, parent};
 use crate::request::{Key, Kind, Request};
 
 /// The longest time from the end of a hold until its slots are free, in seconds: 15 s and the lock
-/// delay (holds.md), or the first 30 s after a failover.
+/// delay (client-reference.md), or the first 30 s after a failover.
 const HOLD_RELEASE_SECONDS: u64 = 40;
 
 /// What the manual says about a cluster, given everything that its users have done.

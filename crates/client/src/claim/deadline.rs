@@ -17,6 +17,10 @@
 //!
 //! In every mode, a slow response also defers a timeout of at most [`DECISION_TIMEOUT`]. Any deferral
 //! ends once the request is known to be blocked, or the API server is failing.
+//!
+//! The deadlines allow three seconds per write, so the controller's decision gets the time of the
+//! five writes that a new limit needs. A long timeout can expire without a reason, because reasons
+//! share the rate limit of events. It then waits briefly for the controller's own timeout.
 
 use std::time::Duration;
 

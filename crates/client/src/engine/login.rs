@@ -1,6 +1,6 @@
 //! How long a call waits for a login, and when it proceeds without one. The store owns the plugin.
 //!
-//! "Logins" in docs/client-reference.md has the rule. Tested by `tests/sdk-sim/tests/login`.
+//! "Connections" in docs/client-reference.md has the rule. Tested by `tests/sdk-sim/tests/login`.
 
 use std::sync::Arc;
 use std::time::Duration;

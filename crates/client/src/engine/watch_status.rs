@@ -2,6 +2,9 @@
 //!
 //! A connection that the server closed during an outage looks like an idle one. Every write to a
 //! claim causes an event, though, so a watch that delivers nothing after a write is dead.
+//!
+//! Clients do not use short watches as the controller does, because idle ones would keep
+//! reconnecting.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;

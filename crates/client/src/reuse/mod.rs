@@ -20,6 +20,10 @@
 //!
 //! Pooling is never used with an in-process store, which already decides in memory. Tested by
 //! `tests/sdk-sim` and `tests/it/sdk/reuse.rs`.
+//!
+//! A claim is marked as in use before its guard is returned, because a killed process's children
+//! may keep working. `detach` rejects any claim that could be shared, or applications would fail
+//! only under load.
 
 mod allotments;
 mod bucket;

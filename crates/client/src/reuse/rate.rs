@@ -5,6 +5,10 @@
 //! other clients would wait too long, or when the limit changes. `allotments` decides how much may
 //! be taken, and `take_queue` in which order. Tested by `tests/sdk-sim` and
 //! `tests/it/sdk/reuse_rate.rs`.
+//!
+//! A take falls back to an ordinary claim after a short wait for allotments, so that clients cannot
+//! deadlock on each other's. While nothing waits at a limit, each further allotment is larger, so
+//! shares are equal only to within one such allotment.
 
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;

@@ -2,6 +2,11 @@
 //!
 //! `queue/back_offs.rs` decides which requests a back-off suspends. Tested in
 //! `limit/rate/tests/back_off.rs`.
+//!
+//! When a back-off ends, the level rises to fill the free slots, because a burst could trigger the
+//! next one. A failover before the next status write loses that increase, which permits one burst
+//! within the rate's bound. With `maxSlotsPerNamespace`, only the caller's namespace is suspended
+//! and the level is unchanged, so a tenant gains nothing beyond its share.
 
 use super::Ledger;
 use crate::data::Uid;

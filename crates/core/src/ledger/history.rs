@@ -3,6 +3,9 @@
 //!
 //! The history is disabled by default, and then costs one comparison per transition. Tested in
 //! `ledger/tests/history.rs` and the simulation.
+//!
+//! A release line describes the whole grant, because a crash can lose the line of the grant. `held`
+//! lines repeat each lease periodically, so that a short log still identifies the current holders.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -2,6 +2,9 @@
 //!
 //! An absent namespace is empty. A denied one may contain holders, so the limits that serve it are
 //! quarantined, and all others continue.
+//!
+//! After a 403, the controller reads the Namespace, because only a 404 proves that it is absent.
+//! The quarantine ends once it is absent, or has been listed and searched again.
 
 use std::collections::BTreeSet;
 

@@ -10,6 +10,12 @@
 //! claims of its limit, and any change to a limit recalls them too (`request/reuse.rs`). Earlier
 //! recalls, for a bounded number of requests per pass, only shorten the wait. Tested in
 //! `ledger/tests/reuse.rs`.
+//!
+//! The controller cannot observe idleness, so a new request may recall pooled claims of any
+//! priority early, lowest first. A client's own pools are exempt, because the SDK releases them
+//! itself. A waiting take recalls allotments only until it fits and refills in time, because every
+//! further recall would waste refill. A saturated rate always has waiting requests, so its
+//! allotments are only marked, and the client releases those that it underuses.
 
 use std::collections::{BTreeMap, BTreeSet};
 

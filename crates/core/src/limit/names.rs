@@ -7,6 +7,12 @@
 //! [`Limit::free`] must never exceed the number of names that [`FreeNames`] would find, or the
 //! queue would keep planning a grant that the write keeps dropping. `name_usage.rs` maintains the
 //! totals for that. Tested in `ledger/tests/named_slots.rs`.
+//!
+//! Round-robin delays the reuse of a name, and keeps one broken name from failing every request. A
+//! request for more than the unpaused names is ineligible, or its reservation would block the limit
+//! throughout the pause. Older CRDs prune the names but not the format, and users cannot remove
+//! `slotNames`, so format 3 without names proves a rollback. Such a limit frees slots, but grants
+//! none.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 

@@ -7,6 +7,11 @@
 //!
 //! A query visits one holder per namespace and priority, plus at most one per requested slot.
 //! Tested in `ledger/tests/overtakers.rs` and `tests/histories/liveness`.
+//!
+//! A holder of equal priority from the same second never counts, because a new leader cannot order
+//! the two. Nor do the pods of long-running workloads, except in startup limits. With fair sharing,
+//! another namespace's holder does not count if that namespace would hold fewer slots than the
+//! request's without it, unless the request is pinned.
 
 use super::{Context, Rank, Shape, Shortfall, SortKey};
 use crate::data::{Amount, LimitKey, LimitKind, Micros, Name, SlotCount, Span};

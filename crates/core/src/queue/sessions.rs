@@ -2,6 +2,9 @@
 //!
 //! A session expires with one of its claims, unless it has recently written another. Any later
 //! write revives it. Tested in `ledger/tests/claims.rs`.
+//!
+//! The grants of an expired session lapse almost immediately. Denying its claims instead would fail
+//! a client that was only disconnected, whereas every client requeues a lapsed grant.
 
 use std::collections::BTreeMap;
 

@@ -3,6 +3,12 @@
 //!
 //! Nothing here is persisted, so a failover costs one round. Tested in `ledger/tests/startup.rs` and
 //! `tests/histories/liveness`.
+//!
+//! With equal usage, requests are ordered by the later of their arrival and their namespace's last
+//! release. Serving the least recent namespace instead would let a stream of new ones starve it. A
+//! request for several limits sorts by its namespace's highest usage, so later requests of that
+//! namespace could take every turn. Each unpinned grant therefore pins the oldest such request that
+//! it overtakes.
 
 use super::{Context, Queues, Shape, ShapeId, ShapeQueue, template_of, workload_of};
 use crate::data::{LimitKey, Micros, Name, RequestView};

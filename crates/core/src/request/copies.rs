@@ -6,6 +6,8 @@
 //! so that it does not block others. The client may later reduce its copies; leases shrink
 //! accordingly, and never grow. A claim on a named limit has one copy, so that its names are fixed.
 //!
+//! Because leases never grow, a stale version overstates usage, and frees nothing that is in use.
+//!
 //! Tested in `ledger/tests/copies.rs` and the simulation.
 
 use super::{Action, Actions, Request};

@@ -5,6 +5,10 @@
 //! end of the first grace period. A later version of the pod no longer has that period, so it is
 //! recorded in `lingerSeconds` for other controllers while the pod still exists.
 //!
+//! The wait ends early if the Node is gone or out of service. A lease names no node, so only an
+//! administrator ends it for a holder that this process never observed. A period that no controller
+//! observed is not covered, such as one that the kubelet starts for an eviction.
+//!
 //! Tested in `ledger/tests/force_deletion.rs`, and on real nodes in `tests/e2e/test_termination.py`.
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -13,6 +13,10 @@
 //!           └────────── linger: the lease and the lock delay ──────────┤ free
 //! ```
 //!
+//! A hold is revoked only once its latest renewal has been granted for a short time, which lets the
+//! holder confirm its grant, and corrects a wrong first `Date`. A deletion that no controller
+//! observed may hide an extension, so that lease lingers for its maximum.
+//!
 //! Tested in `ledger/tests/holds.rs` and the simulation.
 
 use super::Request;

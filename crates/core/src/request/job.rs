@@ -8,6 +8,11 @@
 //! The controller does not watch a Job's pods. It also lists them while they are stopping, to learn
 //! their grace periods (`grace.rs`).
 //!
+//! A list cannot distinguish a pod that terminated from one that was force-deleted, so a short
+//! watch from the previous list's version replays the missing pod. Without that, the pod counts as
+//! force-deleted. Only the leader lists, so after a failover the Job waits for the whole period in
+//! its lease.
+//!
 //! Tested in `tests/data/golden`, and on a real control plane in `tests/it/scenarios/jobs.rs`.
 
 use std::sync::Arc;

@@ -10,6 +10,11 @@
 //! | `gpu:a`, by label | `podLabel` changes | the worker that the new label selects |
 //! | `gpu:a`, by label or key | `gpu` becomes plain | `gpu` |
 //!
+//! The record stores a hash of the label, because full label names would not fit. It is optional,
+//! because a rollback can drop it; membership is then inferred from the request's keys and current
+//! labels. After such a change, each relabelling adds a lease, because a lease is removed only on
+//! evidence of termination.
+//!
 //! Tested against the model of the manual in `tests/histories/reference_model`.
 
 use super::Request;

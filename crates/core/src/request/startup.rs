@@ -3,6 +3,10 @@
 //!
 //! The timeout starts when this process observes the open gate, so a restart can only prolong it.
 //! Tested in `ledger/tests/startup.rs` and the simulation.
+//!
+//! The field can be added to a limit, because a stale controller only releases late. It cannot be
+//! removed, because the recount could race with a queued release. The release earns no replacement
+//! credit.
 
 use super::{Action, Actions, Release, ReleaseReason, Request};
 use crate::data::{HolderKind, RequestView};

@@ -3,6 +3,10 @@
 //!
 //! The wait starts when this process observes the deletion, so a restart can only prolong it.
 //! Tested in `ledger/tests/terminating.rs` and the simulation.
+//!
+//! The release leaves no record but the missing lease, so such a limit adopts a terminating pod
+//! only in a recount, and then waits again. Whole Jobs are excluded, because the controller does
+//! not watch their pods.
 
 use super::{Action, Actions, Release, ReleaseReason, Request};
 use crate::data::{End, HolderKind, Tick};

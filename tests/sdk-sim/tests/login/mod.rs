@@ -1,4 +1,4 @@
-//! Tests the rules of "Logins" in docs/client-reference.md, for a first login and for a refresh.
+//! Tests the rules of "Connections" in docs/client-reference.md, for a first login and for a refresh.
 
 mod table;
 

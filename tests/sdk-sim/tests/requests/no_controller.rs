@@ -87,7 +87,7 @@ impl Case {
         })
     }
 
-    /// The table "If no controller responds" in docs/client-reference.md.
+    /// The table under "Outages" in docs/client-reference.md.
     fn expects(self, call: Call, error: &AcquireError) -> bool {
         let times_out = self.timeout == LONG_TIMEOUT && call != Call::ManagedLock;
         match error {

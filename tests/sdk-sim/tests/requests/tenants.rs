@@ -1,4 +1,4 @@
-//! One client with many tenants, each with its own limit under a shared one (docs/recipes.md).
+//! One client with many tenants, each with its own limit under a shared one (docs/workers.md).
 
 use std::time::Duration;
 

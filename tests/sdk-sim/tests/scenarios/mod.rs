@@ -78,7 +78,7 @@ fn first_use(outcome: &Outcome, task: (usize, usize)) -> Duration {
 
 #[test]
 fn two_rates_in_one_call_cost_less_than_half_a_write() {
-    // The example in docs/llm-rate-limits.md.
+    // The example in docs/rate-limits.md.
     let limits = [rate(50, 450, 60), rate(50_000, 900_000, 60)];
     let calls = task(SECOND, step(&[(0, 1), (1, 700)], Duration::ZERO), 250);
     let outcome = check(&workload(&limits, vec![vec![calls; 4]]), Options::default()).unwrap();

@@ -2,6 +2,9 @@
 //!
 //! The guard stays valid, and the task queues a new claim so that the limits count the work again.
 //! No caller is waiting for that claim, so failures are logged and retried.
+//!
+//! Only an expiry or a vanished claim leads to a new claim; any other revocation is a loss. A read
+//! confirms the expiry, because the watch may not have delivered a later release yet.
 
 use std::time::Duration;
 

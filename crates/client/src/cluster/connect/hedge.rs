@@ -5,6 +5,9 @@
 //! rejects the others. A rejection therefore counts only if every copy was rejected.
 //!
 //! With `tower::hedge` the first response wins, so a copy's 409 would hide the create that succeeded.
+//!
+//! To spare a slow server, a copy also waits for twice the highest recent latency, and only a
+//! bounded number of requests have copies.
 
 use std::sync::Mutex;
 use std::time::Duration;

@@ -1,6 +1,6 @@
 //! Decides which observations of a probe prove an outage. No I/O.
 //!
-//! docs/outages.md has the rules. Times are readings of the monotonic clock.
+//! docs/failures.md has the rules. Times are readings of the monotonic clock.
 //!
 //! Invariants:
 //! - Only a symptom that lasts for its threshold, while this process is running, starts an outage.
