@@ -1,8 +1,8 @@
 //! A reference model of the manual: what must start, wait and be counted.
 //!
 //! The model derives its expectations from manifests, requests and labels. It never reads them from
-//! a status, a worker's spec or a grant record, and it shares no code with the product. Quotations
-//! are from `docs/concepts.md`, unless they name another page.
+//! a status, a worker's spec or a grant record, and it shares no code with the product. Quotation
+//! marks enclose a rule of the manual, not always in its exact words.
 //!
 //! | read | for |
 //! |---|---|
