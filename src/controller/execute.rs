@@ -18,7 +18,7 @@ use super::events::EventSender;
 use super::kube_transport::SharedTransport;
 use super::metrics::Metrics;
 use super::translate;
-use super::transport::{Address, Failure, Kind, Object, PatchOperation, Subresource};
+use super::transport::{Address, Failure, Kind, Object, Subresource};
 use super::watches::context::{ReconcilerMessage, Scope};
 use crate::ledger::{
     ChildOutcome, ChildWrite, ClaimDeletion, Command, Effect, Found, HolderKind, JobPodList,
@@ -101,10 +101,6 @@ impl Executor {
             | Effect::ReadNode(_) => self.reads.unscoped(),
         };
 
-        let message_fields = match &effect {
-            Effect::Patch(patch) => translate::message_fields(patch, ledger),
-            _ => Vec::new(),
-        };
         let mut scopes = Vec::new();
         if matches!(effect, Effect::ListRequests { .. }) {
             scopes.clone_from(&self.scopes);
@@ -119,7 +115,7 @@ impl Executor {
         let runner = self.runner.clone();
         self.tasks.spawn(async move {
             let _permit = permit.acquire().await;
-            let command = runner.execute(effect, message_fields, &scopes).await;
+            let command = runner.execute(effect, &scopes).await;
             // The receiver is gone during shutdown.
             let _ = runner
                 .responses
@@ -135,16 +131,11 @@ impl Executor {
 }
 
 impl EffectRunner {
-    async fn execute(
-        &self,
-        effect: Effect,
-        message_fields: Vec<PatchOperation>,
-        scopes: &[Scope],
-    ) -> Command {
+    async fn execute(&self, effect: Effect, scopes: &[Scope]) -> Command {
         match effect {
             Effect::WriteStatus(write) => self.write_status(*write).await,
             Effect::ReadLimit(limit) => self.read_limit(limit).await,
-            Effect::Patch(patch) => self.patch_request(*patch, message_fields).await,
+            Effect::Patch(patch) => self.patch_request(*patch).await,
             Effect::ReadRequest {
                 uid,
                 kind,
@@ -233,15 +224,10 @@ impl EffectRunner {
         Command::LimitRead { limit, found }
     }
 
-    async fn patch_request(
-        &self,
-        patch: RequestPatch,
-        message_fields: Vec<PatchOperation>,
-    ) -> Command {
+    async fn patch_request(&self, patch: RequestPatch) -> Command {
         let kind = patch.kind();
         let at = Address::of_request(patch.kind, &patch.namespace, &patch.name);
-        let (part, mut operations) = translate::request_patch(&patch);
-        operations.extend(message_fields);
+        let (part, operations) = translate::request_patch(&patch);
         let result = self.transport.patch(&at, part, &operations).await;
         self.metrics
             .record_write(patch_metric_label(&patch), &result);

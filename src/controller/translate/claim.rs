@@ -21,8 +21,8 @@ use crate::convert::{
     api_decay, claim_grant, claim_view, claim_wants, extend_view, limit_reference,
 };
 use crate::ledger::{
-    Amount, Attempt, ClaimAction, ClaimView, Granted, GrantedLease, InvalidRequest, Ledger, Name,
-    RequestAction, RequestPatch, RequestView, Span,
+    Amount, Attempt, ClaimAction, ClaimView, Granted, GrantedLease, InvalidRequest, LimitKey, Name,
+    RequestView, Span,
 };
 
 /// Maximum length of a status message, in characters. The API rejects longer ones.
@@ -186,6 +186,8 @@ pub(super) fn claim_operations(action: &ClaimAction) -> Vec<PatchOperation> {
             phase,
             reason,
             message,
+            ahead,
+            limit,
         } => {
             let mut operations = still_pending(*from);
             operations.push(add(
@@ -197,6 +199,7 @@ pub(super) fn claim_operations(action: &ClaimAction) -> Vec<PatchOperation> {
                     "message": truncate_message(message),
                 }),
             ));
+            operations.extend(message_fields(*ahead, limit.as_ref()));
             operations
         }
         ClaimAction::Revoke {
@@ -218,10 +221,13 @@ pub(super) fn claim_operations(action: &ClaimAction) -> Vec<PatchOperation> {
             attempt,
             reason,
             message,
+            ahead,
+            limit,
         } => {
             let mut operations = still_pending(*attempt);
             operations.push(add("/status/reason", json!(reason)));
             operations.push(add("/status/message", json!(truncate_message(message))));
+            operations.extend(message_fields(*ahead, limit.as_ref()));
             operations
         }
         ClaimAction::Finish { from, attempt } => vec![
@@ -233,21 +239,13 @@ pub(super) fn claim_operations(action: &ClaimAction) -> Vec<PatchOperation> {
     }
 }
 
-/// Returns the operations that set the structured fields beside a claim's message, if `patch` writes one.
+/// Returns the operations that set the structured fields beside a claim's message.
 ///
 /// Each clears the value of an earlier message. The API server prunes a null `ahead`.
-pub(crate) fn message_fields(patch: &RequestPatch, ledger: &Ledger) -> Vec<PatchOperation> {
-    let has_message = matches!(
-        patch.action,
-        RequestAction::Claim(ClaimAction::Explain { .. } | ClaimAction::Refuse { .. })
-    );
-    if !has_message {
-        return Vec::new();
-    }
-
-    let limit = ledger.limit_for(patch).map(limit_reference);
+fn message_fields(ahead: Option<u32>, limit: Option<&LimitKey>) -> Vec<PatchOperation> {
+    let limit = limit.map(limit_reference);
     let mut operations = vec![
-        add("/status/ahead", json!(ledger.ahead_for(patch))),
+        add("/status/ahead", json!(ahead)),
         add("/status/limit", json!(limit)),
     ];
     // Without the `add`, this would fail if the field is absent.

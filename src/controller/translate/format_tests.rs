@@ -257,7 +257,11 @@ fn previous_version_reads_claims() {
                 PatchOperation::Add { path, value } => {
                     status[path.trim_start_matches("/status/")] = value;
                 }
-                PatchOperation::Test { .. } | PatchOperation::Remove { .. } => {}
+                PatchOperation::Remove { path } => {
+                    let fields = status.as_object_mut().unwrap();
+                    fields.remove(path.trim_start_matches("/status/"));
+                }
+                PatchOperation::Test { .. } => {}
             }
         }
         let incompatibilities = incompatibilities("status", &schema["status"], &status);
@@ -299,6 +303,8 @@ fn actions() -> Vec<ClaimAction> {
             attempt,
             reason: "WaitingForSlots",
             message: "m".into(),
+            ahead: Some(1),
+            limit: None,
         },
         ClaimAction::Recall { allowed: 0 },
         ClaimAction::RaiseAttempt {
@@ -310,6 +316,8 @@ fn actions() -> Vec<ClaimAction> {
             phase: ClaimPhase::Denied,
             reason: "LimitNotFound",
             message: "m".into(),
+            ahead: Some(1),
+            limit: None,
         },
         ClaimAction::Revoke {
             seq: 1,

@@ -19,7 +19,6 @@ mod worker_limit;
 
 pub use action::request_patch;
 pub use claim::claim;
-pub(crate) use claim::message_fields;
 #[cfg(feature = "cli")]
 pub(crate) use job::ExternalController;
 pub use job::{JobWire, LeftAlone, job};

@@ -8,8 +8,8 @@ use crate::convert::{claim_grant, claim_view, timestamp};
 use crate::store::{ClaimVersion, Holder};
 use sluice_api::claim::{ClaimPhase as ApiPhase, LAST_ATTEMPT, SlotClaimSpec, SlotClaimStatus};
 use sluice_core::{
-    Attempt, ClaimAction, ClaimPhase, ClaimView, GrantedLease, Micros, Name, ParsedRequest,
-    RequestView, Span, Uid, server,
+    Attempt, ClaimAction, ClaimPhase, ClaimView, GrantedLease, LimitKey, Micros, Name,
+    ParsedRequest, RequestView, Span, Uid, server,
 };
 
 /// A claim, with the state that an API server would store.
@@ -21,6 +21,8 @@ pub(super) struct StoredClaim {
     pub(super) message: String,
     /// The queue position that the ledger reported together with `message`.
     pub(super) ahead: Option<u32>,
+    /// The limit or lock that `message` blames.
+    pub(super) limit: Option<LimitKey>,
     granted_at: Option<Micros>,
     /// Number of fencing tokens in the grant.
     uses: u32,
@@ -55,6 +57,7 @@ impl StoredClaim {
             reason: String::new(),
             message: String::new(),
             ahead: None,
+            limit: None,
             granted_at: None,
             uses: 1,
             holder: None,
@@ -93,11 +96,19 @@ impl StoredClaim {
             } => Some((reason.word(), Arc::clone(message))),
             _ => None,
         };
+        let blocked = match &action {
+            ClaimAction::Refuse { ahead, limit, .. } => Some((*ahead, limit.clone())),
+            _ => None,
+        };
 
         if !server::patch_claim(&mut self.view, action) {
             return false;
         }
 
+        if let Some((ahead, limit)) = blocked {
+            self.ahead = ahead;
+            self.limit = limit;
+        }
         if let Some((at, uses)) = granted {
             self.granted_at.get_or_insert(at);
             self.uses = uses;

@@ -240,6 +240,10 @@ pub enum ClaimAction {
         reason: &'static str,
         /// A human-readable message.
         message: Arc<str>,
+        /// The number of requests ahead, if the message states it.
+        ahead: Option<u32>,
+        /// The limit or lock that the message refers to.
+        limit: Option<LimitKey>,
     },
     /// Tests the `Granted` phase, then asks the client to release slots once their current
     /// acquisitions finish.
@@ -265,6 +269,10 @@ pub enum ClaimAction {
         reason: &'static str,
         /// A human-readable message.
         message: Arc<str>,
+        /// The number of requests ahead, if the message states it.
+        ahead: Option<u32>,
+        /// The limit or lock that the message refers to.
+        limit: Option<LimitKey>,
     },
     /// Tests the `Granted` phase and the latest observed renewal, then writes `Revoked`.
     Revoke {

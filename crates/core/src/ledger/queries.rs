@@ -12,8 +12,7 @@ use std::collections::BTreeMap;
 
 use super::Ledger;
 use crate::data::{
-    Admits, Amount, End, LimitKey, LimitState, Micros, Name, NamedSlot, RequestPatch, RequestView,
-    SlotCount, Uid,
+    Admits, Amount, End, LimitKey, LimitState, Micros, Name, NamedSlot, RequestView, SlotCount, Uid,
 };
 use crate::messages::{Cause, Overtaking, Protection, Reason, RequestStatus, request_name};
 use crate::queue::{QueueState, ShapeId, SortKey};
@@ -416,17 +415,6 @@ impl Ledger {
         let namespace = &request.view().namespace;
         let cause = self.context.wait_cause(state)?;
         self.context.explain(state, namespace, &cause).ahead
-    }
-
-    /// Returns the value of `status.ahead` for a patch that this ledger has just emitted: the
-    /// number of requests ahead of the claim when the patch's message was formatted.
-    pub fn ahead_for(&self, patch: &RequestPatch) -> Option<u32> {
-        self.requests.get(&patch.uid)?.reported_ahead()
-    }
-
-    /// Returns the value of `status.limit` for a patch that this ledger has just emitted.
-    pub fn limit_for(&self, patch: &RequestPatch) -> Option<&LimitKey> {
-        self.requests.get(&patch.uid)?.reported_limit()
     }
 
     /// Describes the request whose reservation blocks this one. Requests in other namespaces are

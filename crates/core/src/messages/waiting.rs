@@ -55,7 +55,7 @@ pub(crate) struct WaitContext {
 }
 
 /// An explanation of why a request is waiting.
-#[derive(Debug)]
+#[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct WaitMessage {
     /// The complete message.
     pub(crate) text: String,
@@ -63,6 +63,8 @@ pub(crate) struct WaitMessage {
     pub(crate) summary: Option<String>,
     /// The number of requests ahead in the queue, if the message states it.
     pub(crate) ahead: Option<u32>,
+    /// The limit or lock that the message blames.
+    pub(crate) limit: Option<LimitKey>,
 }
 
 impl From<String> for WaitMessage {
@@ -71,6 +73,7 @@ impl From<String> for WaitMessage {
             text,
             summary: None,
             ahead: None,
+            limit: None,
         }
     }
 }
@@ -120,6 +123,7 @@ pub(crate) fn explain(cause: &Cause, context: &WaitContext) -> WaitMessage {
         ahead: context
             .ahead
             .and_then(|ahead| u32::try_from(ahead.requests).ok()),
+        limit: cause.limit().cloned(),
     }
 }
 

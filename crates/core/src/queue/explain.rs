@@ -465,8 +465,12 @@ impl Context {
         ahead: Option<Ahead>,
         reserver: Option<String>,
     ) -> WaitMessage {
+        let blame = |text: String| WaitMessage {
+            limit: cause.limit().cloned(),
+            ..text.into()
+        };
         if let Some(message) = self.with_hint(cause, namespace) {
-            return message.into();
+            return blame(message);
         }
 
         if let Cause::BackingOff(key) = cause
@@ -478,16 +482,15 @@ impl Context {
             } else {
                 "a claim in another namespace".to_owned()
             };
-            return format!("{} ({claim})", cause.sentence()).into();
+            return blame(format!("{} ({claim})", cause.sentence()));
         }
 
         let totals = holders.totals();
         let holders = holders.suffix(cause.limit());
         if let Cause::NamespaceFull(_) = cause {
             return WaitMessage {
-                text: format!("{}{holders}", cause.sentence()),
                 summary: Some(cause.sentence()),
-                ahead: None,
+                ..blame(format!("{}{holders}", cause.sentence()))
             };
         }
         let (Cause::NoRoom(key)
@@ -495,11 +498,11 @@ impl Context {
         | Cause::ExceedsLimit(key)
         | Cause::NamesPaused(key)) = cause
         else {
-            return cause.sentence().into();
+            return blame(cause.sentence());
         };
 
         let Some(limit) = self.limits.get(key) else {
-            return cause.sentence().into();
+            return blame(cause.sentence());
         };
         let requested = state
             .shape()
@@ -507,12 +510,13 @@ impl Context {
             .and_then(|shape| shape.demand.get(key));
         let suffix = self.names_suffix(key, limit);
         if let Cause::NamesPaused(_) = cause {
-            return format!("{}{suffix}", cause.sentence()).into();
+            return blame(format!("{}{suffix}", cause.sentence()));
         }
         if let Cause::ExceedsLimit(_) = cause {
             let text =
                 requested.map(|requested| too_large(key, requested.slots(), limit.capacity()));
-            return format!("{}{suffix}", text.unwrap_or_else(|| cause.sentence())).into();
+            let text = text.unwrap_or_else(|| cause.sentence());
+            return blame(format!("{text}{suffix}"));
         }
 
         let is_fair = limit.shares_held_slots();

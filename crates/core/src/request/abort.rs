@@ -8,13 +8,12 @@
 //! out is first raised to the final attempt, and then failed.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
 use super::patch_retry::{PatchRetry, PatchState};
 use super::{Action, Actions, GrantBackoff, Phase, Request};
 use crate::data::bounds::{RECOUNT_RAISE_TIMEOUT, REJECTED_GRANT_BACKOFF};
 use crate::data::{Attempt, ClaimAction, ClaimPhase, End, LimitKey, RequestAction, Tick};
-use crate::messages::Cause;
+use crate::messages::{Cause, WaitMessage};
 use crate::queue::{Context, QueueState};
 
 /// An abort in progress.
@@ -24,7 +23,7 @@ pub(super) struct Abort {
     to: Attempt,
     reason: AbortReason,
     /// The status message for a claim that is denied or times out.
-    message: Arc<str>,
+    message: Box<WaitMessage>,
     pub(super) retry: PatchRetry,
     /// Whether the request must be read live before the patch is sent.
     pub(super) needs_read: bool,
@@ -122,16 +121,6 @@ impl Request {
         } else {
             String::new().into()
         };
-        self.claim.ahead = message.ahead;
-        self.claim.limit = if let AbortReason::Denied(cause) = &reason {
-            cause.limit().cloned()
-        } else if self.is_claim() {
-            context
-                .wait_cause(&self.queue_state)
-                .and_then(|cause| cause.limit().cloned())
-        } else {
-            None
-        };
         let rejection = self.retry_mut().and_then(|retry| retry.message.take());
 
         // A recount starts with a write of our epoch and a consistent list, so no further reads are
@@ -141,7 +130,7 @@ impl Request {
             from,
             to,
             reason,
-            message: message.text.into(),
+            message: Box::new(message),
             retry: PatchRetry {
                 message: rejection,
                 ..PatchRetry::new(now)
@@ -317,7 +306,9 @@ impl Abort {
             from,
             phase,
             reason,
-            message: Arc::clone(&self.message),
+            message: self.message.text.as_str().into(),
+            ahead: self.message.ahead,
+            limit: self.message.limit.clone(),
         }
     }
 }

@@ -74,10 +74,6 @@ pub(super) struct ClaimObservations {
     pub(super) revocation_rejected: bool,
     /// The number of rejected revocations that a concurrent renewal does not explain.
     pub(super) rejected_revocations: u32,
-    /// The number of requests ahead, as stated by the latest message written to its status.
-    pub(super) ahead: Option<u32>,
-    /// The limit that this message refers to.
-    pub(super) limit: Option<LimitKey>,
     /// When the claim was first observed to be finished.
     ended_at: Option<Tick>,
     /// Whether a deletion is in flight.
@@ -240,24 +236,11 @@ impl Request {
                 attempt,
                 reason: cause.reason(),
                 message: message.text.as_str().into(),
+                ahead: message.ahead,
+                limit: message.limit.clone(),
             };
-            // An abort has already composed the final message, and its position goes with it.
-            if !matches!(self.phase, Phase::Aborting(_)) {
-                self.claim.ahead = message.ahead;
-                self.claim.limit = cause.limit().cloned();
-            }
             self.side_patch(RequestAction::Claim(action), context, actions);
         }
-    }
-
-    /// Returns the queue position that goes with the latest message for the claim's status.
-    pub(crate) fn reported_ahead(&self) -> Option<u32> {
-        self.claim.ahead
-    }
-
-    /// Returns the limit that the latest message for the claim's status refers to.
-    pub(crate) fn reported_limit(&self) -> Option<&LimitKey> {
-        self.claim.limit.as_ref()
     }
 
     /// Records, when the grant is first sent, whether the claim had waited for more than half its

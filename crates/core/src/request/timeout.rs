@@ -166,7 +166,7 @@ impl Request {
 
     /// Records why the request is waiting, before the abort for its timeout hides the cause.
     pub(super) fn record_timeout_cause(&mut self, context: &Context) {
-        self.wait_report.timeout_cause = self.explain_wait(context).map(|message| message.text);
+        self.wait_report.timeout_cause = self.explain_wait(context).map(Box::new);
     }
 
     fn explain_wait(&self, context: &Context) -> Option<WaitMessage> {
@@ -189,22 +189,22 @@ impl Request {
 
     pub(crate) fn explain_timeout(&self, context: &Context) -> WaitMessage {
         let is_final_attempt = self.view.attempt == Some(Attempt::TimedOut);
-        let (detail, ahead) = if is_final_attempt {
-            (self.wait_report.timeout_cause.clone(), None)
+        let wait = if is_final_attempt {
+            self.wait_report.timeout_cause.as_deref().cloned()
         } else {
             self.explain_wait(context)
-                .map_or((None, None), |message| (Some(message.text), message.ahead))
         };
         let timeout = self.parsed().and_then(|parsed| parsed.timeout);
         WaitMessage {
+            ahead: wait.as_ref().and_then(|wait| wait.ahead),
+            limit: wait.as_ref().and_then(|wait| wait.limit.clone()),
             text: timed_out(
                 self.view.kind(),
                 timeout.unwrap_or_else(|| self.waited(context.now)),
                 is_final_attempt,
-                detail,
+                wait.map(|wait| wait.text),
             ),
             summary: None,
-            ahead,
         }
     }
 

@@ -10,7 +10,7 @@ use crate::data::bounds::{
     RESERVATION_EVENT_BACKOFF_MAX, RESERVATION_EVENT_BACKOFF_MIN,
 };
 use crate::data::{Micros, Span, Tick};
-use crate::messages::{EventMessage, HolderNotice};
+use crate::messages::{EventMessage, HolderNotice, WaitMessage};
 
 /// In-memory state for the events of a waiting request.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -27,7 +27,7 @@ pub(super) struct WaitReport {
     /// that changes with every release and grant.
     reservation_changes: Backoff,
     /// Why the request was waiting when it timed out.
-    pub(super) timeout_cause: Option<String>,
+    pub(super) timeout_cause: Option<Box<WaitMessage>>,
     /// Whether the timeout of a request that keeps waiting needs no further event.
     pub(super) timeout_reported: bool,
     /// Whether an event has reported that the request fails.

@@ -127,20 +127,14 @@ impl EmbeddedServer {
 
     fn patch(&mut self, patch: RequestPatch) -> Command {
         let kind = patch.kind();
-        let ahead = self.ledger.ahead_for(&patch);
         let version = self.next_version();
 
         let outcome = match (self.claims.get_mut(&patch.uid), patch.action) {
             (None, _) => PatchOutcome::Gone,
             (Some(stored), RequestAction::Claim(action)) => {
                 let revokes = matches!(action, ClaimAction::Revoke { .. });
-                let refuses = matches!(action, ClaimAction::Refuse { .. });
                 let was_pending = stored.phase() == ClaimPhase::Pending;
                 if stored.apply(action) {
-                    if refuses {
-                        stored.ahead = ahead;
-                    }
-
                     let leaves_queue = was_pending && stored.phase() != ClaimPhase::Pending;
                     self.pending = self.pending.saturating_sub(usize::from(leaves_queue));
                     stored.view.version = version;
