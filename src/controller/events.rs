@@ -22,13 +22,13 @@ use crate::ledger::{About, Epoch, Event, Ledger, Micros};
 /// The sending half of the event queue.
 #[derive(Clone)]
 pub(super) struct EventSender {
-    pending: Sender<(NewEvent, EventTime)>,
+    pending: Sender<NewEvent>,
     times: Arc<Mutex<RecentTimes>>,
     metrics: Metrics,
 }
 
 /// Creates the event queue. Pass the receiver to [`send`].
-pub(super) fn queue(metrics: Metrics) -> (EventSender, Receiver<(NewEvent, EventTime)>) {
+pub(super) fn queue(metrics: Metrics) -> (EventSender, Receiver<NewEvent>) {
     let (pending, receiver) = channel(EVENTS_MAX);
     let sender = EventSender {
         pending,
@@ -41,7 +41,7 @@ pub(super) fn queue(metrics: Metrics) -> (EventSender, Receiver<(NewEvent, Event
 impl EventSender {
     /// Enqueues an event that `ledger` has just emitted, or drops it if the queue is full.
     pub(super) fn enqueue(&self, event: &Event, ledger: &Ledger) {
-        let occurred = ledger.event_time(event);
+        let time = self.allocate_time(ledger.event_time(event), ledger.epoch().unwrap_or_default());
         let (namespace, regarding) = match &event.about {
             About::Request {
                 kind,
@@ -64,8 +64,11 @@ impl EventSender {
             warning: event.warning,
             reason: event.reason,
             note: event.note.clone(),
+            limit: event.limit.clone(),
+            old_pods: event.old_pods.clone(),
+            time,
         };
-        self.enqueue_new(event, occurred, ledger.epoch().unwrap_or_default());
+        self.enqueue_new(event);
     }
 
     /// Returns whether any event is queued behind the one in flight.
@@ -73,14 +76,17 @@ impl EventSender {
         self.pending.capacity() < self.pending.max_capacity()
     }
 
-    /// Enqueues an event, or drops it if the queue is full.
-    pub(super) fn enqueue_new(&self, event: NewEvent, occurred: Micros, term: Epoch) {
-        let time = self
-            .times
+    /// Returns a time from `occurred` that no recent event has.
+    pub(super) fn allocate_time(&self, occurred: Micros, term: Epoch) -> EventTime {
+        self.times
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
-            .allocate(occurred, term);
-        if self.pending.try_send((event, time)).is_err() {
+            .allocate(occurred, term)
+    }
+
+    /// Enqueues an event, or drops it if the queue is full.
+    pub(super) fn enqueue_new(&self, event: NewEvent) {
+        if self.pending.try_send(event).is_err() {
             self.metrics.record_dropped_event();
         }
     }
@@ -89,11 +95,11 @@ impl EventSender {
 /// Sends queued events one at a time until the queue is closed.
 pub(super) async fn send(
     transport: SharedTransport,
-    mut pending: Receiver<(NewEvent, EventTime)>,
+    mut pending: Receiver<NewEvent>,
     metrics: Metrics,
 ) {
-    while let Some((event, time)) = pending.recv().await {
-        let result = create(&*transport, &event, time).await;
+    while let Some(event) = pending.recv().await {
+        let result = create(&*transport, &event).await;
         metrics.record_write("event", &result);
         if let Err(failure) = result {
             debug!(reason = event.reason, %failure, "failed to create event");
@@ -102,18 +108,14 @@ pub(super) async fn send(
 }
 
 /// Creates an event, with retries.
-async fn create(
-    transport: &dyn Transport,
-    event: &NewEvent,
-    time: EventTime,
-) -> Result<(), Failure> {
-    let mut result = transport.create_event_at(event, time).await;
+async fn create(transport: &dyn Transport, event: &NewEvent) -> Result<(), Failure> {
+    let mut result = transport.create_event(event).await;
     for _ in 1..EVENT_ATTEMPTS {
         if !matches!(result, Err(Failure::Unknown(_) | Failure::Busy(_))) {
             break;
         }
         tokio::time::sleep(EVENT_RETRY_DELAY).await;
-        result = transport.create_event_at(event, time).await;
+        result = transport.create_event(event).await;
     }
 
     match result {
@@ -160,10 +162,12 @@ mod tests {
             warning: false,
             reason: "WaitingForSlots",
             note: "limit team/db is full".to_owned(),
+            limit: None,
+            old_pods: None,
+            time: EventTime::new(Micros(1_800_000_000_000_000)),
         };
 
-        let time = EventTime::new(Micros(1_800_000_000_000_000));
-        assert!(create(&transport, &event, time).await.is_ok());
+        assert!(create(&transport, &event).await.is_ok());
         let attempts: Vec<Value> = received.try_iter().collect();
         assert_eq!(attempts.len(), 2);
         assert_eq!(attempts[0], attempts[1]);

@@ -162,8 +162,11 @@ pub(super) async fn announce(
             warning: false,
             reason,
             note: format!("controller {process} {verb} in term {epoch}"),
+            limit: None,
+            old_pods: None,
+            time: events.allocate_time(Micros(transport.server_micros()), Epoch(epoch)),
         };
-        events.enqueue_new(event, Micros(transport.server_micros()), Epoch(epoch));
+        events.enqueue_new(event);
     }
 }
 

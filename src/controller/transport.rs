@@ -18,8 +18,8 @@ use super::config::POLICY_CHECK_INTERVAL;
 pub use super::event_time::EventTime;
 use crate::election::{LeaseNews, LeaseObject, Record};
 use crate::ledger::{
-    ChildWrite, ClaimDeletion, HolderKind, JobPodList, JobPods, LimitKey, LimitKind, LimitObject,
-    Micros, Name, RequestView, StatusWrite, Uid,
+    BlockingPods, ChildWrite, ClaimDeletion, HolderKind, JobPodList, JobPods, LimitKey, LimitKind,
+    LimitObject, Micros, Name, RequestView, StatusWrite, Uid,
 };
 
 /// The kinds of object that the controller reads.
@@ -277,6 +277,23 @@ pub struct NewEvent {
     pub reason: &'static str,
     /// The human-readable message.
     pub note: String,
+    /// The limit or lock that the message names as the cause of a wait.
+    pub limit: Option<LimitKey>,
+    /// The old pods that the message names.
+    pub old_pods: Option<BlockingPods>,
+    /// When the event occurred.
+    pub time: EventTime,
+}
+
+impl NewEvent {
+    /// Returns the name of the event's object, which is unique in its namespace.
+    pub fn name(&self) -> String {
+        let object = match &self.regarding {
+            Regarding::Request(_, name, _) | Regarding::Lease(name, _) => name,
+            Regarding::Limit(key, _) => &key.name,
+        };
+        self.time.name(object.as_str())
+    }
 }
 
 /// The object that an event refers to.
@@ -347,14 +364,9 @@ pub trait Transport: Send + Sync + 'static {
     /// Deletes a claim if it is still at the given version.
     async fn delete_claim(&self, deletion: &ClaimDeletion) -> Result<(), Failure>;
 
-    /// Creates an event that occurs now.
+    /// Creates an event. Repeating the call creates no second event, and fails with
+    /// [`Failure::Conflict`].
     async fn create_event(&self, event: &NewEvent) -> Result<(), Failure>;
-
-    /// Creates an event that occurred at `time`. Repeating the call creates no second event, and fails
-    /// with [`Failure::Conflict`]. The default is for servers that do not store events.
-    async fn create_event_at(&self, event: &NewEvent, _time: EventTime) -> Result<(), Failure> {
-        self.create_event(event).await
-    }
 
     /// Returns one page of metadata for the pods without the managed label, and the continue token.
     /// Adds the size of the response to `bytes`.

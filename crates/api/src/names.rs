@@ -112,6 +112,11 @@ pub const HOST: &str = "sluice.dev/host";
 /// Annotation: the comma-separated IP addresses of that host, without loopback and link-local ones.
 pub const ADDRESSES: &str = "sluice.dev/addresses";
 
+// === on events ===
+
+/// Annotation on the event of a waiting pod: the old pods of its own workload that block it, as JSON.
+pub const OLD_PODS: &str = "sluice.dev/old-pods";
+
 // === defined by other projects ===
 
 /// Label of the Jobs that Kueue suspends and resumes.

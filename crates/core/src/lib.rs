@@ -109,17 +109,18 @@ pub mod testing;
 #[doc(hidden)]
 pub use data::LedgerBug;
 pub use data::{
-    About, Admits, Amount, Attempt, Batch, ChildOutcome, ChildWrite, ClaimAction, ClaimDeletion,
-    ClaimOptions, ClaimPhase, ClaimView, Command, Condition, Containers, Decay, Effect, End, Epoch,
-    Event, ExternalUsage, Extra, FamilyRef, FamilySpec, Found, Gates, Granted, GrantedLease, Guard,
-    HolderKind, InvalidRequest, JobPodList, JobPods, JobView, LOCK_SLOTS, Labels, Lease,
-    LeaseSlotNames, LeaseTerms, Level, LimitConditions, LimitKey, LimitKeyParts, LimitKind,
-    LimitObject, LimitSpec, LimitState, MemoryBounds, Mention, Micros, Mode, NAMES_SCHEMA, Name,
-    NamedSlot, NamedSlots, NamespaceAccess, Now, OpenGate, Operator, Options, Order, Owner, Parsed,
-    ParsedRequest, PatchKind, PatchOutcome, PodPhase, Progress, ReleasePolicy, RequestAction,
-    RequestPatch, RequestText, RequestView, Requirement, Reuse, ReusePurpose, RevokeReason,
-    SEGMENT_SEPARATOR, Sharing, SlotCount, Span, Stats, StatusWrite, Tick, Token, Uid, Version,
-    WorkerLabels, Workload, WriteOutcome, is_misspelt, later_format,
+    About, Admits, Amount, Attempt, Batch, BlockingPods, ChildOutcome, ChildWrite, ClaimAction,
+    ClaimDeletion, ClaimOptions, ClaimPhase, ClaimView, Command, Condition, Containers, Decay,
+    Effect, End, Epoch, Event, ExternalUsage, Extra, FamilyRef, FamilySpec, Found, Gates, Granted,
+    GrantedLease, Guard, HolderKind, InvalidRequest, JobPodList, JobPods, JobView, LOCK_SLOTS,
+    Labels, Lease, LeaseSlotNames, LeaseTerms, Level, LimitConditions, LimitKey, LimitKeyParts,
+    LimitKind, LimitObject, LimitSpec, LimitState, MemoryBounds, Mention, Micros, Mode,
+    NAMES_SCHEMA, Name, NamedSlot, NamedSlots, NamespaceAccess, Now, OpenGate, Operator, Options,
+    Order, Owner, Parsed, ParsedRequest, PatchKind, PatchOutcome, PodPhase, Progress,
+    ReleasePolicy, RequestAction, RequestPatch, RequestText, RequestView, Requirement, Reuse,
+    ReusePurpose, RevokeReason, SEGMENT_SEPARATOR, Sharing, Shortage, SlotCount, Span, Stats,
+    StatusWrite, Tick, Token, Uid, Version, WorkerLabels, Workload, WriteOutcome, is_misspelt,
+    later_format,
 };
 pub use data::{HistoryEntry, ReleaseCause, Stall, Transition, TransitionKind, Via};
 pub use data::{LimitGroup, Timing, TimingKind};
@@ -130,7 +131,7 @@ pub use ledger::{
 pub use messages::StallLocation;
 pub use messages::{
     BlockingServices, Cause, NO_PODS, OldPods, Overtakers, Overtaking, Reason, RequestPhase,
-    RequestStatus, ahead_in, is_missing, unread,
+    RequestStatus, ahead_in, does_not_exist, is_missing, unread,
 };
 #[doc(hidden)]
 pub use messages::{CONDITION_REASONS, CONDITION_TYPES, fragments, manual};

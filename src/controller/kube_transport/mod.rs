@@ -26,8 +26,8 @@ use super::lists;
 use super::lists::metadata;
 use super::translate::{self, JobWire, LimitWire, ParseGuard, PodWire};
 use super::transport::{
-    Address, ByteCount, EventTime, Failure, Kind, NewEvent, Object, ObjectStream, PatchOperation,
-    PodMetadata, Subresource, Transport, Watched,
+    Address, ByteCount, Failure, Kind, NewEvent, Object, ObjectStream, PatchOperation, PodMetadata,
+    Subresource, Transport, Watched,
 };
 use super::wire::short_watch::WatchSeconds;
 use super::wire::{
@@ -39,7 +39,7 @@ use crate::apiserver::{self, JSON, JSON_PATCH};
 use crate::client::ServerClock;
 use crate::election::{self, LeaseNews, LeaseObject, Record};
 use crate::ledger::{
-    ChildWrite, ClaimDeletion, Guard, HolderKind, JobPodList, JobPods, Micros, Name, RequestView,
+    ChildWrite, ClaimDeletion, Guard, HolderKind, JobPodList, JobPods, Name, RequestView,
     StatusWrite, Uid, Version,
 };
 
@@ -408,14 +408,9 @@ impl Transport for KubeTransport {
     }
 
     async fn create_event(&self, event: &NewEvent) -> Result<(), Failure> {
-        let now = EventTime::new(Micros(self.clock.micros()));
-        self.create_event_at(event, now).await
-    }
-
-    async fn create_event_at(&self, event: &NewEvent, time: EventTime) -> Result<(), Failure> {
         let namespace = event.namespace.as_str();
         let path = format!("/apis/events.k8s.io/v1/namespaces/{namespace}/events");
-        let body = event_manifest(event, time);
+        let body = event_manifest(event);
         let _: IgnoredAny = self.call(Method::POST, &path, Some(&body)).await?;
         Ok(())
     }

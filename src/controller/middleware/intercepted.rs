@@ -10,8 +10,8 @@ use futures::stream::BoxStream;
 
 use crate::controller::kube_transport::SharedTransport;
 use crate::controller::transport::{
-    Address, ByteCount, EventTime, Failure, Kind, NewEvent, Object, ObjectStream, PatchOperation,
-    PodMetadata, Subresource, Transport, Watched,
+    Address, ByteCount, Failure, Kind, NewEvent, Object, ObjectStream, PatchOperation, PodMetadata,
+    Subresource, Transport, Watched,
 };
 use crate::election::{LeaseNews, LeaseObject, Record};
 use crate::ledger::{ChildWrite, ClaimDeletion, JobPodList, JobPods, Name, StatusWrite, Uid};
@@ -116,11 +116,6 @@ impl<I: Interceptor> Transport for Intercepted<I> {
 
     async fn create_event(&self, event: &NewEvent) -> Result<(), Failure> {
         let request = self.transport.create_event(event);
-        self.interceptor.intercept(WriteKind::Event, request).await
-    }
-
-    async fn create_event_at(&self, event: &NewEvent, time: EventTime) -> Result<(), Failure> {
-        let request = self.transport.create_event_at(event, time);
         self.interceptor.intercept(WriteKind::Event, request).await
     }
 

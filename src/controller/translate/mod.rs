@@ -5,6 +5,7 @@
 
 mod action;
 mod claim;
+pub(crate) mod event;
 mod job;
 mod limit;
 pub(crate) mod owner;

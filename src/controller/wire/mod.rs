@@ -15,27 +15,26 @@ use serde_json::{Value, json};
 use crate::api::names;
 use crate::apiserver::{FailedRequest, Outcome, classify, retry_after};
 use crate::controller::translate;
-use crate::controller::transport::{
-    Address, EventTime, Failure, Kind, NewEvent, Object, Regarding, Watched,
-};
+use crate::controller::translate::event::{old_pods_annotation, related};
+use crate::controller::transport::{Address, Failure, Kind, NewEvent, Object, Regarding, Watched};
 use crate::election::{self, LeaseNews, LeaseObject};
 use crate::ledger::LimitKind;
 
-pub(in crate::controller) fn event_manifest(event: &NewEvent, time: EventTime) -> Value {
+pub(in crate::controller) fn event_manifest(event: &NewEvent) -> Value {
     let (kind, name, uid) = match &event.regarding {
         Regarding::Request(kind, name, uid) => (Kind::from(*kind), name, uid),
         Regarding::Limit(key, uid) => (Kind::from(key.kind), &key.name, uid),
         Regarding::Lease(name, uid) => (Kind::Lease, name, uid),
     };
     let of = resource(kind);
-    json!({
+    let mut manifest = json!({
         "apiVersion": "events.k8s.io/v1",
         "kind": "Event",
         "metadata": {
-            "name": time.name(name.as_str()),
+            "name": event.name(),
             "namespace": event.namespace.as_str(),
         },
-        "eventTime": time.timestamp(),
+        "eventTime": event.time.timestamp(),
         "reportingController": names::REPORTER,
         "reportingInstance": "sluice",
         "action": if event.warning { "Warn" } else { "Inform" },
@@ -46,7 +45,15 @@ pub(in crate::controller) fn event_manifest(event: &NewEvent, time: EventTime) -
         },
         "note": event.note,
         "type": if event.warning { "Warning" } else { "Normal" },
-    })
+    });
+
+    if let Some(limit) = &event.limit {
+        manifest["related"] = json!(related(limit));
+    }
+    if let Some(pods) = &event.old_pods {
+        manifest["metadata"]["annotations"] = json!({names::OLD_PODS: old_pods_annotation(pods)});
+    }
+    manifest
 }
 
 /// Converts kube watcher events to [`Watched`], retaining only what `read` extracts from each

@@ -113,7 +113,7 @@ pub fn run_many(batch: &Batch, progress: impl Fn(u64) + Sync) -> Summary {
 
 /// Coverage targets for a batch of a few thousand seeds: each fault, and each row of the recovery table. A missed target
 /// indicates a gap in the simulation.
-pub const MUST_BE_REACHED: [&str; 110] = [
+pub const MUST_BE_REACHED: [&str; 111] = [
     "response: 409",
     "response: 422",
     "response: 429",
@@ -208,6 +208,7 @@ pub const MUST_BE_REACHED: [&str; 110] = [
     "rate: clients hold parts",
     "rate: used units await refill",
     "recovery: completed another controller's grant",
+    "event: a repetition got a conflict",
     "request: a late one was applied",
     "request: applied, response lost",
     "request: delayed",

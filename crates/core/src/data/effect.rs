@@ -9,7 +9,7 @@ use super::command::PatchKind;
 use super::ids::{Attempt, Batch, HolderKind, Name, SlotCount, Uid, Version};
 use super::limit_key::LimitKey;
 use super::limit_object::{Condition, Decay, LimitSpec, LimitState};
-use super::request_view::{GrantedLease, RequestText};
+use super::request_view::{GrantedLease, RequestText, Workload};
 use super::time::Micros;
 
 /// An I/O operation for the shell to execute.
@@ -392,6 +392,32 @@ pub struct Event {
     pub reason: &'static str,
     /// A human-readable message.
     pub note: String,
+    /// The limit or lock that the message names as the cause of a request's wait.
+    pub limit: Option<LimitKey>,
+    /// The old pods that the message names.
+    pub old_pods: Option<BlockingPods>,
+}
+
+/// The old pods of a waiting pod's own workload, which hold a limit or lock that it does not fit into.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct BlockingPods {
+    /// Their Deployment, StatefulSet or DaemonSet.
+    pub workload: Workload,
+    /// The limit or lock that they hold.
+    pub limit: LimitKey,
+    /// What else leaves too few slots.
+    pub shortage: Shortage,
+}
+
+/// What leaves too few slots for the new pod of a rollout, from the most lasting to the least.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum Shortage {
+    /// The pods of its own workload, even if the limit had no other user.
+    Own,
+    /// Those pods together with other long-running workloads, external usage or paused names.
+    LongRunning,
+    /// Holders that finish.
+    Temporary,
 }
 
 /// The involved object of an event (`regarding` in the Kubernetes API).

@@ -30,8 +30,8 @@ pub use command::{
     ChildOutcome, Command, Found, NamespaceAccess, PatchKind, PatchOutcome, WriteOutcome,
 };
 pub use effect::{
-    About, ChildWrite, ClaimAction, ClaimDeletion, Effect, Event, FamilyRef, Guard,
-    LimitConditions, OpenGate, RequestAction, RequestPatch, StatusWrite,
+    About, BlockingPods, ChildWrite, ClaimAction, ClaimDeletion, Effect, Event, FamilyRef, Guard,
+    LimitConditions, OpenGate, RequestAction, RequestPatch, Shortage, StatusWrite,
 };
 pub use history::{HistoryEntry, ReleaseCause, Transition, TransitionKind};
 pub(crate) use ids::sum;

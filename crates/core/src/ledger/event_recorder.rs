@@ -101,6 +101,8 @@ impl Ledger {
 
         let warning = message.is_warning();
         let reason = message.reason();
+        let limit = message.limit().cloned();
+        let old_pods = message.old_pods().cloned();
         let mut note = message.note();
         note.truncate(note.floor_char_boundary(NOTE_BYTES_MAX));
         self.work_queue
@@ -109,6 +111,8 @@ impl Ledger {
                 warning,
                 reason,
                 note,
+                limit,
+                old_pods,
             })));
     }
 

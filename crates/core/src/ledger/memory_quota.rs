@@ -217,7 +217,7 @@ impl Ledger {
             };
             let cause = Cause::TooManyRequests;
             let note = cause.sentence();
-            self.emit(about, EventMessage::Waiting(cause, note));
+            self.emit(about, EventMessage::Waiting(cause, note, None));
         }
         false
     }

@@ -441,6 +441,12 @@ impl Ledger {
         })
     }
 
+    /// Returns `true` if the message about a missing limit or lock suggests what a request in
+    /// `namespace` meant, instead of advising to create it.
+    pub fn has_suggestion(&self, missing: &LimitKey, namespace: &Name) -> bool {
+        self.context.suggestion(missing, namespace).is_some()
+    }
+
     /// Returns `true` if a limit or lock admits requests from this namespace.
     pub fn serves(&self, limit: &LimitKey, namespace: &Name) -> bool {
         self.context.serves(limit, namespace)

@@ -12,7 +12,7 @@ use crate::data::bounds::{
     EVENTS_BURST, EVENTS_PER_SECOND, RECHECK_EVERY, TIMEOUT_EVENT_AGE_MAX, WAIT_CHECKS_PER_SECOND,
     WAIT_EVENT_DELAY,
 };
-use crate::data::{Span, Uid};
+use crate::data::{BlockingPods, Span, Uid};
 use crate::messages::{Cause, EventMessage, WaitMessage};
 use crate::queue::QueueState;
 use crate::request::{EventSubject, Notices, Request};
@@ -24,12 +24,13 @@ pub(super) struct WaitEvent {
     message: WaitMessage,
     /// The message, followed by any sentence about long-running workloads.
     text: String,
+    old_pods: Option<BlockingPods>,
     notices: Notices,
 }
 
 impl WaitEvent {
     pub(super) fn event_message(&self) -> EventMessage {
-        EventMessage::Waiting(self.cause.clone(), self.text.clone())
+        EventMessage::Waiting(self.cause.clone(), self.text.clone(), self.old_pods.clone())
     }
 }
 
@@ -101,7 +102,7 @@ impl Ledger {
             if !has_cause || !self.has_spare_event_token(RESERVED_FROM_UPDATES) {
                 return;
             }
-            let message = request.explain_timeout(&self.context).text;
+            let message = request.explain_timeout(&self.context);
             self.emit_for_request(uid, EventMessage::TimedOut(message));
         }
         self.with_request(uid, |request, _, _| request.mark_timeout_reported());
@@ -232,6 +233,7 @@ impl Ledger {
         WaitEvent {
             cause,
             text: with_notice(&message.text, notice.as_deref()),
+            old_pods: self.old_pods(&view.uid).map(|old_pods| old_pods.pods),
             message,
             notices: Notices::new(holders.notices(), notice),
         }

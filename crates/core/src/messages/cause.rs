@@ -319,13 +319,20 @@ fn not_found(limit: &LimitKey) -> String {
     }
 
     // The SDKs replace everything from either fragment with their own advice.
-    let family = limit
-        .intended_family()
-        .map(|family| family.text())
-        .map(|name| format!(", nor does a limit {name} with spec.perWorker"));
     format!(
-        "{limit} does not exist{}{CORRECT_THE_NAME} if it is wrong{CREATE_IT} if it is new, or run \
-         without it (sluice.dev/if-missing: Ignore)",
-        family.unwrap_or_default()
+        "{}{CORRECT_THE_NAME} if it is wrong{CREATE_IT} if it is new, or run without it \
+         (sluice.dev/if-missing: Ignore)",
+        does_not_exist(limit)
     )
+}
+
+/// Returns the statement that a limit or lock does not exist, without advice.
+pub fn does_not_exist(limit: &LimitKey) -> String {
+    match limit.intended_family() {
+        Some(family) => format!(
+            "{limit} does not exist, nor does a limit {} with spec.perWorker",
+            family.text()
+        ),
+        None => format!("{limit} does not exist"),
+    }
 }

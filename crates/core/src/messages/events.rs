@@ -4,22 +4,22 @@
 
 use super::conditions::mode_effect;
 use super::text::duration;
-use super::{Cause, NO_PODS, NameConflict, Quarantine, how_to_resume};
-use crate::data::{HolderKind, LimitKey, Mode, Span, Token};
+use super::{Cause, NO_PODS, NameConflict, Quarantine, WaitMessage, how_to_resume};
+use crate::data::{BlockingPods, HolderKind, LimitKey, Mode, Span, Token};
 
 /// The content of an event.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum EventMessage {
-    /// A request is waiting, with its cause and message.
-    Waiting(Cause, String),
+    /// A request is waiting, with its cause, its message and the old pods that the message names.
+    Waiting(Cause, String, Option<BlockingPods>),
     /// Some requests waiting for this limit did not get an individual event.
     ManyWaiting(LimitKey, usize),
     /// A request that had a waiting event was granted after this many seconds.
     Granted(HolderKind, u64),
     /// A request timed out, with this message.
-    TimedOut(String),
+    TimedOut(WaitMessage),
     /// A pod or Job fails without running, because it timed out or was superseded.
-    GaveUp(Cause, String),
+    GaveUp(Cause, WaitMessage),
     /// The API server rejected the patch that raises an attempt, with this message.
     AbortRefused(String),
     /// The request was edited after its grant, which has no effect.
@@ -77,7 +77,7 @@ impl EventMessage {
     /// Returns the reason and whether the event is a warning.
     const fn kind(&self) -> (&'static str, bool) {
         match self {
-            Self::Waiting(cause, _) => (cause.reason(), cause.needs_attention()),
+            Self::Waiting(cause, ..) => (cause.reason(), cause.needs_attention()),
             Self::GaveUp(cause, _) => (cause.reason(), true),
             Self::ManyWaiting(..) => ("ManyWaiting", false),
             Self::Granted(..) => (Self::GRANTED_REASON, false),
@@ -107,12 +107,30 @@ impl EventMessage {
         }
     }
 
+    /// Returns the limit or lock that the message names as the cause of a wait.
+    pub(crate) fn limit(&self) -> Option<&LimitKey> {
+        if let Self::Waiting(cause, ..) = self {
+            cause.limit()
+        } else if let Self::TimedOut(message) | Self::GaveUp(_, message) = self {
+            message.limit.as_ref()
+        } else {
+            None
+        }
+    }
+
+    /// Returns the old pods that the message names.
+    pub(crate) fn old_pods(&self) -> Option<&BlockingPods> {
+        let Self::Waiting(_, _, old_pods) = self else {
+            return None;
+        };
+        old_pods.as_ref()
+    }
+
     /// Returns the event's message.
     pub(crate) fn note(self) -> String {
         match self {
-            Self::Waiting(_, note)
-            | Self::TimedOut(note)
-            | Self::GaveUp(_, note)
+            Self::TimedOut(message) | Self::GaveUp(_, message) => message.text,
+            Self::Waiting(_, note, _)
             | Self::UnknownAnnotation(note)
             | Self::UnmatchedSetting(note) => note,
             Self::EditReverted(family) => format!(

@@ -4,7 +4,7 @@ use std::fmt;
 
 use super::manual;
 use crate::data::bounds::HOLDERS_LISTED_MAX;
-use crate::data::{LimitKey, LimitKind, Name};
+use crate::data::{BlockingPods, LimitKey, LimitKind, Name, Shortage, Workload};
 
 /// The Deployments, StatefulSets and DaemonSets whose pods leave too little of a limit or lock for
 /// a request. Displays as `limit ns/db is held by Deployment ns/web, whose pods do not finish`.
@@ -89,11 +89,10 @@ impl fmt::Display for BlockingServices {
     }
 }
 
-/// The old pods of a waiting pod's own workload, which hold a limit or lock that it does not fit into.
+/// The description of the [`BlockingPods`] of a waiting pod.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct OldPods {
-    workload: LongRunningWorkload,
-    limit: LimitKey,
+    pub(crate) pods: BlockingPods,
     /// The workload's field that has its update strategy.
     strategy: &'static str,
     /// The section of the manual about that kind of workload.
@@ -103,8 +102,8 @@ pub struct OldPods {
 
 impl OldPods {
     /// Returns `None` if the workload's kind has no known update strategy.
-    pub(crate) fn new(workload: LongRunningWorkload, limit: LimitKey) -> Option<Self> {
-        let (strategy, section) = match workload.kind.as_str() {
+    pub(crate) fn new(pods: BlockingPods) -> Option<Self> {
+        let (strategy, section) = match pods.workload.kind.as_str() {
             "Deployment" => (
                 "spec.strategy",
                 "workloads.md#deployments-rolling-updates-can-deadlock",
@@ -114,8 +113,7 @@ impl OldPods {
             _ => return None,
         };
         Some(Self {
-            workload,
-            limit,
+            pods,
             strategy,
             section,
             is_behind_other_workload: false,
@@ -124,13 +122,13 @@ impl OldPods {
 
     /// Returns a clause such as `pods of its own Deployment web hold limit ns/db`, to follow "old".
     pub fn holding(&self) -> String {
-        let LongRunningWorkload { kind, name, .. } = &self.workload;
-        format!("pods of its own {kind} {name} hold {}", self.limit)
+        let Workload { kind, name, .. } = &self.pods.workload;
+        format!("pods of its own {kind} {name} hold {}", self.pods.limit)
     }
 
     /// Returns a clause about the request that is ahead, if it belongs to another workload.
     pub fn competitor(&self) -> Option<&'static str> {
-        self.is_behind_other_workload.then_some(match self.limit.kind {
+        self.is_behind_other_workload.then_some(match self.pods.limit.kind {
             LimitKind::Limit => "another workload's request is ahead, and can get an old pod's slot",
             LimitKind::Lock => {
                 "another workload's request is ahead, and can get the lock when an old pod stops"
@@ -146,9 +144,14 @@ impl OldPods {
     /// Returns the sentences for the waiting pod's event.
     ///
     /// The controller does not read workloads, so they must also be true during a rollout that
-    /// finishes unaided.
+    /// finishes unaided. They state everything that the event's fields do.
     pub(crate) fn notice(&self) -> String {
-        let holding = self.holding();
+        let beside = match self.pods.shortage {
+            Shortage::Own => "",
+            Shortage::LongRunning => " beside other long-running usage",
+            Shortage::Temporary => " beside work that finishes",
+        };
+        let holding = format!("{}{beside}", self.holding());
         let link = self.link();
         match self.competitor() {
             Some(competitor) => format!("Old {holding}, but {competitor}; see {link}"),

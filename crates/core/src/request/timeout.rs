@@ -132,7 +132,7 @@ impl Request {
             }
             let action = RequestAction::Fail {
                 reason: cause.reason(),
-                message: message.into(),
+                message: message.text.into(),
             };
             self.side_patch(action, context, actions);
             return;
@@ -154,12 +154,12 @@ impl Request {
     }
 
     /// Returns the cause and message for a request that reached the final attempt.
-    fn explain_end(&self, context: &Context) -> (Cause, String) {
+    fn explain_end(&self, context: &Context) -> (Cause, WaitMessage) {
         let cause = self.final_cause(context);
         let message = if cause == Cause::Superseded {
-            cause.sentence()
+            cause.sentence().into()
         } else {
-            self.explain_timeout(context).text
+            self.explain_timeout(context)
         };
         (cause, message)
     }

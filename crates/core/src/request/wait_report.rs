@@ -99,7 +99,7 @@ pub(crate) struct LatestEvent {
 impl LatestEvent {
     /// Returns the record of an event, if it explains a wait.
     pub(crate) fn of(message: &EventMessage, emitted: Tick) -> Option<Self> {
-        let (subject, text) = if let EventMessage::Waiting(_, text) = message {
+        let (subject, text) = if let EventMessage::Waiting(_, text, _) = message {
             (EventSubject::Wait, text)
         } else if let EventMessage::AbortRefused(text) = message {
             (EventSubject::RejectedAbort, text)

@@ -162,6 +162,8 @@ pub struct Server {
     /// The configuration.
     pub setup: Setup,
     state: State,
+    /// The events, by namespace and name.
+    events: BTreeMap<(Name, String), sluice::controller::transport::NewEvent>,
 }
 
 impl Server {

@@ -133,6 +133,22 @@ pub(crate) fn limit_kind(kind: Kind) -> Option<LimitKind> {
 }
 
 impl Server {
+    /// Stores an event. The controller takes a conflict for success, so two events with one name
+    /// would lose the second.
+    fn create_event(&mut self, event: &NewEvent) -> Result<(), Failure> {
+        let name = event.name();
+        match self
+            .events
+            .insert((event.namespace.clone(), name.clone()), event.clone())
+        {
+            None => Ok(()),
+            Some(stored) if stored == *event => {
+                Err(Failure::Conflict(format!("event {name} already exists")))
+            }
+            Some(_) => crate::bug("two different events have one name"),
+        }
+    }
+
     /// Handles a controller's request.
     pub fn serve(&mut self, from: usize, call: &Call) -> Result<Reply, Failure> {
         match call {
@@ -148,7 +164,7 @@ impl Server {
                 let by = Writer::Controller(from);
                 self.delete_claim(by, deletion).map(|()| Reply::Done)
             }
-            Call::Event(_) => Ok(Reply::Done),
+            Call::Event(event) => self.create_event(event).map(|()| Reply::Done),
             Call::Page(scope) => Ok(Reply::Page(self.page(scope.as_ref()))),
             Call::GetLease => Ok(Reply::Lease(self.lease().cloned())),
             Call::PutLease(base, record) => {

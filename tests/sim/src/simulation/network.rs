@@ -338,7 +338,14 @@ impl Simulation {
             self.exempt_released(call);
             return Err(Failure::Refused(format!("denied by {by}")));
         }
-        self.server.serve(replica_id, call)
+        let response = self.server.serve(replica_id, call);
+        if matches!(
+            (call, &response),
+            (Call::Event(_), Err(Failure::Conflict(_)))
+        ) {
+            self.reach("event: a repetition got a conflict");
+        }
+        response
     }
 
     /// Exempts a claim that an operator released and whose revocation a policy denies: its slots are freed without the

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::data::bounds::AHEAD_COUNTED_MAX;
-use crate::data::{LimitKey, Name, RequestView, SlotCount, Uid};
+use crate::data::{BlockingPods, LimitKey, Name, RequestView, Shortage, SlotCount, Uid};
 use crate::ledger::Ledger;
 use crate::limit::Limit;
 use crate::messages::{BlockingServices, LongRunningWorkload, OldPods};
@@ -19,6 +19,8 @@ pub struct WorkloadCapacity {
     pub requested: SlotCount,
     /// The slots that its pods hold.
     pub held: SlotCount,
+    /// The most slots that one namespace can hold.
+    pub total: SlotCount,
     /// The capacity that other long-running workloads, outside usage and paused names leave.
     pub in_limit: SlotCount,
     /// The part of `maxSlotsPerNamespace` that other long-running workloads leave.
@@ -36,6 +38,17 @@ impl WorkloadCapacity {
     /// Returns `true` if the waiting pod does not fit beside the other pods of its workload.
     pub fn is_exhausted(&self) -> bool {
         self.held > 0 && self.held.saturating_add(self.requested) > self.available()
+    }
+
+    /// Returns what leaves too few slots for the waiting pod, provided that it does not fit now.
+    pub fn shortage(&self) -> Shortage {
+        if !self.is_exhausted() {
+            Shortage::Temporary
+        } else if self.held.saturating_add(self.requested) > self.total {
+            Shortage::Own
+        } else {
+            Shortage::LongRunning
+        }
     }
 }
 
@@ -104,7 +117,7 @@ impl Ledger {
     pub fn old_pods(&self, uid: &Uid) -> Option<OldPods> {
         let request = self.requests.get(uid)?;
         let pod = request.view();
-        let own = workload_of(pod)?;
+        let own = long_running_owner(pod)?;
         let shape = self
             .context
             .queues
@@ -125,16 +138,23 @@ impl Ledger {
                 .filter_map(|(holder, _)| self.requests.get(holder))
                 .any(|holder| is_old_pod(holder.view()))
         };
-        let (key, _) = shape.demand.iter().find(|(key, amount)| {
+        let held = shape.demand.iter().filter(|(key, amount)| {
             self.context.limits.get(key).is_some_and(|limit| {
                 // Old pods leave a startup limit when they are ready, and a rate limit refills.
                 let lasts = !limit.is_startup_limit() && !amount.is_rate();
                 let free = limit.free_for(&pod.namespace, self.context.now.tick);
                 lasts && free < amount.slots() && is_held_by_old_pod(limit)
             })
-        })?;
+        });
+        let (shortage, key) = held
+            .filter_map(|(key, _)| Some((self.workload_capacity(uid, key)?.shortage(), key)))
+            .min()?;
 
-        let mut old_pods = OldPods::new(own, key.clone())?;
+        let mut old_pods = OldPods::new(BlockingPods {
+            workload: own.clone(),
+            limit: key.clone(),
+            shortage,
+        })?;
         old_pods.is_behind_other_workload = self.is_behind_other_workload(uid, shape, key);
         Some(old_pods)
     }
@@ -171,6 +191,9 @@ impl Ledger {
         let mut capacity = WorkloadCapacity {
             requested: shape.demand.get(key)?.held(),
             held: 0,
+            total: limit
+                .capacity()
+                .min(limit.share().unwrap_or(SlotCount::MAX)),
             in_limit: limit.capacity().saturating_sub(unusable),
             in_namespace: limit.share().unwrap_or(SlotCount::MAX),
             holders: Vec::new(),

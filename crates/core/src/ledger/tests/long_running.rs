@@ -347,3 +347,36 @@ fn later_requests_are_mentioned_only_if_a_slot_is_free() {
         assert_eq!(rule.is_some(), is_mentioned, "{rule:?}");
     }
 }
+
+#[test]
+fn message_states_the_shortage_that_the_field_has() {
+    for (other, shortage, words) in [
+        (None, Shortage::Own, "ns/gpu. Unless"),
+        (
+            Some("api-1"),
+            Shortage::LongRunning,
+            "ns/gpu beside other long-running usage. Unless",
+        ),
+        (
+            Some("batch"),
+            Shortage::Temporary,
+            "ns/gpu beside work that finishes. Unless",
+        ),
+    ] {
+        let mut harness = harness(&[("gpu", if other.is_some() { 2 } else { 1 })]);
+        deployment_pod(&mut harness, "web-1");
+        match other {
+            Some("batch") => drop(create(&mut harness, pod("batch", "gpu"))),
+            Some(name) => drop(deployment_pod(&mut harness, name)),
+            None => {}
+        }
+        harness.settle_seconds(5);
+        let new = deployment_pod(&mut harness, "web-2");
+        harness.settle_seconds(5);
+
+        let event = harness.events.last().unwrap();
+        assert!(event.contains(words), "{event}");
+        let old_pods = harness.ledger().old_pods(&new).unwrap();
+        assert_eq!(old_pods.pods.shortage, shortage);
+    }
+}
