@@ -75,6 +75,9 @@ pub(super) const READS_IN_FLIGHT: usize = 32;
 pub(super) const LISTS_IN_FLIGHT: usize = 8;
 /// Capacity of the event queue. Further events are dropped and counted.
 pub(super) const EVENTS_MAX: usize = 256;
+/// Capacity of the queue for the events of failing pods and Jobs: as many as one namespace may have
+/// waiting by default. Each takes at most 2 kB until it is sent. Further ones are dropped and counted.
+pub(super) const FAILURE_EVENTS_MAX: usize = 25_000;
 /// Maximum number of attempts to send an event that gets no response.
 pub(super) const EVENT_ATTEMPTS: u32 = 3;
 /// Delay between attempts to send an event.

@@ -4,6 +4,9 @@
 //! events are dropped and counted. An event that gets no response is retried a few times,
 //! with the same name and time.
 //!
+//! The ledger does not rate-limit the events of failing pods and Jobs, and never repeats them. They
+//! have a second, larger queue, so that a burst of them neither is dropped nor delays other events.
+//!
 //! kube's `Recorder` is not used, because it counts an event with a new message as a repetition, so users
 //! would read an old cause.
 
@@ -12,30 +15,33 @@ use std::sync::{Arc, Mutex, PoisonError};
 use tokio::sync::mpsc::{Receiver, Sender, channel};
 use tracing::debug;
 
-use super::config::{EVENT_ATTEMPTS, EVENT_RETRY_DELAY, EVENTS_MAX};
+use super::config::{EVENT_ATTEMPTS, EVENT_RETRY_DELAY, EVENTS_MAX, FAILURE_EVENTS_MAX};
 use super::event_time::{EventTime, RecentTimes};
 use super::kube_transport::SharedTransport;
 use super::metrics::Metrics;
 use super::transport::{Failure, NewEvent, Regarding, Transport};
 use crate::ledger::{About, Epoch, Event, Ledger, Micros};
 
-/// The sending half of the event queue.
+/// The sending half of the event queues.
 #[derive(Clone)]
 pub(super) struct EventSender {
     pending: Sender<NewEvent>,
+    failures: Sender<NewEvent>,
     times: Arc<Mutex<RecentTimes>>,
     metrics: Metrics,
 }
 
-/// Creates the event queue. Pass the receiver to [`send`].
-pub(super) fn queue(metrics: Metrics) -> (EventSender, Receiver<NewEvent>) {
-    let (pending, receiver) = channel(EVENTS_MAX);
+/// Creates the event queues. Pass each receiver to [`send`].
+pub(super) fn queues(metrics: Metrics) -> (EventSender, [Receiver<NewEvent>; 2]) {
+    let (pending, pending_rx) = channel(EVENTS_MAX);
+    let (failures, failures_rx) = channel(FAILURE_EVENTS_MAX);
     let sender = EventSender {
         pending,
+        failures,
         times: Arc::default(),
         metrics,
     };
-    (sender, receiver)
+    (sender, [pending_rx, failures_rx])
 }
 
 impl EventSender {
@@ -58,6 +64,11 @@ impl EventSender {
             ),
         };
 
+        let queue = if event.is_failure {
+            &self.failures
+        } else {
+            &self.pending
+        };
         let event = NewEvent {
             namespace,
             regarding,
@@ -68,7 +79,7 @@ impl EventSender {
             old_pods: event.old_pods.clone(),
             time,
         };
-        self.enqueue_new(event);
+        self.push(queue, event);
     }
 
     /// Returns whether any event is queued behind the one in flight.
@@ -86,7 +97,11 @@ impl EventSender {
 
     /// Enqueues an event, or drops it if the queue is full.
     pub(super) fn enqueue_new(&self, event: NewEvent) {
-        if self.pending.try_send(event).is_err() {
+        self.push(&self.pending, event);
+    }
+
+    fn push(&self, queue: &Sender<NewEvent>, event: NewEvent) {
+        if queue.try_send(event).is_err() {
             self.metrics.record_dropped_event();
         }
     }
@@ -135,7 +150,39 @@ mod tests {
 
     use super::*;
     use crate::controller::KubeTransport;
-    use crate::ledger::HolderKind;
+    use crate::ledger::{ClaimOptions, HolderKind, MemoryBounds, Options};
+
+    #[test]
+    fn burst_of_failures_is_queued_beside_a_full_queue() {
+        let ledger = Ledger::new(Options {
+            process: "test".into(),
+            events: true,
+            claims: ClaimOptions::default(),
+            spares_etcd: false,
+            memory: MemoryBounds::NONE,
+        });
+        let (sender, [others, failures]) = queues(Metrics::new());
+        for is_failure in [false, true] {
+            let event = Event {
+                about: About::Request {
+                    kind: HolderKind::Job,
+                    uid: "uid".into(),
+                    namespace: "team".into(),
+                    name: "nightly".into(),
+                },
+                warning: true,
+                reason: "SlotTimeout",
+                note: String::new(),
+                limit: None,
+                old_pods: None,
+                is_failure,
+            };
+            for _ in 0..1_000 {
+                sender.enqueue(&event, &ledger);
+            }
+        }
+        assert_eq!([others.len(), failures.len()], [EVENTS_MAX, 1_000]);
+    }
 
     #[tokio::test(start_paused = true)]
     async fn retry_has_the_same_name_and_time_and_a_conflict_is_success() {

@@ -132,12 +132,10 @@ pub async fn run_with_history(
         rollback: Arc::default(),
     };
     let watches = start_watches(&mut tasks, &context, &scopes);
-    let (event_sender, event_rx) = events::queue(metrics.clone());
-    tasks.spawn(events::send(
-        Arc::clone(&transport),
-        event_rx,
-        metrics.clone(),
-    ));
+    let (event_sender, event_queues) = events::queues(metrics.clone());
+    for queue in event_queues {
+        tasks.spawn(events::send(Arc::clone(&transport), queue, metrics.clone()));
+    }
 
     let mandate = candidacy
         .as_ref()

@@ -74,3 +74,30 @@ async fn shortest_timeout_fails_only_a_blocked_pod() {
     fixture.wait_for_failed("blocked").await;
     fixture.finish().await;
 }
+
+#[tokio::test]
+async fn every_pod_of_a_burst_gets_a_timeout_event_that_names_its_limit() {
+    // Three times the burst that the rate limit of other events allows.
+    const PODS: usize = 120;
+    let fixture = Fixture::builder("timeout-burst").on_api_server().await;
+    let fixture = fixture.start().await;
+    fixture.create_ready_limit("gpu", 1).await;
+    fixture.create_granted_pod("holder", "gpu").await;
+    let create = async |index| {
+        let pod = fixture.pod(&format!("p{index}")).slots("gpu");
+        pod.waits_at_most("3s").create().await
+    };
+    futures::future::join_all((0..PODS).map(create)).await;
+
+    let events = fixture.api::<k8s_openapi::api::core::v1::Event>();
+    let params = kube::api::ListParams::default().fields("reason=SlotTimeout");
+    let timeouts = async || events.list(&params).await.unwrap().items;
+    let is_complete = async || timeouts().await.len() == PODS;
+    fixture.wait_for("an event for each pod", is_complete).await;
+
+    let limit = serde_json::json!({"apiVersion": "sluice.dev/v1alpha1", "kind": "ConcurrencyLimit",
+        "namespace": fixture.namespace(), "name": "gpu"});
+    for event in timeouts().await {
+        assert_eq!(serde_json::json!(event.related), limit);
+    }
+}

@@ -396,6 +396,8 @@ pub struct Event {
     pub limit: Option<LimitKey>,
     /// The old pods that the message names.
     pub old_pods: Option<BlockingPods>,
+    /// Whether it reports that a pod or Job fails without running. No later event makes up for it.
+    pub is_failure: bool,
 }
 
 /// The old pods of a waiting pod's own workload, which hold a limit or lock that it does not fit into.

@@ -1,7 +1,10 @@
 //! Emits Kubernetes events, with rate limiting and deduplication. Events never delay a grant.
 //!
-//! One token bucket limits all events except renewals. Suppressed events are summarised in an event
-//! on the limit. `wait_events.rs` and `event_renewal.rs` decide when a waiting request gets an event.
+//! One token bucket limits all events except renewals and failures. Suppressed events are summarised
+//! in an event on the limit. A request fails only once, at the cost of two patches, and its event may
+//! be the only record of the cause.
+//!
+//! `wait_events.rs` and `event_renewal.rs` decide when a waiting request gets an event.
 //! The messages are in `messages/events.rs`.
 
 use std::collections::BTreeMap;
@@ -81,7 +84,9 @@ impl Ledger {
 
     /// Emits an event if the rate limit allows it. Returns `true` if it was emitted.
     pub(super) fn emit(&mut self, about: About, message: EventMessage) -> bool {
-        if !self.options.events || !self.event_recorder.bucket.take(self.context.now.tick) {
+        let is_allowed = self.options.events
+            && (message.is_failure() || self.event_recorder.bucket.take(self.context.now.tick));
+        if !is_allowed {
             self.stats.events_held_back = self.stats.events_held_back.saturating_add(1);
             return false;
         }
@@ -100,6 +105,7 @@ impl Ledger {
         }
 
         let warning = message.is_warning();
+        let is_failure = message.is_failure();
         let reason = message.reason();
         let limit = message.limit().cloned();
         let old_pods = message.old_pods().cloned();
@@ -113,6 +119,7 @@ impl Ledger {
                 note,
                 limit,
                 old_pods,
+                is_failure,
             })));
     }
 

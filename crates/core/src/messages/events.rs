@@ -69,6 +69,11 @@ impl EventMessage {
         self.kind().1
     }
 
+    /// Returns whether the event reports that a pod or Job fails without running.
+    pub(crate) const fn is_failure(&self) -> bool {
+        matches!(self, Self::GaveUp(..))
+    }
+
     /// Returns the event's reason, in CamelCase.
     pub(crate) const fn reason(&self) -> &'static str {
         self.kind().0

@@ -137,3 +137,24 @@ fn burst_of_timeouts_does_not_delay_a_failure() {
     let is_failure = |(_, event): &(u64, String)| event.contains("the pod fails");
     assert!(events.iter().any(is_failure), "{events:?}");
 }
+
+#[test]
+fn every_failure_in_a_burst_has_one_event_and_leaves_tokens_for_other_events() {
+    for job in [None, Some(SUSPENDED)] {
+        let mut harness = harness(&[("gpu", 0)]);
+        for index in 0..300 {
+            let mut view = with_timeout(30, pod(&format!("p{index}"), "gpu"));
+            view.job = job;
+            view.parsed.as_mut().unwrap().fail_on_timeout = true;
+            create(&mut harness, view);
+        }
+        run(&mut harness, 28);
+        create(&mut harness, pod("new", "typo"));
+
+        let events = run(&mut harness, 2 * MINUTE);
+        assert_eq!(timeouts(&events).len(), 300);
+        let is_prompt =
+            |(second, event): &(u64, String)| *second == 2 && event.starts_with("LimitNotFound");
+        assert!(events.iter().any(is_prompt), "{events:?}");
+    }
+}
