@@ -4,15 +4,19 @@
 use std::collections::BTreeMap;
 
 use kube::api::DynamicObject;
+use serde::Deserialize as _;
 
 use super::workload::Workload;
+use crate::api::claim::LimitReference;
 use crate::api::names;
 use crate::cli::args::kind::matches_kind;
 use crate::cli::output::format;
 use crate::cli::output::table::printable;
 use crate::controller::translate::PodWire;
+use crate::controller::translate::event::referenced_limit;
 use crate::ledger::{
-    ClaimPhase, HolderKind, Lease, LimitKey, Micros, Name, PodPhase, Reason, RequestView, Uid,
+    BlockingPods, ClaimPhase, HolderKind, Lease, LimitKey, Micros, Name, PodPhase, Reason,
+    RequestView, Uid,
 };
 
 /// Container waiting reasons that are part of a normal start.
@@ -26,6 +30,10 @@ pub(crate) type EventSummary = (String, String);
 pub(crate) struct ControllerEvent {
     pub(crate) summary: EventSummary,
     pub(crate) time: Option<Micros>,
+    /// The limit or lock that the message blames. Earlier controllers name none.
+    pub(crate) limit: Option<LimitKey>,
+    /// The old pods that the message blames.
+    pub(crate) old_pods: Option<BlockingPods>,
 }
 
 /// The latest events of a pod or Job. A timeout is retained separately, so that it hides no cause.
@@ -67,6 +75,8 @@ impl From<EventSummary> for LatestEvents {
         events.record(ControllerEvent {
             summary,
             time: None,
+            limit: None,
+            old_pods: None,
         });
         events
     }
@@ -135,6 +145,8 @@ pub(crate) struct Health {
     pub(super) scheduling_group: Option<String>,
     /// When the claim was last renewed, by the API server's clock.
     pub(crate) renewed_at: Option<Micros>,
+    /// The limit or lock that the claim's status blames for its wait.
+    pub(crate) reported_limit: Option<LimitKey>,
 }
 
 impl Health {
@@ -147,6 +159,7 @@ impl Health {
                 .map(printable),
             scheduling_group: pod.scheduling_group().map(printable),
             renewed_at: None,
+            reported_limit: None,
         }
     }
 
@@ -169,11 +182,13 @@ impl Health {
             .map(|time| time.0)
             .max();
 
+        let limit = LimitReference::deserialize(&claim.data["status"]["limit"]).ok();
         let micros = latest.and_then(|time| u64::try_from(time.as_microsecond()).ok());
         Self {
             waiting_reason: None,
             scheduling_group: None,
             renewed_at: micros.map(Micros),
+            reported_limit: limit.as_ref().map(referenced_limit),
         }
     }
 }

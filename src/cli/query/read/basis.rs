@@ -7,7 +7,9 @@
 use super::limits::has_namespace_selector;
 use super::snapshot::{Snapshot, Unread};
 use crate::cli::query::model::leases;
-use crate::ledger::{Cause, LimitKey, Micros, Reason, RequestState, RequestStatus, Uid};
+use crate::ledger::{
+    BlockingPods, Cause, LimitKey, Micros, Reason, RequestState, RequestStatus, Uid,
+};
 
 /// What the controller last reported about a waiting request.
 #[derive(Clone, Copy, Debug)]
@@ -15,6 +17,10 @@ pub(crate) struct Statement<'a> {
     /// A string, because a newer controller may have further reasons.
     pub(crate) reason: &'a str,
     pub(crate) message: &'a str,
+    /// The limit or lock that the message blames. Earlier controllers name none.
+    pub(crate) limit: Option<&'a LimitKey>,
+    /// The old pods of the request's own workload that the message blames.
+    pub(crate) old_pods: Option<&'a BlockingPods>,
     pub(crate) source: Source,
 }
 
@@ -98,16 +104,33 @@ impl Snapshot {
         self.gap(uid, &self.state_that_depends_on_limits(uid)?)
     }
 
+    /// Returns whether the message about a request's missing limit suggests what it meant.
+    pub(crate) fn has_suggestion(&self, uid: &Uid, missing: &LimitKey) -> bool {
+        self.requests
+            .get(uid)
+            .is_some_and(|request| self.ledger.has_suggestion(missing, &request.view.namespace))
+    }
+
     fn statement(&self, uid: &Uid) -> Option<Statement<'_>> {
-        let ((reason, message), source) =
-            match self.events.get(uid).and_then(|events| events.of_wait()) {
-                Some(event) => (&event.summary, Source::Event(event.time)),
-                None => (self.requests.get(uid)?.reported.as_ref()?, Source::Status),
-            };
+        if let Some(event) = self.events.get(uid).and_then(|events| events.of_wait()) {
+            let (reason, message) = &event.summary;
+            return Some(Statement {
+                reason,
+                message,
+                limit: event.limit.as_ref(),
+                old_pods: event.old_pods.as_ref(),
+                source: Source::Event(event.time),
+            });
+        }
+
+        let request = self.requests.get(uid)?;
+        let (reason, message) = request.reported.as_ref()?;
         (!reason.is_empty()).then_some(Statement {
             reason,
             message,
-            source,
+            limit: request.health.reported_limit.as_ref(),
+            old_pods: None,
+            source: Source::Status,
         })
     }
 
@@ -191,10 +214,10 @@ impl Statement<'_> {
         let reason = Reason::parse(self.reason);
         match gap {
             Gap::Limit(..) | Gap::Labels(_) => true,
-            // The statement may predate an edit of the request, and has no field for the limit.
+            // The statement may predate an edit of the request.
             Gap::Search(missing) => {
                 matches!(reason, Reason::LimitNotFound | Reason::SlotTimeout)
-                    && self.message.contains(&format!("{missing} "))
+                    && self.limit.is_none_or(|limit| limit == missing)
             }
             // The snapshot would have found any other cause, so that one is over.
             Gap::Queue(_) => reason.is_capacity() || reason == Reason::SlotTimeout,

@@ -17,6 +17,7 @@ use crate::cli::error::CliError;
 use crate::cli::objects::list_pages;
 use crate::cli::output::table::printable;
 use crate::cli::query::model::request::{ControllerEvent, LatestEvents};
+use crate::controller::translate::event::{read_old_pods, read_related};
 use crate::ledger::{Micros, Name, Reason, Uid};
 
 /// The maximum number of pods to read events for in one call. Each pod costs one API request.
@@ -140,10 +141,13 @@ pub(crate) fn read(event: Event) -> Option<(Uid, ControllerEvent)> {
     }
 
     let summary = (reason, printable(&event.message.unwrap_or_default()));
-    Some((
-        event.involved_object.uid?.into(),
-        ControllerEvent { summary, time },
-    ))
+    let parsed = ControllerEvent {
+        summary,
+        time,
+        limit: event.related.and_then(read_related),
+        old_pods: event.metadata.annotations.as_ref().and_then(read_old_pods),
+    };
+    Some((event.involved_object.uid?.into(), parsed))
 }
 
 fn time_of(event: &Event) -> Option<Micros> {
@@ -178,7 +182,13 @@ mod tests {
         let summary = ("RevealRefused".to_owned(), "why\\u{7}".to_owned());
         let time = Some(Micros(1_795_255_209_000_000));
         let latest = &latest(events.into_iter().filter_map(read))[&Uid::from("pod")];
-        assert_eq!(latest.of_wait(), Some(&ControllerEvent { summary, time }));
+        let expected = ControllerEvent {
+            summary,
+            time,
+            limit: None,
+            old_pods: None,
+        };
+        assert_eq!(latest.of_wait(), Some(&expected));
         assert_eq!(latest.newest().unwrap().summary.0, "SlotTimeout");
     }
 }

@@ -17,7 +17,7 @@ use crate::cli::query::read::limits::ELSEWHERE;
 use crate::cli::query::read::snapshot::{Snapshot, Unread};
 use crate::ledger::bounds::COUNTED_WITHIN;
 use crate::ledger::{
-    LimitKey, LimitObject, Reason, RequestPhase, RequestStatus, StatusReader, Uid, fragments,
+    LimitKey, LimitObject, Reason, RequestPhase, RequestStatus, StatusReader, Uid, does_not_exist,
     unread,
 };
 
@@ -161,7 +161,9 @@ fn reported(snapshot: &Snapshot, uid: &Uid, statement: Statement<'_>) -> Request
     let Statement {
         reason,
         message,
+        limit,
         source,
+        ..
     } = statement;
     let parsed = Reason::parse(reason);
     let age = match source {
@@ -180,7 +182,9 @@ fn reported(snapshot: &Snapshot, uid: &Uid, statement: Statement<'_>) -> Request
         brief: message.to_owned(),
         message: format!("{message}{age}"),
         needs_attention: parsed.needs_attention(),
-        limit: snapshot.cause(uid).and_then(|cause| cause.limit().cloned()),
+        limit: limit
+            .cloned()
+            .or_else(|| snapshot.cause(uid)?.limit().cloned()),
     }
 }
 
@@ -219,17 +223,19 @@ fn unknown(snapshot: &Snapshot, uid: &Uid, status: RequestStatus, gap: &Gap) -> 
             Reason::Pending,
             format!("{key} has free slots, but other requests may be ahead"),
         ),
-        Gap::Search(_) => return without_advice_to_create(status),
+        Gap::Search(missing) if snapshot.has_suggestion(uid, missing) => return status,
+        Gap::Search(missing) => return maybe_elsewhere(status, missing),
     };
     with_reason(&status, reason.as_str(), &message)
 }
 
-/// Replaces the advice to create or ignore a missing limit, which may exist in another namespace.
-fn without_advice_to_create(status: RequestStatus) -> RequestStatus {
-    let Some((fact, _)) = status.message.split_once(fragments::CORRECT_THE_NAME) else {
-        return status;
-    };
-    let message = format!("{fact}; correct the name, or {ELSEWHERE}");
+/// Describes a missing limit that may exist in another namespace, so creating or ignoring it is not
+/// advised.
+fn maybe_elsewhere(status: RequestStatus, missing: &LimitKey) -> RequestStatus {
+    let message = format!(
+        "{}; correct the name, or {ELSEWHERE}",
+        does_not_exist(missing)
+    );
     RequestStatus {
         brief: message.clone(),
         message,

@@ -85,3 +85,34 @@ fn figures_of_a_claim_are_marked_as_possibly_outdated() {
         "2 ahead (from the claim's status, whose figures may be outdated)"
     );
 }
+
+#[test]
+fn statement_about_a_missing_limit_is_matched_by_its_field_instead_of_its_message() {
+    for (named, is_repeated) in [(Some("typo"), true), (Some("edited"), false), (None, true)] {
+        let limit =
+            named.map(|key| json!({"kind": "ConcurrencyLimit", "namespace": "team", "key": key}));
+        let status = json!({"phase": "Pending", "attempt": 0, "reason": "LimitNotFound",
+            "message": "reworded", "limit": limit});
+        let claim = fixtures::claim("script", 1, json!({"slots": [{"limit": "typo"}]}), status);
+        let (reason, message) = explain_last(&[claim], None);
+        assert_eq!(reason, "LimitNotFound");
+        assert_eq!(message == "reworded", is_repeated, "{named:?}: {message}");
+    }
+}
+
+#[test]
+fn member_gets_a_suggestion_for_a_missing_limit_but_no_advice_to_create_it() {
+    for (slots, expected) in [
+        (
+            "locak",
+            "limit team/locak does not exist; did you mean local?",
+        ),
+        (
+            "gpu:w1",
+            "limit team/gpu:w1 does not exist, nor does a limit gpu with spec.perWorker; correct the \
+             name, or write NAMESPACE/NAME for one in another namespace",
+        ),
+    ] {
+        assert_eq!(explain_last(&[pod("subject", 1, slots)], None).1, expected);
+    }
+}
