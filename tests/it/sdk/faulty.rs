@@ -226,6 +226,10 @@ impl Store for FaultyStore {
             .boxed()
     }
 
+    async fn watch_lock(&self, key: &str) -> Result<BoxStream<'static, Vec<i64>>, StoreError> {
+        self.inner.watch_lock(key).await
+    }
+
     async fn create_lock(&self, key: &str, spec: &LockSpec) -> Result<(), StoreError> {
         self.inner.create_lock(key, spec).await
     }

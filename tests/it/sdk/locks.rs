@@ -1,15 +1,19 @@
 //! Tests of locks that need a cluster: cleanup, permissions and a missing controller.
 
+use std::sync::Arc;
 use std::time::Duration;
 
+use futures::StreamExt as _;
 use k8s_openapi::api::rbac::v1::{Role, RoleBinding};
 use kube::api::PostParams;
 use serde_json::{from_value, json};
 use sluice::api::{Lock, LockSpec};
-use sluice::client::{Client, Denial, LockError, LockManager as _, OnDemandLock};
+use sluice::client::{
+    Client, Cluster, Denial, Embedded, Limits, LockError, LockManager as _, OnDemandLock, Store,
+};
 
 use super::helpers::{client, short_lease_client};
-use crate::support::Fixture;
+use crate::support::{Fixture, TIMEOUT_SECONDS};
 
 #[tokio::test]
 async fn lock_created_on_demand_is_deleted_after_its_holder_stops_renewing() {
@@ -76,6 +80,48 @@ async fn lock_creation_error_names_the_missing_permission() {
         message.contains("permission to create locks.sluice.dev"),
         "{message}"
     );
+    fixture.finish().await;
+}
+
+/// A wait would conceal a broken watch, because it also reads the lock periodically.
+#[tokio::test]
+async fn each_store_delivers_the_holders_of_only_the_watched_lock() {
+    let fixture = Fixture::new("sdk-lock-watch").await;
+    let cluster = Cluster::of(fixture.client(), Some(fixture.namespace().to_owned()));
+    let embedded = Embedded::new(Limits::new()).unwrap();
+    let stores: [Arc<dyn Store>; 2] = [Arc::new(cluster), Arc::new(embedded)];
+
+    for store in stores {
+        let client = Client::builder().store(Arc::clone(&store));
+        let client = client.connect().await.unwrap();
+        let acquire = async |name: &str| {
+            let request = client.request().lock_on_demand(name).own_claim();
+            request.acquire().await.unwrap()
+        };
+        let key = OnDemandLock::new("feature/ABC_12").key().unwrap();
+        let slots = acquire("feature/ABC_12").await;
+        let other = acquire("other").await;
+        let held = vec![slots.tokens()[0].token];
+
+        let mut versions = store.watch_lock(&key).await.unwrap();
+        let mut wait_for_tokens = async |expected: &[i64]| {
+            loop {
+                let timeout = Duration::from_secs(TIMEOUT_SECONDS);
+                let next = tokio::time::timeout(timeout, versions.next()).await;
+                let tokens = next.unwrap().unwrap();
+                assert!(tokens.is_empty() || tokens == held, "{tokens:?}");
+                if tokens == expected {
+                    return;
+                }
+            }
+        };
+        wait_for_tokens(&held).await;
+        other.release().await.unwrap();
+        let other = acquire("other").await;
+        slots.release().await.unwrap();
+        wait_for_tokens(&[]).await;
+        other.release().await.unwrap();
+    }
     fixture.finish().await;
 }
 

@@ -9,7 +9,7 @@
 //! | `requests`, `apiserver` | single requests and error classification (shared with the controller) |
 //! | `identity`, `host` | the user name that owns the claims; the host name and addresses that they record |
 //! | `warnings` | logs when a priority is lowered |
-//! | `watch`, `polls`, `limits` | the claim watch; the list of pending claims; the state of limits and locks |
+//! | `watch`, `polls`, `limits` | the watches of claims and locks; the list of pending claims; the state of limits and locks |
 //! | `connect`, `server_clock` | connections, and the server's time (shared with the controller) |
 
 pub mod apiserver;
@@ -512,6 +512,10 @@ impl Store for Cluster {
 
     async fn read_limit(&self, wanted: &Wanted) -> Result<(LimitStatus, NameStatus), StoreError> {
         limits::status(&self.client, &self.namespace, wanted).await
+    }
+
+    async fn watch_lock(&self, key: &str) -> Result<BoxStream<'static, Vec<i64>>, StoreError> {
+        watch::watch_lock(&self.client, &self.namespace, key).await
     }
 
     fn limiter(&self) -> Option<&RequestLimiter> {

@@ -1,21 +1,25 @@
-//! List-and-watch loop for the claims of one session.
+//! List-and-watch loop for the claims of one session, and the single watch request for a lock.
 //!
 //! If the resource version has expired, the claims are relisted and the missing ones are reported
 //! as gone. If only the connection was closed, the watch resumes. The `kube-runtime` watcher is not
 //! used, so that the SDK does not depend on a controller library.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::future::ready;
 use std::time::Duration;
 
 use futures::stream::BoxStream;
-use futures::{Stream, StreamExt as _};
-use kube::Api;
+use futures::{Stream, StreamExt as _, TryFutureExt as _};
 use kube::api::{ListParams, WatchEvent, WatchParams};
-use tokio::time::timeout;
+use kube::{Api, Client};
+use tokio::time::{sleep, timeout};
 
+use super::requests::store_error;
 use crate::data::Backoff;
-use crate::store::Watched;
+use crate::store::{StoreError, Watched, with_timeout};
 use sluice_api::SlotClaim;
+use sluice_api::key::QualifiedKey;
+use sluice_api::lock::Lock;
 
 /// Server-side timeout of one watch request, in seconds.
 const WATCH_SECONDS: u32 = 240;
@@ -87,7 +91,7 @@ impl ClaimWatcher {
             if let Err(why) = result {
                 self.events = None;
                 self.ready.push_back(Watched::Broken(why));
-                tokio::time::sleep(self.backoff.pause(fastrand::f64())).await;
+                sleep(self.backoff.pause(fastrand::f64())).await;
             }
         }
     }
@@ -184,6 +188,45 @@ impl ClaimWatcher {
 fn identity(claim: &SlotClaim) -> (String, String) {
     let of = |text: &Option<String>| text.clone().unwrap_or_default();
     (of(&claim.metadata.name), of(&claim.metadata.uid))
+}
+
+/// Streams the tokens of a lock's holders, until the server ends the watch or it fails.
+pub(crate) async fn watch_lock(
+    client: &Client,
+    own_namespace: &str,
+    key: &str,
+) -> Result<BoxStream<'static, Vec<i64>>, StoreError> {
+    let key = QualifiedKey::parse(key).map_err(|why| StoreError::Invalid(why.to_string()))?;
+    let namespace = key.namespace.as_deref().unwrap_or(own_namespace);
+    let locks: Api<Lock> = Api::namespaced(client.clone(), namespace);
+    let params = WatchParams::default()
+        .fields(&format!("metadata.name={}", key.key.object_name()))
+        .timeout(WATCH_SECONDS);
+
+    // Version 0 starts with the lock's state in the server's cache.
+    let start = locks
+        .watch(&params, "0")
+        .map_err(|error| store_error(&error, false));
+    let events = with_timeout(START_TIMEOUT, start).await?;
+
+    let versions = events
+        .take_until(sleep(IDLE_TIMEOUT))
+        .take_while(|event| ready(!matches!(event, Err(_) | Ok(WatchEvent::Error(_)))))
+        .filter_map(|event| ready(event.ok().and_then(tokens_after)));
+    Ok(versions.boxed())
+}
+
+/// Returns the tokens that a lock has after an event, unless that carries no version.
+fn tokens_after(event: WatchEvent<Lock>) -> Option<Vec<i64>> {
+    match event {
+        WatchEvent::Added(lock) | WatchEvent::Modified(lock) => {
+            let status = lock.status.unwrap_or_default();
+            let leases = status.leases.iter().chain(&status.adopted);
+            Some(leases.map(|lease| lease.token).collect())
+        }
+        WatchEvent::Deleted(_) => Some(Vec::new()),
+        WatchEvent::Bookmark(_) | WatchEvent::Error(_) => None,
+    }
 }
 
 #[cfg(test)]

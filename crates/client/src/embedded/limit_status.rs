@@ -6,30 +6,36 @@ use crate::convert::api_decay;
 use crate::data::{Found, HeldBy, LimitStatus, Wanted};
 use crate::store::NameStatus;
 use sluice_api::key::QualifiedKey;
-use sluice_core::{LimitKind, LimitObject, Mode, Parsed};
+use sluice_core::{LimitKey, LimitKind, LimitObject, Mode, Parsed};
 
 /// Maximum number of holders listed for a limit or lock.
 const HOLDERS_MAX: usize = 100;
 
-/// Returns the state of one limit or lock.
-pub(super) fn status(server: &EmbeddedServer, wanted: &Wanted) -> (LimitStatus, NameStatus) {
+/// Returns the ledger's key for a limit or lock, unless its key is invalid.
+pub(super) fn key_of(wanted: &Wanted) -> Option<LimitKey> {
     let kind = if wanted.lock {
         LimitKind::Lock
     } else {
         LimitKind::Limit
     };
+    let key = QualifiedKey::parse(&wanted.key).ok()?;
+    let namespace = key.namespace.as_deref().unwrap_or(NAMESPACE);
+    Some(limit_key(kind, namespace, &key.key.object_name()))
+}
+
+/// Returns the state of one limit or lock.
+pub(super) fn status(server: &EmbeddedServer, wanted: &Wanted) -> (LimitStatus, NameStatus) {
     let mut status = LimitStatus::of(wanted);
     let mut names = NameStatus::default();
-    let Ok(key) = QualifiedKey::parse(&wanted.key) else {
+    let Some(key) = key_of(wanted) else {
         return (status, names);
     };
 
-    let namespace = key.namespace.as_deref().unwrap_or(NAMESPACE);
-    match server.limit(&limit_key(kind, namespace, &key.key.object_name())) {
+    match server.limit(&key) {
         None => status.missing = true,
         Some(limit) => {
             names = name_status(limit).unwrap_or_default();
-            status.found = Some(found(server, kind, limit, &names));
+            status.found = Some(found(server, key.kind, limit, &names));
         }
     }
     (status, names)

@@ -2,7 +2,6 @@
 //! server.
 
 use std::sync::{Arc, LazyLock};
-use std::time::Duration;
 
 use async_trait::async_trait;
 use futures::stream::BoxStream;
@@ -327,8 +326,8 @@ impl Store for Embedded {
             .with(|server| wanted.iter().map(|wanted| status(server, wanted)).collect())
     }
 
-    fn look_pause(&self) -> Duration {
-        Duration::from_millis(5)
+    async fn watch_lock(&self, key: &str) -> Result<BoxStream<'static, Vec<i64>>, StoreError> {
+        watch::of_lock(&self.shared, key)
     }
 
     fn startup(&self) -> &ServerStartup {

@@ -1,4 +1,4 @@
-//! Per-session claim watches for the embedded store.
+//! Watches of a session's claims, and of a lock, for the embedded store.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -6,8 +6,10 @@ use std::sync::Arc;
 use futures::StreamExt as _;
 use futures::stream::BoxStream;
 
+use super::limit_status::{key_of, status};
 use super::store::EmbeddedShared;
-use crate::store::Watched;
+use crate::data::Wanted;
+use crate::store::{StoreError, Watched};
 use sluice_core::Uid;
 
 /// Streams all future changes to this session's claims.
@@ -33,6 +35,31 @@ pub(super) fn of(shared: &Arc<EmbeddedShared>, session: &str) -> BoxStream<'stat
         }
     })
     .boxed()
+}
+
+/// Streams the tokens of a lock's holders, initially and after each write of its status.
+pub(super) fn of_lock(
+    shared: &Arc<EmbeddedShared>,
+    key: &str,
+) -> Result<BoxStream<'static, Vec<i64>>, StoreError> {
+    let wanted = Wanted {
+        lock: true,
+        key: key.to_owned(),
+    };
+    let lock = key_of(&wanted).ok_or_else(|| StoreError::Invalid(format!("lock {key}")))?;
+    let mut writes = shared.with(|server| server.subscribe_to_status(lock));
+    writes.mark_changed();
+
+    let shared = Arc::clone(shared);
+    let read_tokens = move |()| {
+        let (lock, _) = shared.with(|server| status(server, &wanted));
+        lock.found.unwrap_or_default().tokens
+    };
+    let writes = futures::stream::unfold(writes, |mut writes| async move {
+        writes.changed().await.ok()?;
+        Some(((), writes))
+    });
+    Ok(writes.map(read_tokens).boxed())
 }
 
 /// A watch and its undelivered events.

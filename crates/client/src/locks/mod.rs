@@ -3,9 +3,9 @@
 //! A holder is a string, and callers that pass the same string are the same holder, even across
 //! processes. Each pair of key and holder maps to one uniquely named claim (`key_holder`). The
 //! ledger grants these claims like any others, which guarantees mutual exclusion; this module only
-//! stores the guards of the locks acquired through it (`acquire`, `guard`, `release`), and renews
-//! the claims that several processes hold (`shared`). `tests/embedded.rs` and `tests/it/sdk` run
-//! the same tests against it.
+//! stores the guards of the locks acquired through it (`acquire`, `guard`, `release`), renews
+//! the claims that several processes hold (`shared`), and waits for releases (`wait`).
+//! `tests/embedded.rs` and `tests/it/sdk` run the same tests against it.
 
 mod acquire;
 mod error;
@@ -13,6 +13,7 @@ mod guard;
 mod key_holder;
 mod release;
 mod shared;
+mod wait;
 
 use std::collections::HashMap;
 use std::fmt;
@@ -26,7 +27,7 @@ use crate::client::Client;
 use crate::data::{
     AcquireError, Backoff, Stamp, finite, lock_named, lock_of, locked, with_idle_default,
 };
-use crate::store::{ClaimVersion, Priority, Retry, Store, StoreError};
+use crate::store::{ClaimVersion, Retry, Store, StoreError};
 use sluice_api::lock::LockSpec;
 
 pub use error::LockError;
@@ -377,31 +378,7 @@ impl LockManager for Locks {
     }
 
     async fn wait_for(&self, key: &str, timeout: Option<Duration>) -> Result<bool, LockError> {
-        let started = self.client.engine().now();
-        let left = || timeout.map(|timeout| self.remaining(started, timeout));
-        let read = || self.read_lock(key, Retry::within(left()));
-        let first = self.with_login(key, timeout, read).await?;
-
-        let mut now = first.clone();
-        let mut backoff = POLL_BACKOFF;
-        loop {
-            let same = now.tokens.iter().any(|token| first.tokens.contains(token));
-            if now.held == 0 || !same {
-                return Ok(true);
-            }
-
-            let remaining = self.remaining(started, timeout.unwrap_or(Duration::MAX));
-            if remaining.is_zero() {
-                return Ok(false);
-            }
-            self.back_off(&mut backoff).await;
-            let retry = Retry::for_all_of(remaining).with_priority(Priority::Poll);
-            now = match self.lock_status(key, retry).await {
-                // The timeout has expired, and the lock was held at the last read.
-                Err(StoreError::Queued) => return Ok(false),
-                response => release::found(key, response)?,
-            };
-        }
+        self.wait_for_release(key, timeout).await
     }
 }
 

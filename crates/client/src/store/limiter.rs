@@ -10,7 +10,7 @@
 //!   can renew therefore gets no more.
 //! - The holder of a permit must not wait for another.
 //!
-//! The watch, the list of pending claims, the health probe and the query of the user name take no
+//! The claim watch, the list of pending claims, the health probe and the query of the user name take no
 //! permit, because a client has only one of each. Tested by `tests/sdk-sim/tests/many_waiters`.
 
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -28,10 +28,14 @@ const NON_RENEWALS_MAX: usize = 48;
 const ORDINARY_MAX: usize = 32;
 /// The maximum number of requests in flight with [`Priority::Poll`].
 const POLLS_MAX: usize = 16;
+/// How many of those may be watches.
+const WATCHES_MAX: usize = 8;
 
 /// The capacity that a request may use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Priority {
+    /// The watch of a lock, which occupies a connection for as long as a caller waits.
+    Watch,
     /// A read that its caller repeats for as long as it waits.
     Poll,
     /// A request that starts an acquisition, or a query.
@@ -46,6 +50,7 @@ pub(crate) enum Priority {
 #[derive(Debug)]
 #[doc(hidden)]
 pub struct RequestLimiter {
+    watches: Semaphore,
     polls: Semaphore,
     ordinary: Semaphore,
     non_renewals: Semaphore,
@@ -65,6 +70,7 @@ pub(crate) struct RequestPermit<'a> {
 impl Default for RequestLimiter {
     fn default() -> Self {
         Self {
+            watches: Semaphore::new(WATCHES_MAX),
             polls: Semaphore::new(POLLS_MAX),
             ordinary: Semaphore::new(ORDINARY_MAX),
             non_renewals: Semaphore::new(NON_RENEWALS_MAX),
@@ -80,6 +86,7 @@ impl RequestLimiter {
         // `acquire` fails only if a semaphore is closed, which these never are.
         let mut permits = Vec::new();
         for (highest, semaphore) in [
+            (Priority::Watch, &self.watches),
             (Priority::Poll, &self.polls),
             (Priority::Ordinary, &self.ordinary),
             (Priority::Release, &self.non_renewals),
@@ -172,13 +179,14 @@ mod tests {
     fn each_priority_has_capacity_that_lower_ones_cannot_use() {
         let limiter = RequestLimiter::default();
         let priorities = [
+            Priority::Watch,
             Priority::Poll,
             Priority::Ordinary,
             Priority::Release,
             Priority::Renewal,
         ];
         let held = priorities.map(|priority| exhaust(&limiter, priority));
-        assert_eq!(held.each_ref().map(Vec::len), [16; 4]);
+        assert_eq!(held.each_ref().map(Vec::len), [8, 8, 16, 16, 16]);
 
         drop(held);
         assert_eq!(exhaust(&limiter, Priority::Renewal).len(), 64);

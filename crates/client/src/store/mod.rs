@@ -370,10 +370,9 @@ pub trait Store: Debug + Send + Sync + 'static {
             .unwrap_or_default())
     }
 
-    /// Returns the poll interval for a lock that a caller is waiting for.
-    fn look_pause(&self) -> Duration {
-        Duration::from_millis(500)
-    }
+    /// Streams the fencing tokens of a lock's holders, initially and after each change. The stream
+    /// may lag behind a read, and may end at any time.
+    async fn watch_lock(&self, key: &str) -> Result<BoxStream<'static, Vec<i64>>, StoreError>;
 
     /// Returns the synchronous interface of this store, if it can decide on the calling thread.
     fn direct(&self) -> Option<&dyn InProcessStore> {

@@ -13,6 +13,7 @@ mod scenario;
 mod shutdown;
 mod tenants;
 mod timeouts;
+mod waits;
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -117,6 +117,11 @@ impl EmbeddedServer {
         if let Some(old) = old {
             self.record_minute(&limit, &old);
         }
+        if let Some(watches) = self.status_watches.get(&limit)
+            && watches.send(()).is_err()
+        {
+            self.status_watches.remove(&limit);
+        }
 
         Command::StatusWritten {
             limit,

@@ -10,6 +10,8 @@ mod per_minute;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
+use tokio::sync::watch;
+
 use crate::data::Loss;
 use crate::embedded::parse_cache::ParseCache;
 use crate::embedded::sessions::Sessions;
@@ -46,6 +48,8 @@ pub(super) struct EmbeddedServer {
     in_process_holders: usize,
     renew_at: Tick,
     pub(super) sessions: Sessions,
+    /// Notifies the watches of a held lock. An entry is removed at the first write after its last watch.
+    status_watches: BTreeMap<LimitKey, watch::Sender<()>>,
     losses: Losses,
     /// Number of pending claims.
     pending: usize,
@@ -82,12 +86,18 @@ impl EmbeddedServer {
             in_process_holders: 0,
             renew_at: now.tick.after(RENEW_INTERVAL),
             sessions: Sessions::default(),
+            status_watches: BTreeMap::new(),
             losses: Vec::new(),
             pending: 0,
             parse_cache: None,
             flush_at: None,
             per_minute: PerMinuteLimits::default(),
         }
+    }
+
+    /// Subscribes to the writes of a lock's status.
+    pub(super) fn subscribe_to_status(&mut self, lock: LimitKey) -> watch::Receiver<()> {
+        self.status_watches.entry(lock).or_default().subscribe()
     }
 
     /// Advances the clock. The claims of in-process holders are renewed before the ledger decides
