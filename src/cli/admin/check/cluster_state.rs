@@ -16,6 +16,7 @@ use crate::cli::command_line::{CommandLine, changes};
 use crate::cli::objects::list_as;
 use crate::cli::output::format;
 use crate::cli::query::model::leases;
+use crate::cli::query::model::request::RequestInfo;
 use crate::cli::query::model::visibility::{Listing, Visibility};
 use crate::cli::query::read::controller_health::{ControllerHealth, unserved_message};
 use crate::cli::query::read::snapshot::{Observed, Snapshot};
@@ -27,6 +28,8 @@ use crate::ledger::{HolderKind, LimitKey, LimitObject, Micros, Name, RequestView
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 /// The label that holds the chart version.
 const VERSION_LABEL: &str = "app.kubernetes.io/version";
+/// The annotation of a static pod's mirror, which no gate can stop.
+const MIRROR: &str = "kubernetes.io/config.mirror";
 /// The message for a cluster without uncounted pods.
 const COUNTED: &str = "all pods that request slots or locks are counted";
 
@@ -201,15 +204,14 @@ fn unguarded(limit: &LimitObject) -> Option<Finding> {
     ))
 }
 
-/// Checks the running pods of the cluster, or of the namespace `only`. A snapshot has only those with
-/// our label.
+/// Checks the live pods of the cluster, or of the namespace `only`. The snapshot has those with our
+/// label, so this lists only the others.
 async fn pods(
     context: &CheckContext,
     snapshot: &Snapshot,
     found: &[LimitObject],
     only: Option<&str>,
 ) -> Vec<Finding> {
-    let live = ListParams::default().fields("status.phase!=Succeeded,status.phase!=Failed");
     let controllers = &snapshot.controllers;
     let holders: &BTreeSet<Uid> = &found
         .iter()
@@ -220,21 +222,37 @@ async fn pods(
     let mut uncounted = Vec::new();
     let mut optional = Vec::new();
     let mut unserved = BTreeSet::new();
-    let api = requests::api(&context.client, HolderKind::Pod, only);
-    let listed = list_as(&api, "pods", live, |pod: PodWire| {
-        let namespace = pod.metadata.namespace.clone();
-        if controllers.health_of(&namespace) == ControllerHealth::Unserved {
+    let mut classify = |pod: Arc<RequestInfo>| {
+        let view = &pod.view;
+        if controllers.health_of(view.namespace.as_str()) == ControllerHealth::Unserved {
             // Ungated pods in an unserved namespace start immediately and are not counted, as
             // documented in platforms.md.
-            if pod.gate_index().is_some() {
-                unserved.insert(namespace);
+            if !view.is_gate_open() {
+                unserved.insert(view.namespace.to_string());
             }
-        } else if is_uncounted(&pod, holders) {
-            uncounted.push(Arc::new(pods::read_wire(pod, None)));
-        } else if pod.gate_index().is_none()
-            && pod.metadata.annotations.contains_key(names::IF_MISSING)
-        {
-            optional.push(translate::pod(pod, None));
+        } else if is_uncounted(view, holders) {
+            uncounted.push(pod);
+        } else if view.is_gate_open() && view.text.if_missing.is_some() {
+            optional.push(view.clone());
+        }
+    };
+
+    for request in snapshot.requests.values() {
+        let view = &request.view;
+        let is_in_scope = only.is_none_or(|namespace| namespace == view.namespace.as_str());
+        if view.kind() == HolderKind::Pod && is_in_scope {
+            classify(Arc::clone(request));
+        }
+    }
+    let api = requests::api(&context.client, HolderKind::Pod, only);
+    let unlabelled = ListParams::default()
+        .labels(&format!("{}!={}", names::MANAGED, names::MANAGED_VALUE))
+        .fields("status.phase!=Succeeded,status.phase!=Failed");
+    let listed = list_as(&api, "pods", unlabelled, |pod: PodWire| {
+        let annotations = &pod.metadata.annotations;
+        let is_relevant = translate::has_request(annotations) || pod.gate_index().is_some();
+        if is_relevant && !annotations.contains_key(MIRROR) {
+            classify(Arc::new(pods::read_wire(pod, None)));
         }
     });
     let listed = listed.await;
@@ -341,17 +359,10 @@ fn bypassed_admission(snapshot: &Snapshot) -> Option<Finding> {
 
 /// Returns whether a pod requests slots or locks and is ungated, although no grant is recorded in a
 /// limit or on the pod.
-fn is_uncounted(pod: &PodWire, holders: &BTreeSet<Uid>) -> bool {
-    let annotations = &pod.metadata.annotations;
-    let requests = [names::SLOTS, names::LOCKS]
-        .iter()
-        .any(|name| annotations.contains_key(*name));
-    let mirror = annotations.contains_key("kubernetes.io/config.mirror");
-    if !requests || mirror || annotations.contains_key(names::GRANTED) {
-        return false;
-    }
-
-    pod.gate_index().is_none() && !holders.contains(pod.metadata.uid.as_str())
+fn is_uncounted(pod: &RequestView, holders: &BTreeSet<Uid>) -> bool {
+    let has_request = pod.text.slots.is_some() || pod.text.locks.is_some();
+    let is_granted = pod.granted.is_some() || holders.contains(&pod.uid);
+    has_request && pod.is_gate_open() && !is_granted
 }
 
 #[cfg(test)]
@@ -377,14 +388,15 @@ mod tests {
 
     #[test]
     fn running_pod_without_a_grant_is_uncounted() {
-        let pod = |annotations: serde_json::Value, gates: serde_json::Value| -> PodWire {
+        let pod = |annotations: serde_json::Value, gates: serde_json::Value| {
             let pod = json!({"apiVersion": "v1", "kind": "Pod",
                 "metadata": {"name": "pod", "uid": "u", "annotations": annotations},
                 "spec": {"schedulingGates": gates}});
-            serde_json::from_value(pod).unwrap()
+            translate::pod(serde_json::from_value(pod).unwrap(), None)
         };
         let requests = json!({"sluice.dev/slots": "gpu"});
-        let granted = json!({"sluice.dev/slots": "gpu", "sluice.dev/granted": "{}"});
+        let record = json!({"attempt": 0, "leases": []}).to_string();
+        let granted = json!({"sluice.dev/slots": "gpu", "sluice.dev/granted": record});
         let rate = json!({"sluice.dev/rate-limits": "api"});
         let (no_holder, own_uid) = (BTreeSet::new(), BTreeSet::from([Uid::from("u")]));
         let none = json!([]);
