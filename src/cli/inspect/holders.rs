@@ -15,7 +15,7 @@ use crate::cli::query::read::lookup::{self, ReadFailure};
 use crate::cli::query::read::{released, unhealthy};
 use crate::cli::query::report::named_slots::{self, PausedName};
 use crate::cli::query::report::rows;
-use crate::ledger::{HolderKind, LimitObject, Micros};
+use crate::ledger::{HolderKind, LimitObject, Micros, Uid};
 
 /// Arguments of `sluice holders`.
 #[derive(Debug, clap::Args)]
@@ -90,7 +90,7 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), CliError> {
     {
         notes.push(format!("{target} has {}", outside.describe(now)));
     }
-    notes.extend(problems(&server, &all, now).await);
+    notes.extend(problems(&server, &all, &holder_info, now).await);
 
     let mut items = rows::holders(limit, &holder_info, now);
     for limit in workers {
@@ -166,8 +166,15 @@ fn deletion_notes(items: &[rows::HolderRow]) -> Vec<String> {
 }
 
 /// Describes the holders that are stuck, or are running after a forced release.
-async fn problems(server: &Server, limits: &[&LimitObject], now: Micros) -> Vec<String> {
-    let mut report = unhealthy::inspect(&server.client, limits, None, now).await;
+async fn problems(
+    server: &Server,
+    limits: &[&LimitObject],
+    holders: &HolderInfo,
+    now: Micros,
+) -> Vec<String> {
+    let known = |uid: &Uid| holders.get(uid)?.clone();
+    let mut report =
+        unhealthy::inspect_where(&server.client, limits, &|_, _| true, &known, now).await;
     report.unhealthy.retain(|holder| holder.stall().is_some());
     let mut notes = unhealthy::messages(&report.unhealthy);
 

@@ -201,7 +201,9 @@ impl Live {
                 .is_none_or(|claim| claim.pod.is_some())
         };
 
-        let report = unhealthy::inspect_where(&self.client, &limits, &needs_reads, self.now());
+        let known = |uid: &Uid| cluster.requests.get(uid).map(Arc::as_ref).cloned();
+        let report =
+            unhealthy::inspect_where(&self.client, &limits, &needs_reads, &known, self.now());
         let stuck = report.await.unhealthy;
         self.update_cache(|cache| {
             let previous = std::mem::replace(&mut cache.details.stuck, stuck);

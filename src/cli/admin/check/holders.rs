@@ -1,12 +1,14 @@
 //! Reports holders that are stuck or are waiting for proof of termination. Tested in `tests/it/cli/unhealthy.rs`.
 
+use std::sync::Arc;
+
 use super::finding::read_failure;
 use super::{CheckContext, Finding};
 use crate::cli::output::format;
 use crate::cli::query::read::released;
 use crate::cli::query::read::snapshot::Snapshot;
 use crate::cli::query::read::unhealthy::{self, Unhealthy};
-use crate::ledger::{Lease, LimitObject, Micros};
+use crate::ledger::{Lease, LimitObject, Micros, Uid};
 
 pub(super) const CHECK: &str = "holders";
 
@@ -28,7 +30,9 @@ pub(super) async fn inspect(
     let now = Micros(context.clock.micros());
     let is_selected =
         |limit: &LimitObject, lease: &Lease| unhealthy::concerns(only, &limit.key, lease);
-    let report = unhealthy::inspect_where(&context.client, &relevant, &is_selected, now).await;
+    let known = |uid: &Uid| snapshot.requests.get(uid).map(Arc::as_ref).cloned();
+    let report =
+        unhealthy::inspect_where(&context.client, &relevant, &is_selected, &known, now).await;
 
     let unread = report.unread.map(|(count, failure)| {
         let pods = format::counted(count, "pod");

@@ -13,15 +13,15 @@ use crate::cli::output::{self, Output};
 use crate::cli::query::model::diagnosis::Diagnosis;
 use crate::cli::query::model::leases;
 use crate::cli::query::model::lock_names::LockNames;
-use crate::cli::query::model::request::{self, HolderInfo};
+use crate::cli::query::model::request::HolderInfo;
 use crate::cli::query::read::controller_health::{ControllerHealth, Controllers};
 use crate::cli::query::read::loaded::LoadedLimit;
 use crate::cli::query::read::lookup;
-use crate::cli::query::read::unhealthy::{self, CLAIMS_MAX, DESCRIBED_MAX};
+use crate::cli::query::read::unhealthy::{self, DESCRIBED_MAX};
 use crate::cli::query::report::holds::{self, Hold};
 use crate::cli::query::report::mode::Inactive;
 use crate::cli::query::report::{named_slots, rows};
-use crate::ledger::{HolderKind, Lease, LimitKey, LimitKind, LimitObject, Micros, Reason};
+use crate::ledger::{HolderKind, Lease, LimitKey, LimitKind, LimitObject, Micros, Reason, Uid};
 
 /// The output for a limit or lock.
 #[derive(Debug, Serialize)]
@@ -52,12 +52,14 @@ pub(super) async fn run(
 
     let controllers = Controllers::read(&server.client, &server.clock).await;
     notes.extend(controllers.warnings([key.namespace.as_str()]));
-    let report = unhealthy::inspect(&server.client, &loaded.all(), None, now).await;
+    let claims = read_claims(server, &holders, &mut notes).await;
+    let known = |uid: &Uid| claims.get(uid)?.clone();
+    let report =
+        unhealthy::inspect_where(&server.client, &loaded.all(), &|_, _| true, &known, now).await;
     if let Some((count, failure)) = &report.unread {
         let pods = format::counted(count, "holder pod");
         notes.push(format!("failed to read {pods}: {failure}"));
     }
-    let claims = read_claims(server, &holders, &mut notes).await;
     notes.extend(named_slots::notes(&loaded.limit));
 
     let row = rows::limit(&loaded.limit);
@@ -127,14 +129,9 @@ fn used_without_holder(limit: &LimitObject) -> Vec<String> {
     .collect()
 }
 
-/// Reads the first [`CLAIMS_MAX`] claims among the holders. A failure adds a note.
+/// Reads the oldest claims among the holders. A failure adds a note.
 async fn read_claims(server: &Server, holders: &[&Lease], notes: &mut Vec<String>) -> HolderInfo {
-    let claims = holders
-        .iter()
-        .copied()
-        .filter(|lease| lease.kind == HolderKind::Claim);
-    let keys = request::keys(claims.take(CLAIMS_MAX));
-
+    let keys = unhealthy::oldest_claims(holders.iter().copied());
     let (claims, failure) =
         lookup::by_uid_with_failure(&server.client, HolderKind::Claim, &keys).await;
     notes.extend(failure.map(|failure| format!("failed to read some claims: {failure}")));

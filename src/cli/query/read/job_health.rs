@@ -6,8 +6,9 @@ use futures::stream::{self, StreamExt as _};
 use kube::Client;
 use kube::api::ListParams;
 
+use super::lookup::{self, Known};
+use super::pods;
 use super::requests::{self, READS_MAX};
-use super::{lookup, pods};
 use crate::cli::objects::list_as;
 use crate::cli::query::model::health::{self, HolderProblem};
 use crate::cli::query::model::request::{ObjectKeys, RequestInfo};
@@ -28,10 +29,11 @@ pub(super) enum JobFinding {
 pub(super) async fn inspect(
     client: &Client,
     keys: ObjectKeys,
+    known: Known<'_>,
     now: Micros,
 ) -> BTreeMap<Uid, JobFinding> {
     let keys: ObjectKeys = keys.into_iter().take(JOBS_MAX).collect();
-    let jobs = lookup::by_uid(client, HolderKind::Job, &keys)
+    let jobs = lookup::unless_known(client, HolderKind::Job, keys.clone(), known)
         .await
         .into_iter()
         .filter_map(|(uid, job)| {

@@ -1,7 +1,5 @@
 //! Reads waiting pods and pods that hold slots.
 
-use std::collections::BTreeMap;
-
 use kube::Client;
 use kube::api::{DynamicObject, ListParams};
 
@@ -10,16 +8,10 @@ use crate::api::{self, names};
 use crate::cli::error::CliError;
 use crate::cli::objects::list_as;
 use crate::cli::output::table::printable;
-use crate::cli::query::model::request::{
-    self, EventSummary, Health, HolderInfo, ObjectKeys, RequestInfo,
-};
+use crate::cli::query::model::request::{self, EventSummary, Health, RequestInfo};
 use crate::cli::query::model::workload::{self, OwnerInfo, Workload};
 use crate::controller::translate::{self, ParseGuard, PodStatusWire, PodWire};
-use crate::ledger::{HolderKind, Name, RequestView};
-
-/// The maximum number of holders per namespace to read individually. Above this, the namespace's
-/// pods are listed first.
-const GETS_MAX: usize = 16;
+use crate::ledger::{HolderKind, RequestView};
 
 /// Parses a pod as the controller does.
 pub(crate) fn read(
@@ -156,45 +148,6 @@ pub(crate) async fn list_relevant(
     })
     .await?;
     Ok(found)
-}
-
-/// Fetches pods with one list per namespace, for namespaces that have more than [`GETS_MAX`] of
-/// them.
-pub(super) async fn listed(client: &Client, keys: &ObjectKeys) -> HolderInfo {
-    let mut found = HolderInfo::new();
-    let mut by_namespace: BTreeMap<&Name, usize> = BTreeMap::new();
-    for (namespace, _) in keys.values() {
-        let count = by_namespace.entry(namespace).or_default();
-        *count = count.saturating_add(1);
-    }
-
-    for (namespace, _) in by_namespace.iter().filter(|(_, count)| **count > GETS_MAX) {
-        found.extend(list_holders(client, Some(namespace.as_str()), keys).await);
-    }
-    found
-}
-
-/// Finds these pods in a list. The caller reads the remaining pods individually, so a failed list
-/// is not an error.
-pub(super) async fn list_holders(
-    client: &Client,
-    namespace: Option<&str>,
-    keys: &ObjectKeys,
-) -> HolderInfo {
-    let mut found = HolderInfo::new();
-    let params = ListParams::default().labels(names::MANAGED);
-    let api = requests::api(client, HolderKind::Pod, namespace);
-
-    let listed = list_as(&api, "pods", params, |object: ParseGuard<PodWire>| {
-        if let Ok(wire) = object.read()
-            && keys.contains_key(wire.metadata.uid.as_str())
-        {
-            let pod = read_wire(wire, None);
-            found.insert(pod.view.uid.clone(), Some(pod));
-        }
-    });
-    let _ = listed.await;
-    found
 }
 
 /// Returns the value of an annotation.

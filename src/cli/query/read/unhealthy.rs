@@ -14,9 +14,9 @@ use kube::Client;
 use kube::api::{Api, ApiResource, DynamicObject};
 
 use super::job_health::JobFinding;
-use super::lookup::{self, ReadFailure};
+use super::lookup::{self, Known, ReadFailure};
 use super::requests::READS_MAX;
-use super::{controller_health, job_health, limits, pods};
+use super::{controller_health, job_health, limits};
 use crate::apiserver;
 use crate::cli::output::format;
 use crate::cli::query::model::health::{self, HolderProblem, Severity};
@@ -32,7 +32,7 @@ pub(crate) use groups::{Group, diagnose, groups, messages};
 /// The maximum number of pods to look up individually. With more holders, pods are listed first.
 const LOOKUPS_MAX: usize = 1_000;
 /// The maximum number of claims to read for their `podRef`, description or end time.
-pub(crate) const CLAIMS_MAX: usize = 64;
+const CLAIMS_MAX: usize = 64;
 /// The maximum number of nodes to read. For the rest, readiness is inferred from the pod's
 /// conditions.
 const NODES_MAX: usize = 32;
@@ -215,14 +215,15 @@ pub(crate) async fn inspect(
     now: Micros,
 ) -> Report {
     let is_selected = |_: &LimitObject, lease: &Lease| only.is_none_or(|uid| *uid == lease.uid);
-    inspect_where(client, limits, &is_selected, now).await
+    inspect_where(client, limits, &is_selected, &|_| None, now).await
 }
 
-/// Like [`inspect`], for the holders whose lease matches a predicate.
+/// Like [`inspect`], for the holders whose lease matches a predicate. Known holders are not read again.
 pub(crate) async fn inspect_where(
     client: &Client,
     limits: &[&LimitObject],
     is_selected: &(dyn Fn(&LimitObject, &Lease) -> bool + Sync),
+    known: Known<'_>,
     now: Micros,
 ) -> Report {
     let mut leases = Vec::new();
@@ -243,10 +244,9 @@ pub(crate) async fn inspect_where(
         )
     };
     let mut keys = of_kind(HolderKind::Pod);
-    let claims = of_kind(HolderKind::Claim);
-    let jobs = job_health::inspect(client, of_kind(HolderKind::Job), now).await;
-    let claims: ObjectKeys = claims.into_iter().take(CLAIMS_MAX).collect();
-    let claims = lookup::by_uid(client, HolderKind::Claim, &claims).await;
+    let jobs = job_health::inspect(client, of_kind(HolderKind::Job), known, now).await;
+    let claims = oldest_claims(leases.iter().map(|(_, lease)| *lease));
+    let claims = lookup::unless_known(client, HolderKind::Claim, claims, known).await;
 
     let pod_of = |claim: &Uid| {
         let request = claims.get(claim)?.as_ref()?;
@@ -256,7 +256,7 @@ pub(crate) async fn inspect_where(
         let pod = pod_of(&lease.uid);
         keys.extend(pod.map(|(uid, name)| (uid, (lease.namespace.clone(), name))));
     }
-    let (holder_info, failure) = read_pods(client, &keys).await;
+    let (holder_info, failure) = read_pods(client, keys.clone(), known).await;
     let nodes = read_nodes(client, &holder_info).await;
 
     let diagnosed = leases.into_iter().filter_map(|(limit, lease)| {
@@ -337,13 +337,29 @@ async fn take_unserved(
         .collect()
 }
 
-async fn read_pods(client: &Client, keys: &ObjectKeys) -> (HolderInfo, Option<ReadFailure>) {
-    let mut holder_info = HolderInfo::new();
-    if keys.len() > LOOKUPS_MAX {
-        holder_info = pods::list_holders(client, None, keys).await;
+/// Returns the keys of the [`CLAIMS_MAX`] oldest claims among these holders.
+pub(crate) fn oldest_claims<'a>(holders: impl Iterator<Item = &'a Lease>) -> ObjectKeys {
+    let mut claims: Vec<&Lease> = holders
+        .filter(|lease| lease.kind == HolderKind::Claim)
+        .collect();
+    claims.sort_by_key(|lease| (lease.granted_at, lease.token));
+
+    // A claim has a lease on each of its limits.
+    let mut seen = BTreeSet::new();
+    claims.retain(|lease| seen.insert(lease.uid.clone()));
+    request::keys(claims.into_iter().take(CLAIMS_MAX))
+}
+
+async fn read_pods(
+    client: &Client,
+    keys: ObjectKeys,
+    known: Known<'_>,
+) -> (HolderInfo, Option<ReadFailure>) {
+    let (mut holder_info, mut rest) = lookup::split_known(keys, known);
+    if rest.len() > LOOKUPS_MAX {
+        holder_info.extend(lookup::list(client, HolderKind::Pod, None, &rest).await);
     }
 
-    let mut rest = keys.clone();
     rest.retain(|uid, _| !holder_info.contains_key(uid));
     let rest: ObjectKeys = rest.into_iter().take(LOOKUPS_MAX).collect();
     let (found, failure) = lookup::by_uid_with_failure(client, HolderKind::Pod, &rest).await;
