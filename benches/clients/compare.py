@@ -6,8 +6,8 @@
 RUST_WORKER is the executable from `cargo bench --no-run --bench client-worker`. Needs `redis-server`, `kubectl`,
 and the control plane of docs/internals/benchmarks.md#a-control-plane-for-the-scripts.
 
-Each contender runs in two worker processes. A worker reads `COMMAND KEY` lines, where the command is `acquire`,
-`release`, `cycle` or `take`, and prints the start and end time of each. Contenders take turns, sample by sample.
+Each contender runs in two worker processes, whose commands `worker.py` documents.
+Contenders take turns, sample by sample.
 """
 
 from __future__ import annotations
@@ -29,6 +29,8 @@ from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
+from processes import Worker, kubectl
+
 SAMPLES = 100
 LOOP = 200
 IDLE = 1.3
@@ -36,31 +38,6 @@ IDLE = 1.3
 RATE = 10_000
 """The burst and the refill per second of the rate limit, so that no take has to wait for slots."""
 WRITES = re.compile(r'^apiserver_request_total\{.*group="sluice.dev".*verb="(?:POST|PUT|PATCH|DELETE)".* (\S+)$', re.M)
-
-
-class Worker:
-    """One process of a contender."""
-
-    def __init__(self, command: list[str], stack: ExitStack) -> None:
-        process = stack.enter_context(
-            subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, bufsize=1)
-        )
-        assert process.stdin
-        assert process.stdout
-        self._commands, self._times = process.stdin, process.stdout
-
-    def send(self, command: str, key: str) -> None:
-        print(command, key, file=self._commands)
-
-    def times(self) -> tuple[float, float]:
-        """Returns the start and end time of the oldest outstanding command."""
-        started, finished = self._times.readline().split()
-        return float(started), float(finished)
-
-    def duration(self, command: str, key: str) -> float:
-        self.send(command, key)
-        started, finished = self.times()
-        return finished - started
 
 
 class Contender:
@@ -84,14 +61,10 @@ class Contender:
         # A random hold time, because Redis's client polls every 0.1 s.
         time.sleep(random.uniform(0.2, 0.3))
         self.first.send("release", self.slot)
-        released, _ = self.first.times()
-        _, acquired = self.second.times()
+        released = self.first.result().started
+        acquired = self.second.result().finished
         self.second.duration("release", self.slot)
         return acquired - released
-
-
-def kubectl(*arguments: str, text: str = "") -> str:
-    return subprocess.run(["kubectl", *arguments], input=text, text=True, check=True, stdout=subprocess.PIPE).stdout
 
 
 def api_writes() -> float:

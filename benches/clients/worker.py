@@ -1,48 +1,168 @@
-"""The Python contenders of `compare.py`, which documents the commands. The argument selects one."""
+"""The Python worker of `compare.py` and `uses.py`. The argument selects the library.
+
+A worker reads `COMMAND KEY [ARGUMENT]` lines, and prints the start, end and number of operations of each.
+`sluice` and `worker.rs` have all commands.
+
+| command | operation |
+|---|---|
+| `acquire`, `release`, `cycle` | acquires a slot, releases it, or does both. The argument is one of `REQUESTS` |
+| `take` | takes from a rate limit |
+| `saturate` | takes from a rate limit in a loop, for ARGUMENT seconds |
+| `spend` | takes from a rate limit, and reports that the call used one more slot |
+| `back-off` | suspends a rate limit for a millisecond, and takes from it |
+| `try` | tries once to acquire a full limit |
+| `transfer` | acquires a slot, detaches it, resumes it and releases it |
+| `look` | reads a limit |
+| `lock`, `unlock`, `lock-cycle`, `wait` | calls the lock manager |
+| `tasks` | runs ARGUMENT tasks that each hold a slot once |
+| `embedded` | runs one task for each of ARGUMENT workers of a new embedded family |
+"""
 
 from __future__ import annotations
 
+import asyncio
 import os
 import sys
 import time
-from collections.abc import Callable
-from contextlib import AbstractContextManager, ExitStack
+import uuid
+from collections.abc import Callable, Iterable
+from contextlib import AbstractContextManager, ExitStack, suppress
+from typing import Any
 
-Hold = Callable[[str], AbstractContextManager[object]]
-Take = Callable[[str], object]
+Hold = Callable[[str, str], AbstractContextManager[object]]
+Command = Callable[[str, str], object]
+HOLDER = "worker"
+
+REQUESTS: dict[str, Callable[[str], dict[str, Any]]] = {
+    "own": lambda key: {"names": key, "own_claim": True},
+    "id": lambda key: {"names": key, "id": "job"},
+    "only-latest": lambda key: {"names": key, "only_latest": "job"},
+    "max-hold": lambda key: {"names": key, "max_hold": 60},
+    "proceed": lambda key: {"names": key, "own_claim": True, "if_unavailable": "proceed"},
+    "with-lock": lambda key: {"names": key, "own_claim": True, "lock": key},
+    "shared": lambda key: {"names": [], "own_claim": True, "shared": key},
+    "new-lock": lambda key: {"names": [], "lock": f"{key}-{uuid.uuid4().hex}", "create_lock": True},
+}
+"""The arguments of `concurrency()` for each kind of request. Pooling would hide the protocol's cost."""
 
 
-def contender(name: str) -> tuple[Hold, Take]:
-    """Returns the functions that hold a slot and take from a rate limit. Imports only what they need."""
-    if name == "sluice":
-        import sluice
+def holding(hold: Hold) -> dict[str, Command]:
+    held = ExitStack()
 
-        return sluice.concurrency, sluice.rate_limit
-    if name == "prefect":
-        from prefect.concurrency import sync
+    def cycle(key: str, request: str) -> None:
+        with hold(key, request):
+            pass
 
-        return lambda key: sync.concurrency(key, strict=True), lambda key: sync.rate_limit(key, strict=True)
+    return {
+        "acquire": lambda key, request: held.enter_context(hold(key, request)),
+        "release": lambda *_: held.close(),
+        "cycle": cycle,
+    }
 
+
+def locking(acquire: Callable[[str, str], object], release: Callable[[str, str], object]) -> dict[str, Command]:
+    return {
+        "lock": lambda key, _: acquire(key, HOLDER),
+        "unlock": lambda key, _: release(key, HOLDER),
+        "lock-cycle": lambda key, _: (acquire(key, HOLDER), release(key, HOLDER)),
+    }
+
+
+def sluice_commands() -> dict[str, Command]:
+    import sluice
+
+    def hold(key: str, request: str) -> sluice.Request:
+        return sluice.concurrency(**REQUESTS[request](key)) if request else sluice.concurrency(key)
+
+    def saturate(key: str, seconds: str) -> int:
+        deadline = time.monotonic() + float(seconds)
+        calls = 0
+        while True:
+            sluice.rate_limit(key)
+            if time.monotonic() > deadline:
+                return calls
+            calls += 1
+
+    def try_once(key: str, _: str) -> None:
+        with suppress(sluice.NotFree), sluice.concurrency(key, wait=False):
+            raise RuntimeError(f"limit {key} is not full")
+
+    def hold_each(requests: Iterable[sluice.Request]) -> int:
+        async def work(request: sluice.Request) -> None:
+            async with request:
+                await asyncio.sleep(0)
+
+        async def together() -> int:
+            return len(await asyncio.gather(*map(work, requests)))
+
+        return asyncio.run(together())
+
+    def embedded(key: str, workers: str) -> int:
+        family = {"slots": 1, "perWorker": {"maxWorkers": int(workers)}}
+        client = sluice.embedded({key: family})
+        tasks = hold_each(client.worker(f"worker-{number}").concurrency(key) for number in range(int(workers)))
+        client.close()
+        return tasks
+
+    locks = sluice.client().locks
+    return {
+        **holding(hold),
+        **locking(locks.acquire, locks.release),
+        "take": lambda key, _: sluice.rate_limit(key),
+        "saturate": saturate,
+        "spend": lambda key, _: (sluice.rate_limit(key), sluice.spent(key, 1)),
+        "back-off": lambda key, _: (sluice.back_off(key, 0.001), sluice.rate_limit(key)),
+        "try": try_once,
+        "transfer": lambda key, _: sluice.resume(hold(key, "own").acquire().detach()).release(),
+        "look": lambda key, _: sluice.look(key),
+        "wait": lambda key, _: locks.wait_for(key),
+        "tasks": lambda key, tasks: hold_each([sluice.concurrency(key)] * int(tasks)),
+        "embedded": embedded,
+    }
+
+
+def lock_manager_commands() -> dict[str, Command]:
+    from sluice.prefect import SluiceLockManager
+
+    manager = SluiceLockManager()
+    return locking(manager.acquire_lock, manager.release_lock)
+
+
+def prefect_commands() -> dict[str, Command]:
+    from prefect.concurrency import sync
+
+    return {
+        **holding(lambda key, _: sync.concurrency(key, strict=True)),
+        "take": lambda key, _: sync.rate_limit(key, strict=True),
+    }
+
+
+def redis_commands() -> dict[str, Command]:
     import redis
 
     server = redis.Redis.from_url(os.environ["REDIS_URL"])
-    # A fixed-window counter, the usual rate limit in Redis.
-    return lambda key: server.lock(key, timeout=60), lambda key: server.pipeline().incr(key).expire(key, 1).execute()
+    return {
+        **holding(lambda key, _: server.lock(key, timeout=60)),
+        # A fixed-window counter, the usual rate limit in Redis.
+        "take": lambda key, _: server.pipeline().incr(key).expire(key, 1).execute(),
+    }
+
+
+LIBRARIES = {
+    "sluice": sluice_commands,
+    "lock-manager": lock_manager_commands,
+    "prefect": prefect_commands,
+    "redis": redis_commands,
+}
 
 
 def main() -> None:
-    hold, take = contender(sys.argv[1])
-    held = ExitStack()
+    commands = LIBRARIES[sys.argv[1]]()
     for line in sys.stdin:
-        command, key = line.split()
+        command, key, *argument = line.split()
         started = time.time()
-        if command in ("acquire", "cycle"):
-            held.enter_context(hold(key))
-        if command in ("release", "cycle"):
-            held.close()
-        if command == "take":
-            take(key)
-        print(started, time.time(), flush=True)
+        result = commands[command](key, "".join(argument))
+        print(started, time.time(), result if type(result) is int else 1, flush=True)
 
 
 if __name__ == "__main__":

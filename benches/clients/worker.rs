@@ -1,42 +1,153 @@
-//! The Rust contender of `benches/clients/compare.py`, which documents the commands.
+//! The Rust worker of `compare.py` and `uses.py`. `worker.py` documents the commands.
 
-use std::error::Error;
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use sluice::client::{Client, Wait as _};
+use futures::future::try_join_all;
+use sluice::api::{ConcurrencyLimitSpec, LockSpec};
+use sluice::client::{
+    Client, IfUnavailable, Limits, LockManager as _, Locks, Request, Slots, TryAcquireError,
+    Wait as _,
+};
+
+type Result<T> = std::result::Result<T, Box<dyn std::error::Error>>;
+
+const HOLDER: &str = "worker";
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
+
+struct Worker {
+    client: Client,
+    locks: Locks,
+    held: Option<Slots>,
+}
+
+impl Worker {
+    /// Executes a command, and returns its number of operations.
+    async fn execute(&mut self, command: &str, key: &str, argument: &str) -> Result<usize> {
+        let client = &self.client;
+        match command {
+            "acquire" => self.held = Some(self.request(key, argument)?.acquire().await?),
+            "release" => self.held.take().ok_or("nothing is held")?.release().await?,
+            "cycle" => {
+                let slots = self.request(key, argument)?.acquire().await?;
+                slots.release().await?;
+            }
+            "take" => client.rate_limit(key).acquire().await?,
+            "saturate" => return saturate(client, key, argument.parse()?).await,
+            "spend" => {
+                client.rate_limit(key).acquire().await?;
+                client.spent(key, 1);
+            }
+            "back-off" => {
+                client.back_off(key, Duration::from_millis(1));
+                client.rate_limit(key).acquire().await?;
+            }
+            "try" => match client.concurrency(key).try_acquire().await {
+                Err(TryAcquireError::Full { .. }) => {}
+                Err(error) => return Err(error.into()),
+                Ok(_) => return Err(format!("limit {key} is not full").into()),
+            },
+            "transfer" => {
+                let slots = self.request(key, "own")?.acquire().await?;
+                let claim = slots.detach().map_err(|_| "failed to detach the slots")?;
+                client.resume(claim).await?.release().await?;
+            }
+            "look" => drop(client.look(key).await),
+            "lock" => drop(self.locks.acquire(key, HOLDER, None, None).await?),
+            "unlock" => self.locks.release(key, HOLDER).await?,
+            "lock-cycle" => {
+                self.locks.acquire(key, HOLDER, None, None).await?;
+                self.locks.release(key, HOLDER).await?;
+            }
+            "wait" => drop(self.locks.wait_for(key, None).await?),
+            "tasks" => {
+                let tasks = 0..argument.parse::<usize>()?;
+                return hold_each(tasks.map(|_| client.concurrency(key))).await;
+            }
+            "embedded" => return embedded(key, argument.parse()?).await,
+            _ => return Err(format!("unknown command {command}").into()),
+        }
+        Ok(1)
+    }
+
+    fn request(&self, key: &str, kind: &str) -> Result<Request> {
+        let slot = self.client.concurrency(key);
+        Ok(match kind {
+            "" => slot,
+            "own" => slot.own_claim(),
+            "id" => slot.id("job"),
+            "only-latest" => slot.only_latest("job"),
+            "max-hold" => slot.max_hold(Duration::from_secs(60)),
+            "proceed" => slot.own_claim().if_unavailable(IfUnavailable::Proceed),
+            "with-lock" => slot.own_claim().lock(key),
+            "shared" => self.client.request().own_claim().lock_shared(key),
+            "new-lock" => self
+                .client
+                .request()
+                .lock_on_demand(format!("{key}-{}", now()?)),
+            _ => return Err(format!("unknown request {kind}").into()),
+        })
+    }
+}
+
+async fn saturate(client: &Client, key: &str, seconds: u64) -> Result<usize> {
+    let deadline = Instant::now() + Duration::from_secs(seconds);
+    let mut calls = 0;
+    loop {
+        client.rate_limit(key).acquire().await?;
+        if Instant::now() > deadline {
+            return Ok(calls);
+        }
+        calls += 1;
+    }
+}
+
+async fn hold_each(requests: impl IntoIterator<Item = Request>) -> Result<usize> {
+    let tasks = requests
+        .into_iter()
+        .map(async |request| -> Result<()> { Ok(request.acquire().await?.release().await?) });
+    Ok(try_join_all(tasks).await?.len())
+}
+
+async fn embedded(key: &str, workers: usize) -> Result<usize> {
+    let family = serde_json::json!({"slots": 1, "perWorker": {"maxWorkers": workers}});
+    let family: ConcurrencyLimitSpec = serde_json::from_value(family)?;
+    let client = Client::embedded(Limits::new().limit(key, family))?;
+    let requests = (0..workers).map(|number| client.concurrency(format!("{key}:worker-{number}")));
+    let tasks = hold_each(requests).await?;
+    client.close(CLOSE_TIMEOUT).await;
+    Ok(tasks)
+}
 
 /// Returns the seconds since the Unix epoch, which all processes of a host agree on.
-fn now() -> Result<f64, Box<dyn Error>> {
+fn now() -> Result<f64> {
     Ok(SystemTime::now().duration_since(UNIX_EPOCH)?.as_secs_f64())
 }
 
-#[tokio::main(flavor = "current_thread")]
-async fn connect() -> Result<Client, Box<dyn Error>> {
-    Ok(Client::try_default().await?)
-}
+async fn serve() -> Result<()> {
+    let client = Client::try_default().await?;
+    let mut worker = Worker {
+        locks: client.lock_manager().create_missing(LockSpec::default()),
+        client,
+        held: None,
+    };
 
-fn main() -> Result<(), Box<dyn Error>> {
-    // `cargo bench` passes `--bench`, and has no commands to send.
-    if std::env::args().any(|argument| argument == "--bench") {
-        println!("this is a worker; run benches/clients/compare.py");
-        return Ok(());
-    }
-
-    let client = connect()?;
-    let mut held = None;
     for line in std::io::stdin().lines() {
         let line = line?;
-        let (command, key) = line.split_once(' ').ok_or("expected COMMAND KEY")?;
+        let (command, rest) = line.split_once(' ').ok_or("expected COMMAND KEY")?;
+        let (key, argument) = rest.split_once(' ').unwrap_or((rest, ""));
         let started = now()?;
-        match command {
-            "acquire" => held = Some(client.concurrency(key).acquire().wait()?),
-            "release" => held.take().ok_or("nothing is held")?.release().wait()?,
-            "cycle" => client.concurrency(key).acquire().wait()?.release().wait()?,
-            "take" => client.rate_limit(key).acquire().wait()?,
-            _ => return Err(format!("unknown command {command}").into()),
-        }
-        println!("{started} {}", now()?);
+        let operations = worker.execute(command, key, argument).await?;
+        println!("{started} {} {operations}", now()?);
     }
-    client.close(std::time::Duration::from_secs(10)).wait()?;
+    worker.client.close(CLOSE_TIMEOUT).await;
     Ok(())
+}
+
+fn main() -> Result<()> {
+    // `cargo bench` passes `--bench`, and has no commands to send.
+    if std::env::args().any(|argument| argument == "--bench") {
+        println!("this is a worker; run benches/clients/compare.py or uses.py");
+        return Ok(());
+    }
+    serve().wait()
 }
