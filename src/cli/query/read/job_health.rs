@@ -17,6 +17,8 @@ use crate::ledger::{End, HolderKind, Micros, Name, Stall, Uid};
 
 /// The maximum number of Jobs to inspect.
 const JOBS_MAX: usize = 64;
+/// The label that Kubernetes gives each pod of a Job.
+const JOB_UID: &str = "batch.kubernetes.io/controller-uid";
 
 /// Why a Job retains its slots without doing its work.
 pub(super) enum JobFinding {
@@ -33,55 +35,68 @@ pub(super) async fn inspect(
     now: Micros,
 ) -> BTreeMap<Uid, JobFinding> {
     let keys: ObjectKeys = keys.into_iter().take(JOBS_MAX).collect();
-    let jobs = lookup::unless_known(client, HolderKind::Job, keys.clone(), known)
-        .await
-        .into_iter()
-        .filter_map(|(uid, job)| {
-            let namespace = keys.get(&uid)?.0.clone();
-            Some((uid, namespace, job))
-        });
-    let jobs: Vec<(Uid, Name, Option<RequestInfo>)> = jobs.collect();
+    let jobs = lookup::unless_known(client, HolderKind::Job, keys.clone(), known).await;
 
-    let reads = jobs.into_iter().map(|(uid, namespace, job)| async move {
-        let problem = match &job {
-            Some(job) if job.view.stall(Micros::NEVER).is_some() => {
-                health::diagnose(Some(job), None, Micros(0), now)
-            }
-            Some(job) if job.view.end() != End::Live => return Some((uid, JobFinding::Ended)),
-            // The pods of a deleted Job retain its slots.
-            Some(_) | None => {
-                let pods = live_pods(client, &namespace, &uid).await?;
-                if job.is_none() && pods.is_empty() {
-                    return Some((uid, JobFinding::Ended));
+    let mut findings = BTreeMap::new();
+    let mut by_namespace: BTreeMap<Name, Vec<Uid>> = BTreeMap::new();
+    for (uid, (namespace, _)) in keys {
+        match jobs.get(&uid) {
+            Some(Some(job)) if job.view.stall(Micros::NEVER).is_some() => {
+                if let Some(problem) = health::diagnose(Some(job), None, Micros(0), now) {
+                    findings.insert(uid, JobFinding::Problem(problem.with_owner_of(job)));
                 }
-                of_pods(&pods, now)
             }
-        };
-        let problem = match &job {
-            Some(job) => problem?.with_owner_of(job),
-            None => problem?,
-        };
-        Some((uid, JobFinding::Problem(problem)))
-    });
-    let problems: Vec<_> = stream::iter(reads)
+            Some(Some(job)) if job.view.end() != End::Live => {
+                findings.insert(uid, JobFinding::Ended);
+            }
+            // The pods of a deleted Job retain its slots.
+            Some(_) => by_namespace.entry(namespace).or_default().push(uid),
+            None => {}
+        }
+    }
+
+    let lists: Vec<_> = stream::iter(by_namespace)
+        .map(|(namespace, uids)| live_pods(client, namespace, uids))
         .buffer_unordered(READS_MAX)
         .collect()
         .await;
-    problems.into_iter().flatten().collect()
+    for (uid, pods) in lists.into_iter().flatten().flatten() {
+        let finding = match jobs.get(&uid) {
+            Some(Some(job)) => {
+                of_pods(&pods, now).map(|problem| JobFinding::Problem(problem.with_owner_of(job)))
+            }
+            _ if pods.is_empty() => Some(JobFinding::Ended),
+            _ => of_pods(&pods, now).map(JobFinding::Problem),
+        };
+        findings.extend(finding.map(|finding| (uid, finding)));
+    }
+    findings
 }
 
-async fn live_pods(client: &Client, namespace: &Name, job: &Uid) -> Option<Vec<RequestInfo>> {
+/// Lists the live pods of these Jobs of one namespace. Returns `None` if the list fails.
+async fn live_pods(
+    client: &Client,
+    namespace: Name,
+    jobs: Vec<Uid>,
+) -> Option<BTreeMap<Uid, Vec<RequestInfo>>> {
+    let uids: Vec<&str> = jobs.iter().map(|uid| uid.as_str()).collect();
+    let owned = ListParams::default().labels(&format!("{JOB_UID} in ({})", uids.join(",")));
     let api = requests::api(client, HolderKind::Pod, Some(namespace.as_str()));
-    let owned = ListParams::default().labels(&format!("batch.kubernetes.io/controller-uid={job}"));
-    let mut all = Vec::new();
+
+    let mut by_job: BTreeMap<Uid, Vec<RequestInfo>> =
+        jobs.into_iter().map(|uid| (uid, Vec::new())).collect();
     let listed = list_as(&api, "pods", owned, |wire: PodWire| {
+        let job = wire.metadata.labels.get(JOB_UID);
+        let siblings = job.and_then(|uid| by_job.get_mut(uid.as_str()));
         let pod = pods::read_wire(wire, None);
-        if pod.view.end() == End::Live {
-            all.push(pod);
+        if let Some(siblings) = siblings
+            && pod.view.end() == End::Live
+        {
+            siblings.push(pod);
         }
     });
     listed.await.ok()?;
-    Some(all)
+    Some(by_job)
 }
 
 fn of_pods(all: &[RequestInfo], now: Micros) -> Option<HolderProblem> {
