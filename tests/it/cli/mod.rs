@@ -8,6 +8,7 @@ mod causes;
 mod change;
 pub(crate) mod check;
 mod claims;
+mod cost;
 mod getting_started;
 mod habits;
 mod help;
