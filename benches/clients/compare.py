@@ -4,7 +4,7 @@
     python benches/clients/compare.py RUST_WORKER
 
 RUST_WORKER is the executable from `cargo bench --no-run --bench client-worker`. Needs `redis-server`, `kubectl`,
-and the control plane of docs/internals/benchmarks.md#a-control-plane-for-the-scripts.
+and the control plane of benches/README.md#a-control-plane-for-the-scripts.
 
 Each contender runs in two worker processes, whose commands `worker.py` documents.
 Contenders take turns, sample by sample.

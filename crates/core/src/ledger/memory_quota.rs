@@ -9,6 +9,9 @@
 //!
 //! Holders are always tracked, whatever their size, because they occupy slots. This module makes
 //! no decisions about slots. Tested in `ledger/tests/bounds.rs`.
+//!
+//! When a family appears or its `podLabel` changes, its requests are charged again, oldest first,
+//! and waiting ones that no longer fit are not tracked.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -5,6 +5,9 @@
 //! process observed its start. A new leader restarts the measurement, so it may act late, but never
 //! early.
 //!
+//! Denial is decided once, on arrival. A starting controller treats every waiting claim as new, so
+//! a failover can deny claims whose limit is missing or too small.
+//!
 //! Tested in `ledger/tests/claims.rs`, `tests/data/golden` and the simulation.
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -226,7 +226,7 @@ async fn pods(
         let view = &pod.view;
         if controllers.health_of(view.namespace.as_str()) == ControllerHealth::Unserved {
             // Ungated pods in an unserved namespace start immediately and are not counted, as
-            // documented in platforms.md.
+            // documented in production.md.
             if !view.is_gate_open() {
                 unserved.insert(view.namespace.to_string());
             }
