@@ -43,6 +43,9 @@ pub(crate) struct LiveLimitRow {
     pub(crate) disabled: bool,
     /// A short description of any unusual state. Empty if there is none.
     pub(crate) state: String,
+    /// The reason for the pause, which is a user's text.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) pause_reason: Option<String>,
     /// The time of the event from which `state` is taken, if the limit or lock was not read.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) reported: Option<Time>,
@@ -92,12 +95,16 @@ pub(super) fn limit_row(
     let statement = cluster
         .unread(key)
         .and_then(|_| cluster.statement_about(key));
+    let pause_reason = cluster.pause_reason(key);
     let state = match (&row, usage, &statement) {
         (Some(row), ..) => own_state(row, &workers),
         (None, Usage::Missing, _) => ("Does not exist".to_owned(), Tone::Bad),
         (None, _, Some(statement)) => reported_state(key, statement),
         (None, Usage::Unread(Unread::Denied), None) => ("Not readable".to_owned(), Tone::Faint),
         (None, Usage::Unread(Unread::NotRead), None) => ("Not read".to_owned(), Tone::Faint),
+        (None, Usage::Known { .. }, None) if pause_reason.is_some() => {
+            ("Paused".to_owned(), Tone::Notable)
+        }
         (None, Usage::Known { .. }, None) => (String::new(), Tone::Plain),
     };
     let (state, tone) = match state {
@@ -129,6 +136,9 @@ pub(super) fn limit_row(
         disabled: row.as_ref().is_some_and(|row| row.mode == Some("Disabled")),
         rate: row.and_then(|row| row.rate),
         state,
+        pause_reason: pause_reason
+            .filter(|reason| !reason.is_empty())
+            .map(str::to_owned),
         reported: statement.and_then(|statement| match statement.source {
             Source::Event(time) => time.map(Time),
             Source::Status => None,

@@ -16,7 +16,7 @@ use crate::cli::query::report::overtaking::Overtakable;
 use crate::cli::query::report::request_status::{read_status, request_status};
 use crate::cli::query::report::{holds, named_slots};
 use crate::ledger::{
-    Amount, LimitKey, LimitObject, Micros, Mode, Reason, RequestPhase, RequestStatus, Waiter,
+    Amount, LimitKey, LimitObject, Micros, Reason, RequestPhase, RequestStatus, Waiter,
 };
 
 /// The maximum number of rows in a table. The remaining objects are reachable through search.
@@ -191,12 +191,7 @@ fn parts(amount: Amount) -> (Option<u64>, Option<String>) {
 /// Returns the requests waiting for a limit or lock, or for its per-worker limits, in queue order.
 /// Also returns the number of requests beyond [`ROWS_MAX`] rows.
 pub(super) fn queue(snapshot: &LiveSnapshot, limit: &LimitKey) -> (Vec<RequestRow>, usize) {
-    let is_paused = snapshot
-        .cluster
-        .limits
-        .get(limit)
-        .and_then(|limit| limit.spec.read())
-        .is_some_and(|spec| spec.mode == Mode::Paused);
+    let is_paused = snapshot.cluster.pause_reason(limit).is_some();
     let waiters = snapshot.cluster.waiters(limit);
     let mut reader = snapshot.cluster.status_reader();
     let mut groups: Vec<WaiterGroup<'_>> = Vec::new();

@@ -17,12 +17,11 @@ use super::search::{Matches, search};
 use crate::cli::command_line::{CommandLine, changes};
 use crate::cli::output::format::Time;
 use crate::cli::query::model::{leases, request};
-use crate::cli::query::read::loaded;
 use crate::cli::query::read::questions::Usage;
 use crate::cli::query::read::snapshot::{LimitLookup, Unread};
 use crate::cli::query::report::mode::Inactive;
 use crate::cli::query::report::named_slots::{self, PausedName};
-use crate::cli::query::report::rows;
+use crate::cli::query::report::rows::{self, PausedWorker};
 use crate::ledger::{
     HolderKind, LimitKey, LimitKind, LimitObject, Micros, Name, SEGMENT_SEPARATOR,
 };
@@ -108,6 +107,7 @@ pub(crate) struct Limit {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) slot_names: Option<String>,
     pub(crate) paused_names: Vec<PausedName>,
+    pub(crate) paused_workers: Vec<PausedWorker>,
     /// Notes about unused names and ineffective pauses.
     pub(crate) name_notes: Vec<String>,
     pub(crate) past: Vec<Sample>,
@@ -252,10 +252,14 @@ fn without_object(snapshot: &LiveSnapshot, key: &LimitKey, namespace: Option<&st
     let usage = cluster.usage(key);
     let mut message = match usage {
         Usage::Missing => format!("{label} does not exist"),
-        Usage::Known { .. } => format!("{label} is created when a request needs it"),
+        Usage::Known { .. } => match Inactive::in_snapshot(cluster, key) {
+            Some(inactive) => inactive.message(&label),
+            None => format!("{label} is created when a request needs it"),
+        },
         Usage::Unread(why) => why.describe(key),
     };
-    if queue.is_empty() && !Selection::new(snapshot, namespace).unread.contains(key) {
+    let is_paused = cluster.pause_reason(key).is_some();
+    if queue.is_empty() && !is_paused && !Selection::new(snapshot, namespace).unread.contains(key) {
         return View::Gone { message };
     }
 
@@ -279,6 +283,7 @@ fn without_object(snapshot: &LiveSnapshot, key: &LimitKey, namespace: Option<&st
         message: (usage != Usage::Missing).then_some(message),
         slot_names: None,
         paused_names: Vec::new(),
+        paused_workers: Vec::new(),
         name_notes: Vec::new(),
         past: Vec::new(),
         per_worker: false,
@@ -336,10 +341,13 @@ fn limit(snapshot: &LiveSnapshot, object: &LimitObject) -> Limit {
     });
 
     let inactive = Inactive::in_snapshot(&snapshot.cluster, &object.key);
-    // The message suggests a command, which resumes a worker's whole family.
-    let subject = match loaded::family_key(object) {
-        Some(family) => format!("the whole family {}", family.short()),
-        None => format!("this {}", row.kind),
+    // The message suggests a command, which may resume a worker's whole family.
+    let subject = match &inactive {
+        Some(inactive) if inactive.key != object.key => {
+            format!("the whole family {}", inactive.key.short())
+        }
+        _ if is_worker(snapshot, object) => "this worker".to_owned(),
+        _ => format!("this {}", row.kind),
     };
     let message = match row.ready {
         Some(true) => inactive
@@ -352,6 +360,7 @@ fn limit(snapshot: &LiveSnapshot, object: &LimitObject) -> Limit {
         message,
         slot_names: (!row.slot_names.is_empty()).then(|| named_slots::summary(&row.slot_names)),
         paused_names: row.paused_names,
+        paused_workers: row.paused_workers,
         name_notes: named_slots::spec_notes(object),
         past,
         per_worker: row.per_worker,

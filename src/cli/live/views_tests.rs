@@ -16,6 +16,7 @@ use crate::cli::query::model::leases;
 use crate::cli::query::model::lock_names::LockNames;
 use crate::cli::query::model::visibility::Listing;
 use crate::cli::query::read::controller_health::{ControllerHealth, Controllers};
+use crate::cli::query::report::rows;
 use crate::ledger::{HolderKind, LimitKey, LimitKind, Micros};
 
 fn slots(text: &str) -> Value {
@@ -636,4 +637,56 @@ fn request_for_several_unread_limits_is_not_blamed_on_a_guess() {
         .collect();
     assert_eq!(rows, [("db", 1, "Full"), ("gpu", 0, "Not readable")]);
     assert_eq!((all.waiting, all.unqueued), (2, 1));
+}
+
+#[test]
+fn pause_has_its_reason_also_for_a_worker_without_a_limit() {
+    let workers = json!({"busy": "new driver", "idle": "new disk"});
+    let limits = [
+        limit(
+            "db",
+            json!({"slots": 1, "mode": "Paused", "pauseReason": "failover"}),
+            &[],
+        ),
+        limit(
+            "resumed",
+            json!({"slots": 1, "pauseReason": "failover"}),
+            &[],
+        ),
+        limit(
+            "gpu",
+            json!({"slots": 1, "perWorker": {}, "pausedWorkers": workers}),
+            &[],
+        ),
+        fixtures::worker(
+            "gpu--busy",
+            json!({"slots": 1, "mode": "Paused"}),
+            &[("a", 1)],
+        ),
+        fixtures::worker("gpu--other", json!({"slots": 1}), &[]),
+    ];
+    let snapshot = live_snapshot(&limits, &[]);
+    for (name, state, reason) in [
+        ("db", "Paused", Some("failover")),
+        ("resumed", "", None),
+        ("gpu", "2 workers paused", None),
+        ("gpu--busy", "Paused", Some("new driver")),
+        ("gpu--idle", "Paused", Some("new disk")),
+        ("gpu--other", "", None),
+    ] {
+        let row = limit_view(&snapshot, name).line;
+        assert_eq!(
+            (&*row.state, row.pause_reason.as_deref()),
+            (state, reason),
+            "{name}"
+        );
+    }
+
+    let rows = limits.map(|object| rows::limit(&fixtures::read(&object)));
+    let table = rows::limit_table(&rows, false);
+    assert_eq!(table.matches("failover").count(), 1, "{table}");
+    assert!(
+        table.contains("busy (new driver), idle (new disk)"),
+        "{table}"
+    );
 }

@@ -161,15 +161,17 @@ fn waiting(limit: &LiveLimitRow) -> String {
     }
 }
 
-/// Returns the state of a limit or lock, with the age of the event that reports it.
+/// Returns the state of a limit or lock, with the reason for its pause or the age of the event that
+/// reports it.
 pub(super) fn state(limit: &LiveLimitRow, now: Micros) -> String {
-    match limit.reported {
-        Some(time) => format!(
+    match (&limit.pause_reason, limit.reported) {
+        (Some(reason), _) => format!("{} ({reason})", limit.state),
+        (None, Some(time)) => format!(
             "{} (reported {} ago)",
             limit.state,
             format::age(now, time.0)
         ),
-        None => limit.state.clone(),
+        (None, None) => limit.state.clone(),
     }
 }
 

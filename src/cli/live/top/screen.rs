@@ -368,16 +368,20 @@ fn omitted_problems(listed: usize) -> Option<String> {
     })
 }
 
-/// Returns the lines that describe the slot names of a limit. Empty for an unnamed limit.
+/// Returns the lines that describe the paused workers and the slot names of a limit.
 fn name_lines(limit: &Limit) -> Vec<Text<'static>> {
-    let paused = limit.paused_names.iter().take(PROBLEMS_MAX);
+    let workers = limit.paused_workers.iter().map(|paused| paused.describe());
+    let names = limit.paused_names.iter().map(|paused| paused.describe());
+    let paused: Vec<String> = workers.chain(names).collect();
     let mut notable: Vec<String> = paused
-        .map(|paused| format!("paused: {}", paused.describe()))
+        .iter()
+        .take(PROBLEMS_MAX)
+        .map(|paused| format!("paused: {paused}"))
         .collect();
-    let omitted = limit.paused_names.len().saturating_sub(PROBLEMS_MAX);
+    let omitted = paused.len().saturating_sub(PROBLEMS_MAX);
     if omitted > 0 {
         notable.push(format!(
-            "paused: {omitted} more; run `sluice holders` to list them"
+            "paused: {omitted} more; run `sluice get` to list them"
         ));
     }
     notable.extend(limit.name_notes.iter().take(PROBLEMS_MAX).cloned());

@@ -12,8 +12,8 @@ use super::snapshot::{LimitLookup, Snapshot, Unread};
 use crate::cli::query::model::leases;
 use crate::cli::query::model::request::RequestInfo;
 use crate::ledger::{
-    Amount, BlockingServices, LimitKey, LimitKind, LimitObject, Name, OldPods, Overtaking, Reason,
-    RequestView, StatusReader, Uid, Uncounted, Waiter, WorkloadCapacity,
+    Amount, BlockingServices, LimitKey, LimitKind, LimitObject, Mode, Name, OldPods, Overtaking,
+    Reason, RequestView, StatusReader, Uid, Uncounted, Waiter, WorkloadCapacity,
 };
 
 /// The usage of a limit or lock.
@@ -238,6 +238,22 @@ impl Snapshot {
             external: 0,
             slots: Some(family.for_worker(&worker).capacity),
         })
+    }
+
+    /// Returns the reason, which may be empty, if a limit, lock or worker is paused. A worker need not
+    /// have a limit.
+    pub(crate) fn pause_reason(&self, key: &LimitKey) -> Option<&str> {
+        let own = self.limits.get(key);
+        let is_worker = own.is_none_or(|limit| limit.owner.is_some());
+        let family = if is_worker { self.family_of(key) } else { None };
+        let spec = family.or(own)?.spec.read()?;
+
+        let of_worker = family.and_then(|_| spec.worker_pause(&key.parent()?.1));
+        match of_worker {
+            Some(reason) => Some(reason),
+            None => (spec.mode == Mode::Paused)
+                .then(|| spec.pause_reason.as_deref().unwrap_or_default()),
+        }
     }
 
     /// Returns a reader of computed statuses, which apply only if [`Self::basis`] selects them.

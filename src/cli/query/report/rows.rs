@@ -15,8 +15,11 @@ use crate::cli::query::model::lock_names::LockNames;
 use crate::cli::query::model::request::{self, HolderInfo, RequestInfo};
 use crate::cli::query::read::controller_health::ControllerHealth;
 use crate::ledger::{
-    HolderKind, Lease, LimitKey, LimitKind, LimitObject, Micros, Name, Parsed, Reason,
+    HolderKind, Lease, LimitKey, LimitKind, LimitObject, LimitSpec, Micros, Name, Parsed, Reason,
 };
+
+/// The maximum number of paused workers that one cell lists.
+const PAUSED_LISTED_MAX: usize = 3;
 
 /// Summary of a limit or lock.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, JsonSchema)]
@@ -68,6 +71,13 @@ pub(crate) struct LimitRow {
     /// `Active`, `Paused` or `Disabled`. Absent if the spec is invalid.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) mode: Option<&'static str>,
+    /// Reason for the pause. Absent unless the limit or lock is paused with one. That of a worker is
+    /// in its family's `pausedWorkers`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) pause_reason: Option<String>,
+    /// Workers of a family that are paused individually. Absent if there are none.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) paused_workers: Vec<PausedWorker>,
     /// Status of the `Ready` condition. Absent if no controller has set it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) ready: Option<bool>,
@@ -76,6 +86,25 @@ pub(crate) struct LimitRow {
     /// Message of the `Ready` condition, or a description of the problem if there is no such
     /// condition.
     pub(crate) message: String,
+}
+
+/// An individually paused worker.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, JsonSchema)]
+pub(crate) struct PausedWorker {
+    /// Name of the worker, as in pod labels.
+    pub(crate) worker: String,
+    /// Reason for the pause. May be empty.
+    pub(crate) reason: String,
+}
+
+impl PausedWorker {
+    /// Returns the name followed by the reason, such as `worker-1 (new driver)`.
+    pub(crate) fn describe(&self) -> String {
+        match self.reason.as_str() {
+            "" => self.worker.clone(),
+            reason => format!("{} ({reason})", self.worker),
+        }
+    }
 }
 
 /// A holder of a limit or lock.
@@ -183,12 +212,29 @@ pub(crate) fn limit(limit: &LimitObject) -> LimitRow {
         outside: limit.counted_external_usage().map(|usage| usage.slots),
         waiting: status.map_or(0, |status| status.waiting),
         mode: spec.map(|spec| spec.mode.as_str()),
+        pause_reason: spec
+            .and_then(|spec| spec.pause_reason.as_deref())
+            .map(str::to_owned),
+        paused_workers: spec.map(paused_workers).unwrap_or_default(),
         ready: ready.map(|ready| ready.is_true),
         reason: ready
             .map(|ready| ready.reason.to_string())
             .unwrap_or_default(),
         message: ready.map_or(broken, |ready| with_cluster_flags(&ready.message)),
     }
+}
+
+fn paused_workers(spec: &LimitSpec) -> Vec<PausedWorker> {
+    spec.family
+        .iter()
+        .flat_map(|family| family.paused.keys())
+        .filter_map(|segment| {
+            Some(PausedWorker {
+                worker: crate::api::worker::name(segment.as_str()).into_owned(),
+                reason: spec.worker_pause(segment)?.to_string(),
+            })
+        })
+        .collect()
 }
 
 /// Returns the total slots of a limit, or `None` for a lock or an invalid spec.
@@ -245,6 +291,7 @@ pub(crate) fn limit_table(rows: &[LimitRow], namespaces: bool) -> String {
         .column("MODE", |row| mode_cell(row.mode))
         .column("READY", |row| ready_cell(row.ready))
         .column("REASON", |row| row.reason.as_str())
+        .optional_column("PAUSE", LimitRow::pause_text)
         .render()
 }
 
@@ -278,6 +325,22 @@ impl LimitRow {
             Some(outside) if outside > 0 => format!("{}+{outside}", self.in_use),
             Some(_) | None => self.in_use.to_string(),
         }
+    }
+
+    /// Returns the reason for the pause and the first paused workers, if there are any.
+    fn pause_text(&self) -> Option<String> {
+        let workers = self
+            .paused_workers
+            .iter()
+            .take(PAUSED_LISTED_MAX)
+            .map(PausedWorker::describe);
+        let more = self.paused_workers.len().saturating_sub(PAUSED_LISTED_MAX);
+        self.pause_reason
+            .clone()
+            .into_iter()
+            .chain(workers)
+            .chain((more > 0).then(|| format!("{more} more")))
+            .reduce(|list, next| format!("{list}, {next}"))
     }
 
     /// Returns whether every slot is either held or used outside Sluice.
@@ -323,6 +386,10 @@ impl LimitRow {
             (_, None) if !self.reason.is_empty() => (self.reason.clone(), Tone::Notable),
             (_, None) => ("Not reconciled yet".to_owned(), Tone::Notable),
             (_, Some(false)) => (self.reason.clone(), Tone::Bad),
+            _ if !self.paused_workers.is_empty() => {
+                let workers = format::counted(self.paused_workers.len(), "worker");
+                (format!("{workers} paused"), Tone::Notable)
+            }
             _ if !self.paused_names.is_empty() && more.is_none_or(|more| more == 0) => {
                 let names = format::counted(self.paused_names.len(), "name");
                 (format!("{names} paused"), Tone::Notable)

@@ -71,8 +71,8 @@ const wrappable = name => name.split(/(?<=[/.:_])/).map((part, index) => [index 
 /** A lock's name is a user's text, so its writing direction must not affect its neighbours. */
 const named = it => [h("span.faint", {}, `${it.namespace}/`), h("wbr", {}), h("bdi", {}, wrappable(it.label))];
 const tags = row => [row.kind === "lock" && h("span.tag", {}, "lock"), row.rate && h("span.tag", {}, row.rate)];
-/** The state of a limit or lock, with the age of the event that reports it. */
-const state = row => [row.state, row.reported && h("span.faint", {}, " (reported ", age(row.reported), " ago)")];
+/** The state of a limit or lock, with the reason for its pause, unless a message has that, and the age of the event that reports it. */
+const state = row => [row.state, row.pauseReason && !row.message && [" (", h("bdi", {}, row.pauseReason), ")"], row.reported && h("span.faint", {}, " (reported ", age(row.reported), " ago)")];
 const command = text => h("span.command", {}, h("code", {}, text), h("button", { type: "button", "data-copy": text, "aria-label": `Copy: ${text}` }, "Copy"));
 
 let manual; // the address of the manual
@@ -258,6 +258,10 @@ function family(limit, namesNamespace) {
   const summary = `${rest.length + limit.moreWorkers} ${first.length ? "more " : ""}workers${queued ? `, ${limit.moreWorkers ? "at least " : ""}${queued} with a queue` : " without a queue"}`;
   const holding = holders("Holding", limit.holders, namesNamespace);
   return [h("p", {}, `${used(limit)} in use, ${limit.blocked} waiting`), workerTable("Workers with a queue", "busy", first),
+    limit.pausedWorkers.length > 0 && table("Paused workers", "paused", limit.pausedWorkers, paused => paused.worker, [
+      ["Worker", paused => h("th", { scope: "row" }, wrappable(paused.worker))],
+      ["Reason", paused => h("td", {}, paused.reason)],
+    ]),
     workers.length > unfoldedMax ? folded("workers", summary, restTable) : restTable,
     h("div.columns", { "data-key": "columns" }, waiters(limit.queue, namesNamespace), limit.holders.length > unfoldedMax ? folded("holders", "Holders", holding) : holding),
     limit.past[0][0] !== limit.past.at(-1)[0] && past(limit), slotNames(limit)];
