@@ -6,7 +6,7 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 
 use http_body_util::BodyExt as _;
-use hyper::body::Bytes;
+use hyper::body::{Bytes, Incoming};
 use serde_json::Value;
 use sluice_testenv::{Page, http_client};
 
@@ -18,24 +18,43 @@ use crate::support::{Fixture, SLUICE};
 const COLUMNS: usize = 200;
 const ROWS: usize = 60;
 
-/// Returns the first view that the server sends for a path.
-pub(in crate::cli) async fn view(page: &Page, path: &str) -> Value {
-    let request = http::Request::get(format!("/view/{path}"))
-        .header("host", "localhost")
-        .header("authorization", format!("Bearer {}", page.token))
-        .body(Bytes::new());
-    let response = http_client::stream(page.address, request.unwrap()).await;
-    let mut body = response.unwrap().into_body();
+/// The stream of an open page.
+pub(super) struct Payloads {
+    body: Incoming,
+    received: Vec<u8>,
+}
 
-    let mut received = Vec::new();
-    loop {
-        let frame = body.frame().await.unwrap().unwrap();
-        received.extend_from_slice(&frame.into_data().unwrap());
-        let text = String::from_utf8_lossy(&received);
-        if let Some((line, _)) = text.trim_start().split_once('\n') {
-            return serde_json::from_str::<Value>(line).unwrap()["shown"].take();
+impl Payloads {
+    pub(super) async fn open(page: &Page, path: &str) -> Self {
+        let request = http::Request::get(format!("/view/{path}"))
+            .header("host", "localhost")
+            .header("authorization", format!("Bearer {}", page.token))
+            .body(Bytes::new());
+        let response = http_client::stream(page.address, request.unwrap()).await;
+        Self {
+            body: response.unwrap().into_body(),
+            received: Vec::new(),
         }
     }
+
+    /// Waits for the next payload.
+    pub(super) async fn next(&mut self) -> Value {
+        loop {
+            while let Some(end) = self.received.iter().position(|byte| *byte == b'\n') {
+                let line: Vec<u8> = self.received.drain(..=end).collect();
+                if line.len() > 1 {
+                    return serde_json::from_slice(&line).unwrap();
+                }
+            }
+            let frame = self.body.frame().await.unwrap().unwrap();
+            self.received.extend_from_slice(&frame.into_data().unwrap());
+        }
+    }
+}
+
+/// Returns the first view that the server sends for a path.
+pub(in crate::cli) async fn view(page: &Page, path: &str) -> Value {
+    Payloads::open(page, path).await.next().await["shown"].take()
 }
 
 fn sorted_names(rows: &Value) -> Vec<String> {

@@ -10,6 +10,7 @@ mod live;
 mod member;
 mod reasons;
 mod shapes;
+mod watches;
 
 pub(super) use live::view;
 

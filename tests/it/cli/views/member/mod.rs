@@ -3,6 +3,8 @@
 //! [`team`] has the situations, and their reasons according to the manual. Every user must get those
 //! reasons and the same problems, and no advice that an administrator does not get.
 
+mod browser;
+mod generated;
 mod team;
 
 use std::path::PathBuf;
@@ -256,9 +258,10 @@ impl<'a> User<'a> {
             );
         }
         found.equal(&name, &row(UNREQUESTED), &None);
-        let waiting = row("wide").and_then(|row| row["blocked"].as_u64());
+        let waiting = row("wide").map(|row| json!([row["blocked"], row["elsewhere"]]));
         let is_complete = self.level == Level::Administrator;
-        found.equal(&name, &waiting, &Some(3 + u64::from(is_complete)));
+        found.equal(&name, &waiting, &Some(json!([3, u64::from(is_complete)])));
+        found.equal(&name, &row("matlba"), &None);
         if self.reads_limits() {
             found.equal(
                 &name,

@@ -1,0 +1,356 @@
+//! Compares the data of `sluice ui` with the output of `limits`, `queue` and `why` in generated
+//! clusters, at three permission levels, while pods are created, searched for and deleted.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use fastrand::Rng;
+use futures::future::join_all;
+use kube::ResourceExt as _;
+use serde_json::{Value, json};
+use sluice_testenv::Page;
+
+use super::super::Differences;
+use super::super::live::view;
+use super::{Level, create_roles};
+use crate::support::{Fixture, PodFacts as _, TestNamespace, run_async};
+
+const SEEDS: [u64; 2] = [1, 2];
+const ROUNDS: usize = 3;
+const PODS_PER_ROUND: usize = 5;
+
+/// A user's open page.
+struct Session<'a> {
+    team: &'a TestNamespace,
+    level: Level,
+    kubeconfig: PathBuf,
+    page: Page,
+}
+
+fn command(team: &TestNamespace, kubeconfig: &Path, line: &str) -> Command {
+    let mut command = team.bare_sluice_command(line);
+    command.env("KUBECONFIG", kubeconfig);
+    command
+}
+
+fn items(list: &Value) -> impl Iterator<Item = &Value> {
+    list.as_array().into_iter().flatten()
+}
+
+fn text<'a>(object: &'a Value, field: &str) -> &'a str {
+    object[field].as_str().unwrap()
+}
+
+fn number(object: &Value, field: &str) -> u64 {
+    object[field].as_u64().unwrap()
+}
+
+/// Returns the words of an explanation, apart from ages such as `5s`, which differ between two reads.
+fn without_ages(explanation: &str) -> Vec<&str> {
+    let is_age = |word: &str| {
+        word.starts_with(|first: char| first.is_ascii_digit())
+            && word.trim_end_matches(':').ends_with(['s', 'm'])
+    };
+    explanation
+        .split_whitespace()
+        .filter(|word| !is_age(word))
+        .collect()
+}
+
+impl<'a> Session<'a> {
+    fn open(team: &'a TestNamespace, level: Level) -> Self {
+        let kubeconfig = match level {
+            Level::Administrator => team.plane().kubeconfig(),
+            _ => team
+                .plane()
+                .kubeconfig_as(&format!("{level:?}"), &[])
+                .unwrap(),
+        };
+        let line = format!("ui -n {}", team.namespace());
+        let page = Page::open(&mut command(team, &kubeconfig, &line)).unwrap();
+        Self {
+            team,
+            level,
+            kubeconfig,
+            page,
+        }
+    }
+
+    async fn run(&self, line: &str) -> String {
+        run_async(command(self.team, &self.kubeconfig, line))
+            .await
+            .stdout
+    }
+
+    /// Returns `null` if the command fails.
+    async fn json(&self, line: &str) -> Value {
+        serde_json::from_str(&self.run(&format!("{line} -o json")).await).unwrap_or_default()
+    }
+
+    /// Returns the number of the team's requests that the overview attributes to each limit or lock.
+    async fn compare_overview(&self, gated: usize, found: &Differences) -> BTreeMap<String, u64> {
+        let name = format!("overview as {:?}", self.level);
+        let overview = view(&self.page, "").await;
+        let in_rows: u64 = items(&overview["limits"])
+            .map(|row| number(row, "blocked"))
+            .sum();
+        found.equal(&name, &overview["waiting"], &json!(gated));
+        found.equal(
+            &name,
+            &json!(in_rows + number(&overview, "unqueued")),
+            &json!(gated),
+        );
+
+        let mut listed: BTreeMap<&str, Value> = BTreeMap::new();
+        let mut blocked = BTreeMap::new();
+        for row in items(&overview["limits"]) {
+            let namespace = text(row, "namespace");
+            let path = format!("{}/{namespace}/{}", text(row, "kind"), text(row, "key"));
+            if !listed.contains_key(namespace) {
+                listed.insert(
+                    namespace,
+                    self.json(&format!("limits -n {namespace}")).await,
+                );
+            }
+            let printed = items(&listed[namespace]["items"])
+                .find(|item| item["kind"] == row["kind"] && item["key"] == row["key"]);
+            self.compare_limit(&path, row, printed, found).await;
+            blocked.insert(path, number(row, "blocked"));
+        }
+        blocked
+    }
+
+    async fn compare_limit(
+        &self,
+        path: &str,
+        row: &Value,
+        printed: Option<&Value>,
+        found: &Differences,
+    ) {
+        let name = format!("{path} as {:?}", self.level);
+        let shown = view(&self.page, path).await;
+        let waiting = json!(number(row, "blocked") + number(row, "elsewhere"));
+        found.equal(&name, &shown["blocked"], &waiting);
+        found.equal(&name, &shown["state"], &row["state"]);
+        let Some(printed) = printed else {
+            found.equal(&name, &row["inUse"], &Value::Null);
+            // The controller's event explains every wait for a limit that is not readable.
+            if row["blocked"] != 0 {
+                found.equal(&name, &row["reported"].is_string(), &true);
+            }
+            return;
+        };
+
+        found.equal(&name, &row["inUse"], &printed["inUse"]);
+        if self.level == Level::Administrator || row["namespace"] == self.team.namespace() {
+            found.equal(&name, &waiting, &printed["waiting"]);
+        }
+
+        let key = format!("{}/{}", text(row, "namespace"), text(row, "key"));
+        let flag = if row["kind"] == "lock" { "--lock" } else { "" };
+        let queue = self
+            .json(&format!("queue {flag} {key} -n {}", self.team.namespace()))
+            .await;
+        let of_command: Vec<_> = items(&queue["items"])
+            .map(|item| (text(item, "name"), item["position"].as_u64()))
+            .collect();
+        let of_page: Vec<_> = items(&shown["queue"])
+            .map(|row| {
+                (
+                    text(row, "name"),
+                    row["place"].as_str().map(|place| place.parse().unwrap()),
+                )
+            })
+            .collect();
+        found.equal(&name, &of_page, &of_command);
+    }
+
+    async fn compare_pod(&self, pod: &str, found: &Differences) {
+        let namespace = self.team.namespace();
+        let shown = view(&self.page, &format!("pod/{namespace}/{pod}")).await;
+        let copied: Vec<&str> = items(&shown["text"]).filter_map(Value::as_str).collect();
+        let printed = self.run(&format!("why {pod} -n {namespace}")).await;
+
+        let name = format!("pod {pod} as {:?}", self.level);
+        found.equal(
+            &name,
+            &without_ages(&copied.join("\n")),
+            &without_ages(&printed),
+        );
+        for line in items(&shown["lines"]).filter_map(Value::as_str) {
+            found.contains(&name, &copied.join("\n"), line);
+        }
+    }
+
+    async fn find(&self, query: &str) -> Value {
+        view(&self.page, &format!("find/{query}")).await
+    }
+}
+
+/// A team, the namespace of the shared limits, and another team.
+struct Cluster<'a> {
+    team: &'a TestNamespace,
+    owner: &'a TestNamespace,
+    other: &'a TestNamespace,
+    random: Rng,
+}
+
+impl Cluster<'_> {
+    async fn create_limits(&mut self) {
+        for (namespace, from) in [(self.team, "Same"), (self.owner, "All")] {
+            let allowed = json!({"from": from});
+            for name in ["db", "api", "gpu"] {
+                let mode = if self.random.u8(..6) == 0 {
+                    "Paused"
+                } else {
+                    "Active"
+                };
+                let slots = self.random.u8(1..3);
+                let mut spec = json!({"slots": slots, "mode": mode, "allowedNamespaces": allowed});
+                if name == "gpu" {
+                    spec["perWorker"] = json!({});
+                }
+                namespace.create_limit(name, spec).await;
+            }
+            namespace
+                .create_lock("db", json!({"allowedNamespaces": allowed}))
+                .await;
+        }
+        self.owner
+            .create_limit("private", json!({"slots": 1}))
+            .await;
+    }
+
+    /// Creates a pod with one or two entries. Some are missing, too large, or lack their worker.
+    async fn create_pod(&mut self, name: &str) {
+        let is_own = self.random.u8(..4) > 0;
+        let mut entries: BTreeMap<(&str, String), &str> = BTreeMap::new();
+        for _ in 0..self.random.u8(1..3) {
+            let is_shared = !is_own || self.random.bool();
+            let prefix = if is_shared {
+                format!("{}/", self.owner.namespace())
+            } else {
+                String::new()
+            };
+            let (annotation, key, amount) = match self.random.u8(..12) {
+                0..4 => ("slots", "db", ""),
+                4..6 => ("slots", "api", ""),
+                6..8 => ("slots", "gpu", ""),
+                8..10 => ("locks", "db", ""),
+                10 => ("slots", "api", "=9"),
+                _ => ("slots", "private", ""),
+            };
+            entries.insert((annotation, format!("{prefix}{key}")), amount);
+        }
+
+        let mut pod = if is_own { self.team } else { self.other }.pod(name);
+        for annotation in ["slots", "locks"] {
+            let list: Vec<String> = entries
+                .iter()
+                .filter(|((kind, _), _)| *kind == annotation)
+                .map(|((_, key), amount)| format!("{key}{amount}"))
+                .collect();
+            if !list.is_empty() {
+                pod = pod.annotation(&format!("sluice.dev/{annotation}"), &list.join(", "));
+            }
+        }
+        if let Some(worker) = self
+            .random
+            .choice([Some("Node_A.eu"), Some("b"), Some("b"), None])
+            .flatten()
+        {
+            pod = pod.worker(worker);
+        }
+        pod.create().await;
+    }
+
+    /// Searches for one of the team's pods in each session, and deletes it.
+    async fn search_and_delete(
+        &mut self,
+        sessions: &[Session<'_>],
+        round: usize,
+        found: &Differences,
+    ) {
+        let pods = self.team.list_pods().await;
+        let pod = self.random.choice(&pods).unwrap().name_any();
+        for session in sessions {
+            let is_finished = async || session.find(&pod).await["pending"] == false;
+            self.team.wait_for("the search", is_finished).await;
+        }
+        self.team.delete_pod(&pod).await;
+        self.team.wait_for_pod_deleted(&pod).await;
+
+        // One watch delivers the deletion before the next pod, so no copy can have expired by then.
+        let next = format!("next-{round}-pod");
+        self.team.pod(&next).slots("db").create().await;
+        for session in sessions {
+            let has_next = async || session.find("pod").await.to_string().contains(&next);
+            self.team.wait_for("the next pod", has_next).await;
+            let results = session.find("pod").await.to_string();
+            found.mentions("search", &results, &format!("\"{pod}\""), false);
+        }
+    }
+
+    async fn compare(&self, sessions: &[Session<'_>], found: &Differences) {
+        let pods = self.team.list_pods().await;
+        let gated = pods.iter().filter(|pod| pod.is_gated()).count();
+        let overviews = sessions.iter().map(async |session| {
+            for pod in &pods {
+                session.compare_pod(&pod.name_any(), found).await;
+            }
+            let mut blocked = session.compare_overview(gated, found).await;
+            blocked.retain(|_, count| *count > 0);
+            blocked
+        });
+
+        let overviews = join_all(overviews).await;
+        for (session, blocked) in sessions.iter().zip(&overviews) {
+            found.equal(
+                &format!("blocking limits as {:?}", session.level),
+                blocked,
+                &overviews[0],
+            );
+        }
+    }
+}
+
+#[tokio::test]
+async fn page_agrees_with_the_commands_in_generated_clusters() {
+    let builder = Fixture::builder("generated").namespaces(3 * SEEDS.len());
+    let fixture = builder.on_api_server().await.start().await;
+
+    for (index, seed) in SEEDS.into_iter().enumerate() {
+        let [team, owner, other] =
+            [0, 1, 2].map(|offset| fixture.nth_namespace(3 * index + offset));
+        let random = Rng::with_seed(seed);
+        let mut cluster = Cluster {
+            team,
+            owner,
+            other,
+            random,
+        };
+        cluster.create_limits().await;
+        create_roles(team, owner);
+        let sessions = [Level::Administrator, Level::Viewer, Level::Member]
+            .map(|level| Session::open(team, level));
+
+        for round in 0..ROUNDS {
+            let found = Differences::default();
+            for number in 0..PODS_PER_ROUND {
+                cluster.create_pod(&format!("pod-{round}-{number}")).await;
+            }
+            cluster.search_and_delete(&sessions, round, &found).await;
+            found
+                .eventually(async |found| cluster.compare(&sessions, found).await)
+                .await;
+
+            let found = found.0.into_inner().unwrap();
+            assert!(
+                found.is_empty(),
+                "seed {seed}, round {round}:\n{}",
+                found.join("\n")
+            );
+        }
+    }
+}
