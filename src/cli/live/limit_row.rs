@@ -164,12 +164,18 @@ fn own_state(row: &LimitRow, workers: &[&LimitObject]) -> (String, Tone) {
 
 /// Returns the state that the controller's statement implies for a limit or lock that was not read.
 fn reported_state(key: &LimitKey, statement: &Statement<'_>) -> (String, Tone) {
+    let is_about_worker = statement
+        .limit
+        .and_then(LimitKey::parent)
+        .is_some_and(|(family, _)| family == *key);
     let (state, tone) = match Reason::parse(statement.reason) {
         Reason::WaitingForSlots if key.kind == LimitKind::Lock => ("Held", Tone::Plain),
 
+        Reason::WaitingForSlots if is_about_worker => ("Worker full", Tone::Plain),
         Reason::WaitingForSlots => ("Full", Tone::Plain),
         Reason::SlotsReserved => ("Reserved", Tone::Plain),
 
+        Reason::LimitPaused if is_about_worker => ("Worker paused", Tone::Notable),
         Reason::LimitPaused => ("Paused", Tone::Notable),
         reason if reason.needs_attention() => (statement.reason, Tone::Bad),
         _ => (statement.reason, Tone::Plain),

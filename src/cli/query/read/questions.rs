@@ -87,9 +87,13 @@ impl Snapshot {
         let computed = || self.cause(uid)?.limit().cloned();
         match self.basis(uid) {
             Basis::Computed => computed(),
-            Basis::Reported(_) => {
-                computed().or_else(|| self.only_candidate(uid, self.gap_of(uid)?))
-            }
+            Basis::Reported(statement) => statement
+                .limit
+                // The statement may predate an edit of the request.
+                .filter(|key| self.named_as(uid, key).is_some())
+                .cloned()
+                .or_else(computed)
+                .or_else(|| self.only_candidate(uid, self.gap_of(uid)?)),
             Basis::Unknown(gap) => self.only_candidate(uid, gap),
         }
     }
