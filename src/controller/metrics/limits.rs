@@ -314,7 +314,7 @@ impl Scrape<'_, '_> {
         )
     }
 
-    /// Encodes the mode of each limit, lock and family, and since when it has had that mode.
+    /// Encodes the mode of each limit, lock, family and paused worker, and since when it has had that mode.
     fn modes(&mut self) -> fmt::Result {
         let modes = self.snapshot.modes.iter().map(|limit| {
             let [kind, namespace, name] = limit_labels(&limit.key);
@@ -326,7 +326,7 @@ impl Scrape<'_, '_> {
         self.series(
             "mode",
             "1 for the current mode of a limit, lock or family: Active, Paused or Disabled. Not \
-             reported for workers or for active locks on demand",
+             reported for active locks on demand, or for a worker unless it is paused individually",
             modes.clone().map(|(labels, _)| (labels, 1)),
         )?;
         self.series(

@@ -12,7 +12,8 @@ use std::collections::BTreeMap;
 
 use super::Ledger;
 use crate::data::{
-    Admits, Amount, End, LimitKey, LimitState, Micros, Name, NamedSlot, RequestView, SlotCount, Uid,
+    Admits, Amount, End, LimitKey, LimitObject, LimitState, Micros, Mode, Name, NamedSlot,
+    RequestView, SlotCount, Uid,
 };
 use crate::messages::{Cause, Overtaking, Protection, Reason, RequestStatus, request_name};
 use crate::queue::{QueueState, ShapeId, SortKey};
@@ -207,18 +208,30 @@ impl Ledger {
         }
     }
 
-    /// Returns the mode of every valid limit, lock and family, in key order. Workers are omitted,
-    /// because they have the mode of their family.
+    /// Returns the mode of every valid limit, lock and family, and of every worker whose individual
+    /// pause is acknowledged, even if it has no limit. Other workers have the mode of their family.
     pub fn modes(&self) -> impl Iterator<Item = ModeSummary> + '_ {
-        self.context.limits.iter().filter_map(|(key, limit)| {
-            if limit.is_worker_limit() {
-                return None;
-            }
-            Some(ModeSummary {
+        let limits = self.context.limits.iter();
+        let standalone = limits.filter(|(_, limit)| !limit.is_worker_limit());
+        standalone.flat_map(|(key, limit)| {
+            let own = limit.mode().map(|mode| ModeSummary {
                 key: key.clone(),
-                mode: limit.mode()?,
-                since: limit.object()?.mode_since(),
-            })
+                mode,
+                since: limit.object().and_then(LimitObject::mode_since),
+            });
+            let workers = limit
+                .status()
+                .into_iter()
+                .flat_map(|status| status.paused_workers.iter())
+                .map(move |(worker, since)| (key.child(worker), *since))
+                // A user's limit with the same key has a separate mode.
+                .filter(|(key, _)| !self.context.limits.is_user_limit(key))
+                .map(|(key, since)| ModeSummary {
+                    key,
+                    mode: Mode::Paused,
+                    since: Some(since),
+                });
+            own.into_iter().chain(workers)
         })
     }
 

@@ -46,10 +46,12 @@ pub struct LimitSummary {
     pub quarantined: bool,
 }
 
-/// The mode of a limit, lock or family, for metrics.
+/// The mode of a limit, lock, family or paused worker, for metrics.
+///
+/// It is not part of [`LimitSummary`], because a paused worker need not have a limit.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ModeSummary {
-    /// The limit, lock or family.
+    /// The limit, lock, family or worker.
     pub key: LimitKey,
     /// The mode in its spec.
     pub mode: Mode,

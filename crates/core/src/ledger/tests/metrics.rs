@@ -108,6 +108,32 @@ fn mode_events(harness: &Harness) -> Vec<&str> {
 }
 
 #[test]
+fn paused_worker_has_its_own_time_until_it_is_resumed() {
+    let mut harness = harness_with_specs([("gpu", family())]);
+    let pause = |harness: &mut Harness, workers: &[&str]| {
+        let paused = workers.iter().map(|worker| ((*worker).into(), "".into()));
+        edit(harness, "gpu", |spec| {
+            spec.family.as_mut().unwrap().paused = paused.clone().collect();
+        });
+        harness.settle_seconds(60);
+        let paused = harness
+            .ledger()
+            .modes()
+            .filter(|limit| limit.mode == Mode::Paused);
+        paused
+            .map(|limit| (limit.key.text(), limit.since.unwrap()))
+            .collect::<Vec<_>>()
+    };
+
+    let first = pause(&mut harness, &["w1"]);
+    let both = pause(&mut harness, &["w1", "w2"]);
+    assert_eq!(first, both[..1]);
+    assert_eq!([&both[0].0, &both[1].0], ["gpu:w1", "gpu:w2"]);
+    assert!(both[0].1 < both[1].1, "{both:?}");
+    assert_eq!(pause(&mut harness, &[]), []);
+}
+
+#[test]
 fn each_change_of_mode_has_a_time_and_one_event() {
     for (spec, key) in [(limit_spec(1), "gpu"), (family(), "gpu:w1")] {
         let mut harness = harness_with_specs([("gpu", spec)]);
