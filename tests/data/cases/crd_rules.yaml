@@ -253,3 +253,20 @@
 - {story: startup removed, rule: startup-stays, kinds: [limit], verdict: refused, spec: {startup: {until: Ready}},
    steps: [{spec: {slots: 4}}]}
 - {story: too long a settling time, kinds: [lock], verdict: refused, message: spec.settleSeconds, spec: {settleSeconds: 86401}}
+
+# === paused workers ===
+- {story: workers by label value and by segment, rule: paused-workers-valid, kinds: [limit], verdict: accepted,
+   spec: {perWorker: {}, pausedWorkers: {worker-1: new driver, Big_co: "", big-co-4322f781: null}}}
+- {story: a whole key as a worker, rule: paused-workers-valid, kinds: [limit], verdict: refused,
+   spec: {perWorker: {}, pausedWorkers: {"gpu:worker-1": ""}}}
+- {story: a worker without a name, rule: paused-workers-valid, kinds: [limit], verdict: refused,
+   spec: {perWorker: {}, pausedWorkers: {"": ""}}}
+- {story: a label value of 64 characters, rule: paused-workers-valid, kinds: [limit], verdict: refused,
+   spec: {perWorker: {}, pausedWorkers: {A234567890123456789012345678901234567890123456789012345678901234: ""}}}
+- {story: a paused worker does not prevent disabling its family, rule: paused-workers-apply, kinds: [limit], verdict: accepted,
+   spec: {perWorker: {}, pausedWorkers: {w: ""}}, steps: [{spec: {mode: Disabled, perWorker: {}, pausedWorkers: {w: ""}}}]}
+- {story: perWorker removed after the last resume, rule: paused-workers-apply, kinds: [limit], verdict: accepted,
+   spec: {perWorker: {}, pausedWorkers: {}}, steps: [{spec: {pausedWorkers: {}}}]}
+- {story: perWorker removed during a pause, rule: paused-workers-apply, kinds: [limit], verdict: refused,
+   spec: {perWorker: {}, pausedWorkers: {w: ""}}, steps: [{spec: {pausedWorkers: {w: ""}}}]}
+- {story: a reason without a pause, kinds: [limit, lock], verdict: accepted, spec: {pauseReason: backup}}

@@ -48,6 +48,7 @@ pub(super) fn cases() -> Vec<Case> {
         cases.push(case);
     }
     cases.extend(name_cases());
+    cases.extend(serde_json::from_value::<Vec<Case>>(largest_pause_cases()).unwrap());
     cases
 }
 
@@ -87,6 +88,26 @@ fn largest_name_cases() -> Value {
          "verdict": "accepted"},
         {"story": "one duplicate in 1000 leases", "rule": "one-lease-per-name", "spec": spec, "steps": leases(999),
          "verdict": "refused"},
+    ])
+}
+
+/// Returns the cases at the bounds of `pausedWorkers` and `pauseReason`.
+fn largest_pause_cases() -> Value {
+    let family = |workers: usize, name_length: usize, reason_length: usize| {
+        let entry = |index| (format!("{index:0name_length$}"), "r".repeat(reason_length));
+        json!({"perWorker": {}, "pausedWorkers": (0..workers).map(entry).collect::<Value>()})
+    };
+    json!([
+        {"story": "the most paused workers", "rule": "paused-workers-valid", "kinds": ["limit"],
+         "spec": family(1000, 253, 200), "verdict": "accepted"},
+        {"story": "a worker of 254 characters", "rule": "paused-workers-valid", "kinds": ["limit"],
+         "spec": family(1, 254, 0), "verdict": "refused"},
+        {"story": "1001 paused workers", "kinds": ["limit"], "spec": family(1001, 4, 0),
+         "verdict": "refused", "message": "spec.pausedWorkers: Too many"},
+        {"story": "a worker's reason of 201 characters", "kinds": ["limit"], "spec": family(1, 1, 201),
+         "verdict": "refused", "message": "spec.pausedWorkers.0: Too long"},
+        {"story": "a pauseReason of 201 characters", "kinds": ["limit", "lock"],
+         "spec": {"pauseReason": "r".repeat(201)}, "verdict": "refused", "message": "spec.pauseReason: Too long"},
     ])
 }
 

@@ -502,6 +502,47 @@ async fn pause_is_never_dropped_silently() {
 }
 
 #[tokio::test]
+async fn pause_of_a_worker_never_ends_silently() {
+    let cluster = policy_cluster("hint-pause-worker").await;
+    let family = |mode: &str, paused: Value| {
+        limit(&json!({"mode": mode, "perWorker": {}, "pausedWorkers": paused}))
+    };
+    let without_reason = family("Active", json!({"w1": "a \"new\" fan", "w2": null}));
+    wait_for("the warning", async || {
+        match cluster.apply_warnings(&without_reason) {
+            text if text.contains("an entry of spec.pausedWorkers has no value") => Ok(()),
+            text => Err(text),
+        }
+    })
+    .await;
+    let paused = family("Active", json!({"w1": ""}));
+    assert_eq!(cluster.apply_warnings(&paused), "");
+    assert_eq!(cluster.apply_warnings(&family("Disabled", json!({}))), "");
+    cluster.create(&cluster.dev(), &paused).await.unwrap();
+
+    let replace = |manifest: &Value| {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(file.path(), manifest.to_string()).unwrap();
+        let arguments = ["replace", "-n", &cluster.namespace, "-f"];
+        let mut replace = cluster.plane.kubectl(&arguments).unwrap();
+        run_to_exit(replace.arg(file.path())).stderr
+    };
+    assert_eq!(replace(&paused), "");
+    let disabled = family("Disabled", json!({"w1": ""}));
+    let warnings = replace(&disabled);
+    assert!(
+        warnings.contains("a Disabled family starts every request"),
+        "{warnings}"
+    );
+    assert_eq!(replace(&disabled), "");
+    let warnings = replace(&limit(&json!({"perWorker": {}})));
+    assert!(
+        warnings.contains("worker w1 was paused, and is resumed"),
+        "{warnings}"
+    );
+}
+
+#[tokio::test]
 async fn update_repeats_name_warning_only_if_cause_changes() {
     let cluster = policy_cluster("hint-names-update").await;
     let spec =
