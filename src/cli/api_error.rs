@@ -36,6 +36,10 @@ pub(super) fn describe(error: &kube::Error) -> String {
     }
 
     let hint = match status.code {
+        // The server reports a failed strict validation only in its message.
+        400 | 422 if message.contains("strict decoding error: unknown field") => {
+            "; Sluice's CRDs on this cluster are older than this `sluice`: upgrade them first"
+        }
         401 => "; log in again, or select another context with --context",
         404 => not_found_hint(status),
         409 if !status.is_already_exists() => {

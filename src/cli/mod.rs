@@ -119,9 +119,9 @@ enum Subcommands {
     Create(create::Arguments),
     /// Update a limit.
     Set(set::Arguments),
-    /// Stop granting slots, or one slot name; current holders keep theirs.
+    /// Stop granting on a limit, lock, worker or slot name; holders keep their slots.
     Pause(pause::PauseArgs),
-    /// Resume granting slots, or one slot name, after a pause.
+    /// Resume granting after a pause.
     Resume(pause::ResumeArgs),
     /// Release your own claim, or force-release a holder that has terminated.
     Release(release::Arguments),

@@ -1,19 +1,26 @@
-//! `sluice pause` and `sluice resume`: set `spec.mode` of a limit or lock, or pause individual slot
-//! names.
+//! `sluice pause` and `sluice resume`: set `spec.mode` of a limit or lock, or pause individual
+//! workers or slot names.
 
+mod drain;
 mod names;
+mod workers;
 
-use serde_json::json;
+use std::time::Duration;
 
-use crate::cli::args::{Scope, TargetArgs};
+use kube::api::DynamicObject;
+use serde_json::{Value, json};
+
+use self::drain::Drain;
+use crate::api::duration::parse_timeout;
+use crate::api::slot_names::MAX_PAUSE_REASON_LENGTH;
+use crate::cli::args::{Scope, Server, TargetArgs};
 use crate::cli::command_line::changes;
 use crate::cli::error::CliError;
 use crate::cli::output;
 use crate::cli::query::model::lock_names::LockNames;
-use crate::cli::query::read::family::{self, Family};
-use crate::cli::query::read::limits;
 use crate::cli::query::read::loaded::LoadedLimit;
-use crate::cli::query::report::named_slots;
+use crate::cli::query::read::{family, limits};
+use crate::cli::query::report::{mode, named_slots};
 use crate::controller::translate;
 use crate::ledger::LimitKey;
 
@@ -24,11 +31,15 @@ Examples:
   # Pause a limit until you resume it
   sluice pause matlab
   # Pause a lock
-  sluice pause lock/production -n team
+  sluice pause lock/production -n team --reason 'release freeze'
+  # Drain one worker: pause it, and wait until its holders have finished
+  sluice pause gpu:worker-1 --reason 'driver upgrade' --wait --timeout 1h
   # Pause one slot name
   sluice pause staging --name birch --reason 'disk full'
   # Pause a slot name on one worker. For all workers, use gpu
-  sluice pause gpu:worker-1 --name 2")]
+  sluice pause gpu:worker-1 --name 2
+
+If --timeout expires, the exit code is 124, and the pause remains.")]
 pub(crate) struct PauseArgs {
     #[command(flatten)]
     named: TargetArgs,
@@ -36,9 +47,15 @@ pub(crate) struct PauseArgs {
     /// or a comma-separated list.
     #[arg(long = "name", value_name = "NAME", value_delimiter = ',')]
     slot_names: Vec<String>,
-    /// Reason for pausing the name, displayed by `sluice holders`. Requires --name.
-    #[arg(long, value_name = "TEXT", requires = "slot_names")]
+    /// Reason for the pause, which is displayed to the users who wait.
+    #[arg(long, value_name = "TEXT", value_parser = parse_reason)]
     reason: Option<String>,
+    /// Wait until the controller enforces the pause, and all holders have finished.
+    #[arg(long, conflicts_with = "slot_names")]
+    wait: bool,
+    /// Maximum time for --wait, such as 90s or 1h30m. If omitted, wait indefinitely.
+    #[arg(long, value_name = "TIME", requires = "wait", value_parser = parse_timeout)]
+    timeout: Option<Duration>,
     #[command(flatten)]
     scope: Scope,
 }
@@ -49,6 +66,7 @@ pub(crate) struct PauseArgs {
 Examples:
   sluice resume matlab
   sluice resume lock/production -n team
+  sluice resume gpu:worker-1
   sluice resume staging --name birch")]
 pub(crate) struct ResumeArgs {
     #[command(flatten)]
@@ -60,88 +78,125 @@ pub(crate) struct ResumeArgs {
     scope: Scope,
 }
 
-pub(crate) async fn pause(arguments: PauseArgs) -> Result<(), CliError> {
-    let target = &arguments.named;
-    let scope = &arguments.scope;
-    match arguments.slot_names.as_slice() {
-        [] => set_mode(target, scope, "Paused").await,
-        slot_names => names::pause(target, scope, slot_names, arguments.reason.as_deref()).await,
+fn parse_reason(reason: &str) -> Result<String, String> {
+    if reason.chars().count() > MAX_PAUSE_REASON_LENGTH {
+        return Err(format!(
+            "the reason is too long: use at most {MAX_PAUSE_REASON_LENGTH} characters"
+        ));
     }
+    Ok(reason.to_owned())
+}
+
+pub(crate) async fn pause(arguments: PauseArgs) -> Result<(), CliError> {
+    let reason = arguments.reason.as_deref();
+    let (server, key) = arguments.named.open(&arguments.scope).await?;
+    if !arguments.slot_names.is_empty() {
+        return names::pause(&server, key, &arguments.slot_names, reason).await;
+    }
+
+    let object = limits::find(&server, &key).await?;
+    let family = family::family(&server, &key, object.as_ref()).await?;
+    let label = match (&family, object) {
+        (Some(family), own) => {
+            workers::pause(&server, &key, own, family, reason).await?;
+            workers::label(family)
+        }
+        (None, Some(object)) => {
+            pause_limit(&server, &key, &object, reason).await?;
+            label(&key, &object)
+        }
+        (None, None) => return Err(limits::missing(&server, &key).await),
+    };
+
+    if arguments.wait {
+        let drain = Drain {
+            key: &key,
+            is_worker: family.is_some(),
+            label,
+        };
+        drain.wait(&server, arguments.timeout).await?;
+    }
+    Ok(())
 }
 
 pub(crate) async fn resume(arguments: ResumeArgs) -> Result<(), CliError> {
-    let target = &arguments.named;
-    let scope = &arguments.scope;
-    match arguments.slot_names.as_slice() {
-        [] => set_mode(target, scope, "Active").await,
-        slot_names => names::resume(target, scope, slot_names).await,
+    let (server, key) = arguments.named.open(&arguments.scope).await?;
+    if !arguments.slot_names.is_empty() {
+        return names::resume(&server, key, &arguments.slot_names).await;
+    }
+
+    let object = limits::find(&server, &key).await?;
+    let family = family::family(&server, &key, object.as_ref()).await?;
+    match (family, object) {
+        (Some(family), own) => workers::resume(&server, &key, own, &family).await,
+        (None, Some(object)) => resume_limit(&server, &key, &object).await,
+        (None, None) => Err(limits::missing(&server, &key).await),
     }
 }
 
-/// Explains how to pause or resume a worker, which has no mode of its own.
-fn worker_advice(target: &LimitKey, family: &Family, mode: &str) -> String {
-    let (verb, for_all, advice) = if mode == "Paused" {
-        let advice = format!("`{}` for this worker", changes::set_slots(target, 0));
-        ("pause", changes::pause(&family.target), advice)
-    } else {
-        let advice = format!(
-            "`{}` to give this worker its own size, `{}` to give it the family's",
-            changes::set_slots(target, "N"),
-            changes::remove_override(&family.target, family.worker.as_str())
-        );
-        ("resume", changes::resume(&family.target), advice)
+/// Pauses a limit, lock or family. Without a reason, one that is already paused keeps its own.
+async fn pause_limit(
+    server: &Server,
+    key: &LimitKey,
+    object: &DynamicObject,
+    reason: Option<&str>,
+) -> Result<(), CliError> {
+    let label = label(key, object);
+    let was_paused = mode_of(object) == "Paused";
+    let mut patch = json!({"spec": {"mode": "Paused"}});
+    // Resuming with kubectl leaves the reason of that pause behind.
+    if reason.is_some() || !was_paused {
+        patch["spec"]["pauseReason"] = json!(reason);
+    }
+    let changed = limits::merge(server, key, object, patch).await?;
+    if was_paused {
+        return output::print_line(&format!("{label} is already paused"));
+    }
+
+    // The pause is in effect, so a failure to count must not fail the command.
+    let held = match LoadedLimit::with_workers(server, key.kind, changed).await {
+        Ok(loaded) => format!("{} held", loaded.held()),
+        Err(error) => error.to_string(),
     };
-    format!(
-        "{target} is managed by its family, which would revert the change; use {advice}, or \
-         `{for_all}` to {verb} all of its workers"
-    )
+    output::print_line(&format!(
+        "{label} is paused: no new requests are granted, and holders keep their slots ({held}); to \
+         resume, run `{}`",
+        changes::resume(key)
+    ))
 }
 
-async fn set_mode(target_args: &TargetArgs, scope: &Scope, mode: &str) -> Result<(), CliError> {
-    let (server, target) = target_args.open(scope).await?;
-    let object = limits::find(&server, &target).await?;
-    if let Some(family) = family::family(&server, &target, object.as_ref()).await? {
-        return Err(CliError::Conflict(worker_advice(&target, &family, mode)));
-    }
-    let Some(object) = object else {
-        return Err(limits::missing(&server, &target).await);
-    };
+async fn resume_limit(
+    server: &Server,
+    key: &LimitKey,
+    object: &DynamicObject,
+) -> Result<(), CliError> {
+    let label = label(key, object);
+    let patch = json!({"spec": {"mode": "Active", "pauseReason": Value::Null}});
+    let changed = limits::merge(server, key, object, patch).await?;
+    output::print_line(&match mode_of(object) {
+        "Active" => format!("{label} is already active"),
+        before => format!("{label} is active (was {before})"),
+    })?;
 
-    let label = LockNames::of(&target, &object).label(&target);
-    let before = object.data["spec"]["mode"].as_str().unwrap_or("Active");
-    let patch = json!({"spec": {"mode": mode}});
-    let changed = limits::merge(&server, &target, &object, patch).await?;
-    let limit = translate::limit(target.kind, changed.clone());
-
-    let text = match (before == mode, mode) {
-        (true, "Paused") => format!("{label} is already paused"),
-        (true, _) => format!("{label} is already active"),
-        (false, "Paused") => {
-            // The pause is in effect, so a failure to count must not fail the command.
-            let held = match LoadedLimit::with_workers(&server, target.kind, changed).await {
-                Ok(loaded) => format!("{} held", loaded.held()),
-                Err(error) => error.to_string(),
-            };
-            format!(
-                "{label} is paused: no new requests are granted, and holders keep their slots \
-                 ({held}); to resume, run `{}`",
-                changes::resume(&target)
-            )
-        }
-        (false, _) => format!("{label} is active (was {before})"),
-    };
-    output::print_line(&text)?;
-
-    if mode == "Active" && limit.quarantine.is_some() {
-        output::print_notes(&[format!(
+    let limit = translate::limit(key.kind, changed);
+    let mut notes = Vec::new();
+    if limit.quarantine.is_some() {
+        notes.push(format!(
             "{label} is also quarantined and grants nothing; to lift the quarantine, run `{}`",
-            changes::end_quarantine(&target)
-        )]);
+            changes::end_quarantine(key)
+        ));
     }
-    if mode == "Active"
-        && let Some(paused) = named_slots::paused_note(&limit)
-    {
-        output::print_notes(&[format!("{paused}; use --name to resume them")]);
-    }
+    notes.extend(mode::paused_workers(&limit));
+    let paused_names = named_slots::paused_note(&limit);
+    notes.extend(paused_names.map(|paused| format!("{paused}; use --name to resume them")));
+    output::print_notes(&notes);
     Ok(())
+}
+
+fn label(key: &LimitKey, object: &DynamicObject) -> String {
+    LockNames::of(key, object).label(key)
+}
+
+fn mode_of(object: &DynamicObject) -> &str {
+    object.data["spec"]["mode"].as_str().unwrap_or("Active")
 }

@@ -166,7 +166,9 @@ async fn worker_slots(
         counted(slots),
         excess_clause(held, slots)
     ))?;
-    output::print_notes(mode_note(&translate::limit(target.kind, changed)).as_slice());
+    let inactive = Inactive::of_worker(&translate::limit(target.kind, changed), target);
+    let note = inactive.map(|inactive| inactive.message(&inactive.key.to_string()));
+    output::print_notes(note.as_slice());
     Ok(())
 }
 

@@ -12,7 +12,7 @@ use crate::cli::output::table::{Columns, Tone, printable, styled};
 use crate::cli::output::{self, Format, Output};
 use crate::cli::query::model::lock_names::LockNames;
 use crate::cli::query::read::loaded::LoadedLimit;
-use crate::cli::query::report::mode::Inactive;
+use crate::cli::query::report::mode::{self, Inactive};
 use crate::cli::query::report::named_slots;
 use crate::cli::query::report::rows::{self, LimitRow};
 use crate::ledger::bounds::STATUS_SCHEMA;
@@ -59,9 +59,9 @@ pub(crate) struct Details {
     conditions: Vec<ConditionRow>,
     /// Per-worker limits, if this limit is a family.
     workers: Vec<LimitRow>,
-    /// A message about the mode, unless it is `Active`.
+    /// Messages about the mode, unless it is `Active`, and about paused workers.
     #[serde(skip)]
-    inactive: Option<String>,
+    inactive: Vec<String>,
     /// The rendered state of each slot name. Empty for an unnamed limit.
     #[serde(skip)]
     name_table: String,
@@ -130,7 +130,11 @@ fn details(loaded: &LoadedLimit, inactive: Option<&Inactive>) -> Details {
             })
             .collect(),
         workers: loaded.workers.iter().map(rows::limit).collect(),
-        inactive: inactive.map(|inactive| inactive.message(&loaded.label())),
+        inactive: inactive
+            .map(|inactive| inactive.message(&loaded.label()))
+            .into_iter()
+            .chain(mode::paused_workers(limit))
+            .collect(),
         name_table: named_slots::state_table(limit),
         name_notes: named_slots::spec_notes(limit),
     }
@@ -156,7 +160,7 @@ fn text(details: &Details, target: &LimitKey) -> String {
     if row.ready != Some(true) {
         line(&row.message, Tone::Bad);
     }
-    if let Some(message) = &details.inactive {
+    for message in &details.inactive {
         line(message, Tone::Notable);
     }
     if let Some(used) = details.coming_back {

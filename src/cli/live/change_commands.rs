@@ -1,7 +1,7 @@
 //! The commands that the page of a limit or lock offers. The page displays them but never runs them.
 //!
-//! A worker's mode and slot names can be changed only in its family. Each description on the page
-//! of a worker or a family therefore states which workers the command affects.
+//! A worker's slot names can be changed only in its family, and a pause can apply to either. Each
+//! description on the page of a worker or a family therefore states which workers the command affects.
 
 use crate::cli::command_line::{CommandLine, changes};
 use crate::cli::query::read::loaded;
@@ -32,6 +32,9 @@ pub(super) fn change_commands(object: &LimitObject) -> Vec<(String, String)> {
         }
     }
     let mode = spec.map_or(Mode::Active, |spec| spec.mode);
+    if matches!(role, Role::Worker { .. }) {
+        commands.extend(worker_command(key, mode));
+    }
     commands.push(mode_command(key, mode, &role));
 
     commands
@@ -54,11 +57,6 @@ fn slot_commands(key: &LimitKey, spec: &LimitSpec, role: &Role) -> Vec<(String, 
         };
         let slots = spec.capacity.saturating_add(1);
         commands.push((description.to_owned(), changes::set_slots(key, slots)));
-    }
-
-    if matches!(role, Role::Worker { .. }) && spec.capacity > 0 {
-        let description = "Stop granting on this worker";
-        commands.push((description.to_owned(), changes::set_slots(key, 0)));
     }
     commands
 }
@@ -86,6 +84,16 @@ fn name_commands(key: &LimitKey, role: &Role) -> [(String, CommandLine); 3] {
             changes::resume_name(key, None, "NAME"),
         ),
     ]
+}
+
+/// Returns the command that pauses or resumes one worker. A `Disabled` family cannot pause one.
+fn worker_command(key: &LimitKey, mode: Mode) -> Option<(String, CommandLine)> {
+    let (verb, command) = match mode {
+        Mode::Active => ("Pause", changes::pause(key)),
+        Mode::Paused => ("Resume", changes::resume(key)),
+        Mode::Disabled => return None,
+    };
+    Some((format!("{verb} granting on this worker"), command))
 }
 
 fn mode_command(key: &LimitKey, mode: Mode, role: &Role) -> (String, CommandLine) {

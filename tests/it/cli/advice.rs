@@ -344,8 +344,8 @@ mod long {
         fixture.create_family("gpu", 1).await;
         follow_output("set slots gpu:w 2", "kubectl patch").await;
         assert!(spec("gpu").await["perWorker"]["overrides"]["w"].is_null());
-        follow_output("pause gpu:w", "sluice pause").await;
-        assert_eq!(spec("gpu").await["mode"], "Paused");
+        follow_output("pause gpu:w", "sluice resume").await;
+        assert_eq!(spec("gpu").await["pausedWorkers"], json!({}));
 
         fixture.run_sluice("create env --names a");
         follow_output("set slots env 2", "sluice set names").await;

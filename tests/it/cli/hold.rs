@@ -208,8 +208,8 @@ async fn holders_of_a_family_are_listed_with_their_workers() {
     let holders = output_json(&fixture, "holders gpu");
     assert_eq!(column(&holders, "name"), ["on-w1", "on-w2"]);
     assert_eq!(column(&holders, "worker"), ["w1", "w2"]);
-    let advice = fixture.assert_sluice_fails("pause gpu:w1");
-    assert!(advice.contains("`sluice set slots gpu:w1 0 -n"), "{advice}");
+    let paused = fixture.run_sluice("pause gpu:w1");
+    assert!(paused.contains("(1 held)"), "{paused}");
     fixture.finish().await;
 }
 

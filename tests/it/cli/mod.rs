@@ -9,6 +9,7 @@ mod change;
 pub(crate) mod check;
 mod claims;
 mod cost;
+mod drain;
 mod getting_started;
 mod habits;
 mod help;

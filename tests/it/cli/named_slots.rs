@@ -229,7 +229,6 @@ async fn invalid_input_is_rejected_and_changes_nothing() {
             "\"brich\", so nothing was changed; its names are amber, birch",
         ),
         ("pause env --name ''", "no slot name \"\""),
-        ("pause env --reason why", "--name"),
         ("pause plain --name a", "has no slot names"),
         ("pause lock/door --name a", "is a lock"),
         ("resume env --name brich", "its names are amber, birch"),

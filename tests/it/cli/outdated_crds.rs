@@ -17,6 +17,8 @@ async fn limit_is_not_stored_without_a_field_that_the_crd_lacks() {
         "x-kubernetes-validations",
         "properties/spec/x-kubernetes-validations",
         "properties/spec/properties/slotNames",
+        "properties/spec/properties/pausedWorkers",
+        "properties/spec/properties/pauseReason",
     ];
     let older =
         json!(older.map(|path| json!({"op": "remove", "path": format!("{schema}/{path}")})));
@@ -48,5 +50,14 @@ async fn limit_is_not_stored_without_a_field_that_the_crd_lacks() {
     }
     assert_eq!(fixture.list_limits().await.len(), 1);
     assert_eq!(fixture.get_limit("plain").await.spec()["slots"], 1);
+
+    fixture.create_family("gpu", 1).await;
+    for line in ["pause gpu:w1", "pause plain --reason backup"] {
+        let error = fixture.assert_sluice_fails(line);
+        assert!(error.contains("CRDs on this cluster are older"), "{error}");
+    }
+    assert_eq!(fixture.get_limit("plain").await.spec()["mode"], "Active");
+    fixture.run_sluice("pause plain");
+    fixture.run_sluice("resume plain");
     fixture.finish().await;
 }

@@ -39,13 +39,20 @@ async fn commands_on_the_page_of_a_worker_have_the_stated_scope() {
         fixture.namespace()
     );
     browser.run(&open_worker);
-    follow(&fixture, &browser, "Stop granting on this worker").await;
-    wait_for_text(&fixture, &browser, "main", "1 over capacity").await;
+    follow(&fixture, &browser, "Pause granting on this worker").await;
+    wait_for_text(&fixture, &browser, "main", "Resume granting on this worker").await;
     create_pod("c", "faulty").await;
     create_pod("d", "healthy").await;
     fixture.wait_for_granted("d").await;
     fixture.assert_gated("c").await;
 
+    follow(&fixture, &browser, "Resume granting on this worker").await;
+    fixture.wait_for_granted("c").await;
+    create_pod("e", "faulty").await;
+    fixture.wait_for_queue_length("gpu--faulty", 1).await;
+
+    fixture.run_sluice("set slots gpu:faulty 0");
+    wait_for_text(&fixture, &browser, "main", "2 over capacity").await;
     browser.run("location.hash = '#/'");
     wait_for_text(
         &fixture,
@@ -60,11 +67,12 @@ async fn commands_on_the_page_of_a_worker_have_the_stated_scope() {
     wait_for_text(&fixture, &browser, "main", "the whole family gpu is paused").await;
     follow(&fixture, &browser, "Add a slot to this worker").await;
     fixture.terminate_pod("a").await;
+    fixture.terminate_pod("c").await;
     fixture.wait_for_holders("gpu--faulty", []).await;
-    fixture.assert_gated("c").await;
+    fixture.assert_gated("e").await;
 
     follow(&fixture, &browser, "Resume granting on all workers of gpu").await;
-    fixture.wait_for_granted("c").await;
+    fixture.wait_for_granted("e").await;
     fixture.wait_for_holders("gpu--healthy", ["b", "d"]).await;
     fixture.finish().await;
 }

@@ -9,7 +9,7 @@ use serde_json::{Map, Value, json};
 
 use crate::api::ConcurrencyLimitSpec;
 use crate::api::slot_names::{SlotNames, split_paused_key};
-use crate::cli::args::{Scope, Server, TargetArgs};
+use crate::cli::args::Server;
 use crate::cli::command_line::{CommandLine, changes};
 use crate::cli::error::CliError;
 use crate::cli::output;
@@ -44,26 +44,24 @@ struct Change {
 
 /// Pauses `names`. Without a reason, a name that is already paused keeps its own.
 pub(super) async fn pause(
-    target_args: &TargetArgs,
-    scope: &Scope,
+    server: &Server,
+    key: LimitKey,
     names: &[String],
     reason: Option<&str>,
 ) -> Result<(), CliError> {
-    let (server, key) = target_args.open(scope).await?;
-    let (mut target, object) = PauseTarget::read(&server, key).await?;
+    let (mut target, object) = PauseTarget::read(server, key).await?;
     let change = target.pause(names, reason)?;
-    apply(&server, &target.store, &object, change).await
+    apply(server, &target.store, &object, change).await
 }
 
 /// Resumes `names`.
 pub(super) async fn resume(
-    target_args: &TargetArgs,
-    scope: &Scope,
+    server: &Server,
+    key: LimitKey,
     names: &[String],
 ) -> Result<(), CliError> {
-    let (server, key) = target_args.open(scope).await?;
-    let (target, object) = PauseTarget::read(&server, key).await?;
-    apply(&server, &target.store, &object, target.resume(names)?).await
+    let (target, object) = PauseTarget::read(server, key).await?;
+    apply(server, &target.store, &object, target.resume(names)?).await
 }
 
 async fn apply(

@@ -19,7 +19,7 @@ use crate::cli::query::read::loaded::LoadedLimit;
 use crate::cli::query::read::lookup;
 use crate::cli::query::read::unhealthy::{self, DESCRIBED_MAX};
 use crate::cli::query::report::holds::{self, Hold};
-use crate::cli::query::report::mode::Inactive;
+use crate::cli::query::report::mode::{self, Inactive};
 use crate::cli::query::report::{named_slots, rows};
 use crate::ledger::{HolderKind, Lease, LimitKey, LimitKind, LimitObject, Micros, Reason, Uid};
 
@@ -72,6 +72,7 @@ pub(super) async fn run(
     if let Some(inactive) = Inactive::read(server, &loaded.limit).await {
         diagnosis.facts.push(inactive.message(&label));
     }
+    diagnosis.facts.extend(mode::paused_workers(&loaded.limit));
     diagnosis.facts.extend(held_by(&holders, &claims));
     diagnosis.merge(unhealthy::diagnose(&report.unhealthy));
 

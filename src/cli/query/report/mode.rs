@@ -1,39 +1,67 @@
-//! Describes a limit or lock that is paused or disabled: since when, and how to resume it.
+//! Describes a limit, lock or worker that is paused or disabled: since when, why, and how to resume
+//! it.
 //!
-//! A worker's mode follows its family, so the time and the command are those of the family.
+//! A worker's limit stores only its mode. The time, the reason and the command come from its
+//! family, which is either inactive itself or lists the worker in `spec.pausedWorkers`.
 
 use kube::api::DynamicObject;
 
+use crate::api::worker;
 use crate::cli::args::Server;
 use crate::cli::command_line::{CommandLine, changes};
 use crate::cli::output::format;
 use crate::cli::query::read::snapshot::Snapshot;
 use crate::cli::query::read::{limits, loaded};
 use crate::controller::translate;
-use crate::ledger::{LimitKey, LimitObject, Micros, Mode};
+use crate::ledger::{LimitKey, LimitObject, Micros, Mode, Name};
 
-/// The mode of a limit or lock that is not `Active`.
+/// The maximum number of paused workers that are described for a family. The rest are counted.
+const WORKERS_DESCRIBED_MAX: usize = 10;
+
+/// The mode of a limit, lock or worker that is not `Active`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Inactive {
-    /// The limit or lock to resume.
+    /// The limit, lock or worker to resume.
     pub(crate) key: LimitKey,
     /// `Paused` or `Disabled`.
     pub(crate) mode: Mode,
     /// The time of the change of mode, if a controller has recorded it.
     pub(crate) since: Option<Micros>,
+    /// The user's reason for a pause, unescaped.
+    pub(crate) reason: Option<String>,
 }
 
 impl Inactive {
-    /// Returns the mode of a limit or lock, unless it is `Active`. A worker's has no time.
+    /// Returns the mode of a limit or lock, unless it is `Active`. A worker's has no time or reason.
     pub(crate) fn of(limit: &LimitObject) -> Option<Self> {
-        let mode = limit.spec.read()?.mode;
-        if mode == Mode::Active {
+        let spec = limit.spec.read()?;
+        if spec.mode == Mode::Active {
             return None;
         }
         Some(Self {
             key: loaded::family_key(limit).unwrap_or_else(|| limit.key.clone()),
-            mode,
+            mode: spec.mode,
             since: limit.mode_since(),
+            reason: spec.pause_reason.as_deref().map(str::to_owned),
+        })
+    }
+
+    /// Returns the mode that a family prescribes for a worker, unless it is `Active`. The worker
+    /// need not have a limit. The family's own mode comes first, because it blocks all workers.
+    pub(crate) fn of_worker(family: &LimitObject, key: &LimitKey) -> Option<Self> {
+        family.spec.read()?.family.as_ref()?;
+        let (_, worker) = key.parent()?;
+        Self::of(family).or_else(|| Self::of_paused_worker(family, &worker))
+    }
+
+    fn of_paused_worker(family: &LimitObject, worker: &Name) -> Option<Self> {
+        let reason = family.spec.read()?.worker_pause(worker)?;
+        let status = family.status.read();
+        Some(Self {
+            key: family.key.child(worker),
+            mode: Mode::Paused,
+            since: status.and_then(|status| status.paused_workers.get(worker).copied()),
+            reason: (!reason.is_empty()).then(|| reason.to_string()),
         })
     }
 
@@ -43,25 +71,28 @@ impl Inactive {
         Self::of(&limit).filter(|inactive| inactive.mode == Mode::Disabled)
     }
 
-    /// Like [`Self::of`], with the time of a worker's family.
+    /// Like [`Self::of`], but a worker is described from its family, even if it has no limit.
     pub(crate) fn in_snapshot(snapshot: &Snapshot, key: &LimitKey) -> Option<Self> {
-        let own = Self::of(snapshot.limits.get(key)?)?;
-        let family = snapshot.limits.get(&own.key).and_then(Self::of);
-        Some(family.unwrap_or(own))
+        let own = snapshot.limits.get(key);
+        let family = match own {
+            Some(own) => loaded::family_key(own),
+            None => key.parent().map(|(family, _)| family),
+        };
+        match family.and_then(|family| snapshot.limits.get(&family)) {
+            Some(family) => Self::of_worker(family, key),
+            None => Self::of(own?),
+        }
     }
 
-    /// Like [`Self::of`], with the time of a worker's family if the user can read it.
+    /// Like [`Self::of`], but a worker is described from its family if the user can read it.
     pub(crate) async fn read(server: &Server, limit: &LimitObject) -> Option<Self> {
-        let own = Self::of(limit)?;
-        if own.key == limit.key {
-            return Some(own);
-        }
-
-        let Ok(Some(family)) = limits::find(server, &own.key).await else {
-            return Some(own);
+        let Some(key) = loaded::family_key(limit) else {
+            return Self::of(limit);
         };
-        let family = translate::limit(own.key.kind, family);
-        Some(Self::of(&family).unwrap_or(own))
+        match limits::find(server, &key).await {
+            Ok(Some(family)) => Self::of_worker(&translate::limit(key.kind, family), &limit.key),
+            Ok(None) | Err(_) => Self::of(limit),
+        }
     }
 
     /// Returns the command that makes the limit or lock `Active`.
@@ -69,16 +100,24 @@ impl Inactive {
         changes::resume(&self.key)
     }
 
-    /// Returns the state as a predicate, such as `is paused (since 2026-11-21 10:00:00 UTC)`.
+    /// Returns the state as a predicate, such as `is paused ("backup") (since 2026-11-21 10:00:00 UTC)`.
     pub(crate) fn state(&self) -> String {
         let mode = match self.mode {
             Mode::Paused => "paused",
             Mode::Disabled | Mode::Active => self.mode.as_str(),
         };
-        match self.since {
-            Some(since) => format!("is {mode} (since {})", format::display_time(since)),
-            None => format!("is {mode}"),
-        }
+        let reason = self.reason.as_ref().map(|reason| {
+            // Text between backticks is displayed as a command.
+            format!(" ({:?})", reason.replace('`', "'"))
+        });
+        let since = self
+            .since
+            .map(|since| format!(" (since {})", format::display_time(since)));
+        format!(
+            "is {mode}{}{}",
+            reason.unwrap_or_default(),
+            since.unwrap_or_default()
+        )
     }
 
     /// Returns the state of the limit or lock named `label`, its effect, and the command.
@@ -93,6 +132,32 @@ impl Inactive {
             self.command()
         )
     }
+}
+
+/// Returns a message for each worker that a family pauses individually.
+pub(crate) fn paused_workers(family: &LimitObject) -> Vec<String> {
+    let section = family.spec.read().and_then(|spec| spec.family.as_ref());
+    let mut pauses: Vec<(&Name, Inactive)> = section
+        .into_iter()
+        .flat_map(|section| section.paused.keys())
+        .filter_map(|worker| Some((worker, Inactive::of_paused_worker(family, worker)?)))
+        .collect();
+    let omitted = pauses.len().saturating_sub(WORKERS_DESCRIBED_MAX);
+    pauses.truncate(WORKERS_DESCRIBED_MAX);
+
+    let describe = |(segment, pause): &(&Name, Inactive)| {
+        format!(
+            "worker {} {}; to resume, run `{}`",
+            worker::name(segment.as_str()),
+            pause.state(),
+            pause.command()
+        )
+    };
+    let mut messages: Vec<String> = pauses.iter().map(describe).collect();
+    if omitted > 0 {
+        messages.push(format!("spec.pausedWorkers lists {omitted} more"));
+    }
+    messages
 }
 
 #[cfg(test)]
@@ -116,6 +181,37 @@ mod tests {
             "limit team/gpu:a is paused (since 2026-11-21 09:00:00 UTC), so nothing is being \
              granted; to resume, run `sluice resume gpu -n team`"
         );
+    }
+
+    #[test]
+    fn paused_worker_has_its_own_reason_and_command_even_without_a_limit() {
+        let spec = json!({"perWorker": {}, "pausedWorkers": {"a": "run `rm`\u{1b}[2J"}});
+        let snapshot = fixtures::snapshot(&[fixtures::limit("gpu", spec, &[])], &[]);
+        let (key, family) = snapshot.limits.iter().next().unwrap();
+
+        let inactive = Inactive::in_snapshot(&snapshot, &key.child(&"a".into())).unwrap();
+        assert_eq!(inactive.state(), r#"is paused ("run 'rm'\u{1b}[2J")"#);
+        assert_eq!(
+            inactive.command().to_string(),
+            "sluice resume gpu:a -n team"
+        );
+        assert_eq!(paused_workers(family).len(), 1);
+        assert_eq!(
+            Inactive::in_snapshot(&snapshot, &key.child(&"b".into())),
+            None
+        );
+        assert_eq!(Inactive::in_snapshot(&snapshot, key), None);
+    }
+
+    #[test]
+    fn reason_is_ignored_unless_paused() {
+        let state = |mode: &str| {
+            let limit = fixtures::limit("db", json!({"mode": mode, "pauseReason": "backup"}), &[]);
+            Inactive::of(&fixtures::read(&limit)).map(|inactive| inactive.state())
+        };
+        assert_eq!(state("Paused").unwrap(), r#"is paused ("backup")"#);
+        assert_eq!(state("Disabled").unwrap(), "is Disabled");
+        assert_eq!(state("Active"), None);
     }
 
     #[test]

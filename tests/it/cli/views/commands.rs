@@ -400,7 +400,8 @@ fn set_slots(cli: &Cli<'_>, shape: Shape) {
 fn pause(cli: &Cli<'_>, shape: Shape) {
     let output = cli.run(&format!("pause {}", shape.key()));
     match (shape.kind, shape.state) {
-        (Kind::Worker, _) => output.contains(&format!("`sluice pause {} ", shape.name())),
+        (Kind::Worker, State::Disabled) => output.contains("the family is Disabled"),
+        (Kind::Worker, _) => output.contains(&format!("({} held)", shape.held())),
         (_, State::Paused) => output.contains("is already paused"),
         // A limit that is no longer disabled starts to count its running pods.
         (_, State::Disabled) => output.contains("is paused"),
