@@ -304,6 +304,39 @@ fn client_feature_excludes_controller_and_cli() {
     }
 }
 
+/// k8s-openapi builds with exactly one version feature, which a library must leave to its application.
+#[test]
+fn only_final_artifacts_and_tests_select_a_kubernetes_version() {
+    let versions = |package, arguments: &str| {
+        let arguments = words(&format!("--format '{{p}} {{f}}' {arguments}"));
+        let arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
+        let tree = crates_of(package, &arguments);
+        let line = tree.lines().find(|line| line.starts_with("k8s-openapi "));
+        line.unwrap().matches("v1_").count()
+    };
+    for (package, arguments, expected) in [
+        ("kube-sluice", "--no-default-features --features client", 0),
+        (
+            "kube-sluice",
+            "--no-default-features --features controller",
+            1,
+        ),
+        ("kube-sluice", "--no-default-features --edges dev", 1),
+        ("kube-sluice-api", "--all-features", 0),
+        ("kube-sluice-api", "--edges dev", 1),
+        ("kube-sluice-client", "--all-features", 0),
+        ("kube-sluice-client", "--edges dev", 1),
+        ("sluice-python", "", 1),
+        ("sluice-testenv", "", 1),
+    ] {
+        assert_eq!(
+            versions(package, arguments),
+            expected,
+            "{package} {arguments}"
+        );
+    }
+}
+
 /// A change to the controller or the CLI must not rebuild these.
 #[test]
 fn sdks_and_testenv_do_not_depend_on_root_package() {
