@@ -467,6 +467,11 @@ fn is_controller_absent(
 
 /// Returns whether the statuses alone explain the reason that the controller reported.
 fn explains(statuses: &[LimitStatus], reason: Reason) -> bool {
+    // Only the controller's message has the user's reason, which for a worker is in its family.
+    if reason == Reason::LimitPaused {
+        return false;
+    }
+
     let stops = |status: &LimitStatus| {
         status.missing
             || status
@@ -670,7 +675,18 @@ mod tests {
             waiting: 1,
             ..Found::default()
         });
-        assert_eq!(detail(SHORT_WAIT, &[paused], None), "limit api is paused");
+        let paused = [paused];
+        assert_eq!(detail(SHORT_WAIT, &paused, None), "limit api is paused");
+
+        let reported = StatusMessage {
+            reason: Reason::LimitPaused,
+            message: r#"limit api is paused ("backup")"#.to_owned(),
+            ahead: None,
+        };
+        assert_eq!(
+            detail(SHORT_WAIT, &paused, Some(&reported)),
+            reported.message
+        );
     }
 
     #[test]
