@@ -252,6 +252,11 @@ spec:
                 - Strict
                 - Backfill
                 type: string
+              pauseReason:
+                description: Reason for the pause, which is displayed to the users
+                  who wait for this limit. Ignored unless `mode` is `Paused`.
+                maxLength: 200
+                type: string
               pausedNames:
                 additionalProperties:
                   default: ""
@@ -271,6 +276,23 @@ spec:
                   rule: 'self.all(k, ((k.size() > 127 ? k.matches(''^[a-z0-9]+([-.][a-z0-9]+)*:[A-Za-z0-9]+([-_.][A-Za-z0-9]+)*$'')
                     : k.matches(''^([a-z0-9]+([-.][a-z0-9]+)*:|[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?:)?[A-Za-z0-9]+([-_.][A-Za-z0-9]+)*$''))
                     && !k.matches(''^[^:]{254}|[^:]{64}$'')))'
+              pausedWorkers:
+                additionalProperties:
+                  default: ""
+                  maxLength: 200
+                  type: string
+                description: 'Workers that get no new grants, by the value of the
+                  pod label, each with a reason. Holders keep their slots. Requires
+                  `perWorker`, and has no effect with `mode: Disabled`. Omit it from
+                  manifests, so that applying them retains the entries of `sluice
+                  pause`.'
+                maxProperties: 1000
+                type: object
+                x-kubernetes-validations:
+                - message: 'a key of spec.pausedWorkers must be a worker''s name:
+                    use only the value of the pod label, such as worker-1'
+                  rule: 'self.all(k, k.size() > 63 ? k.size() <= 253 && k.matches(''^[a-z0-9]+([-.][a-z0-9]+)*$'')
+                    : k.matches(''^[A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?$''))'
               perWorker:
                 description: If set, each worker gets a separate limit with `slots`
                   slots.
@@ -469,6 +491,10 @@ spec:
             - message: spec.startup must not be removed; to count running pods, delete
                 the limit and create it again
               rule: '!has(oldSelf.startup) || has(self.startup)'
+            - message: spec.pausedWorkers requires spec.perWorker; resume the workers
+                before you remove it
+              rule: '!has(self.pausedWorkers) || self.pausedWorkers.size() == 0 ||
+                has(self.perWorker)'
           status:
             description: Current state of a `ConcurrencyLimit`. Written by the controller.
             nullable: true
@@ -849,6 +875,32 @@ spec:
                 description: 'Whether pods may have started without being counted
                   because of `mode: Disabled`. Nothing is granted until they are counted.'
                 type: boolean
+              pausedWorkers:
+                description: Entries of `spec.pausedWorkers` that the controller enforces.
+                  Absent if there are none.
+                nullable: true
+                properties:
+                  observedGeneration:
+                    description: Generation of the spec that `since` describes. If
+                      it differs from `status.observedGeneration`, the status was
+                      written by an older controller, which does not pause workers.
+                    format: int64
+                    type: integer
+                  since:
+                    additionalProperties:
+                      description: Time is a wrapper around time.Time which supports
+                        correct marshaling to YAML and JSON.  Wrappers are provided
+                        for many of the factory methods that the time package offers.
+                      format: date-time
+                      type: string
+                    description: Time at which a controller first observed each pause,
+                      by the last segment of the worker's key.
+                    maxProperties: 1000
+                    type: object
+                required:
+                - observedGeneration
+                - since
+                type: object
               previousBatch:
                 default: ""
                 description: ID of the preceding write.
@@ -1127,6 +1179,11 @@ spec:
                 enum:
                 - Strict
                 - Backfill
+                type: string
+              pauseReason:
+                description: Reason for the pause, which is displayed to the users
+                  who wait for this lock. Ignored unless `mode` is `Paused`.
+                maxLength: 200
                 type: string
               releasePolicy:
                 default: Presumed
@@ -2968,8 +3025,9 @@ spec:
     messageExpression: >-
       'annotation ' + variables.unknownKeys[0] + ' is unknown and has no effect; supported annotations are sluice.dev/slots, locks, rate-limits, timeout, on-timeout, priority, if-missing and only-latest; set sluice.dev/worker as a label'
 ---
-# Warns about settings of a family that match no pod, as `worker::unmatched_setting` in crates/api does, and about a
-# change to the mode of a worker's limit, which the controller reverts. It denies nothing, so existing manifests apply.
+# Warns about settings of a family that match no pod, as `worker::unmatched_setting` in crates/api does, about a change
+# to the mode of a worker's limit, which the controller reverts, and about an edit that ends the pause of a worker
+# unnoticed. It denies nothing, so existing manifests apply.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -3003,6 +3061,12 @@ spec:
     expression: >-
       object.spec.?perWorker.?overrides.orValue({}).filter(worker, worker.size() > 253
         || !worker.matches('^([a-z0-9]+([-.][a-z0-9]+)*|[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?)$') || worker.startsWith(object.metadata.name + '--'))
+  - name: before
+    expression: "request.operation == 'CREATE' ? {} : oldObject.spec"
+  - name: paused
+    expression: object.spec.?pausedWorkers.orValue({})
+  - name: resumed
+    expression: variables.before.?pausedWorkers.orValue({}).filter(worker, !(worker in variables.paused))
   validations:
   - expression: "!format.qualifiedName().validate(variables.label).hasValue()"
     messageExpression: >-
@@ -3021,8 +3085,27 @@ spec:
       request.operation == 'CREATE' || object.spec.mode == oldObject.spec.mode
       || !('sluice.dev/parent-generation' in object.metadata.?annotations.orValue({}))
     message: >-
-      the mode of a worker's limit follows its family, so Sluice reverts this edit; to pause only this worker, set its
-      spec.slots to 0
+      the mode of a worker's limit follows its family, so Sluice reverts this edit; to pause only this worker, run
+      `sluice pause FAMILY:WORKER`, or add it to spec.pausedWorkers of the family
+  - expression: request.?options.?fieldManager.orValue('') != 'kubectl-replace' || variables.resumed.size() == 0
+    messageExpression: >-
+      'worker ' + variables.resumed[0] + ' was paused, and is resumed because this manifest omits it: add it to'
+      + ' spec.pausedWorkers, or use kubectl apply, which retains pauses'
+  # The CRD turns a null into an empty reason, but in the patch of a later `kubectl apply` it deletes the key.
+  - expression: >-
+      request.?options.?fieldManager.orValue('') != 'kubectl-client-side-apply'
+      || object.metadata.?annotations[?'kubectl.kubernetes.io/last-applied-configuration'].orValue('')
+        .find('"pausedWorkers":[{]("[^"]*":"([^"\\\\]|\\\\.)*",)*"[^"]*":null') == ''
+    message: >-
+      an entry of spec.pausedWorkers has no value, so applying this manifest to an existing limit resumes the worker: give
+      a reason, or ""
+  - expression: >-
+      object.spec.mode != 'Disabled' || variables.paused.size() == 0
+      || (variables.before.?mode.orValue('') == 'Disabled'
+        && variables.paused.all(worker, worker in variables.before.?pausedWorkers.orValue({})))
+    message: >-
+      a Disabled family starts every request, also on the workers in spec.pausedWorkers; to keep them paused, use
+      mode: Active
   # The "limit-cage" policy denies this edit of other limits.
   - expression: >-
       !(request.operation == 'UPDATE' && has(dyn(object).spec.perWorker) && !has(dyn(oldObject).spec.perWorker)

@@ -120,6 +120,10 @@ spec:
                 - Strict
                 - Backfill
                 type: string
+              pauseReason:
+                description: Reason for the pause, which is displayed to the users who wait for this lock. Ignored unless `mode` is `Paused`.
+                maxLength: 200
+                type: string
               releasePolicy:
                 default: Presumed
                 description: Policy for a pod that is gone, although its termination is unconfirmed, as after a force deletion. `Presumed` (default) releases the lock after `settleSeconds`. `Confirmed` retains it until termination is confirmed or an administrator releases it. A pod on a lost node is not gone yet, and retains the lock; see `terminatingTimeoutSeconds`.

@@ -165,6 +165,10 @@ spec:
                 - Strict
                 - Backfill
                 type: string
+              pauseReason:
+                description: Reason for the pause, which is displayed to the users who wait for this limit. Ignored unless `mode` is `Paused`.
+                maxLength: 200
+                type: string
               pausedNames:
                 additionalProperties:
                   default: ''
@@ -177,6 +181,17 @@ spec:
                 - message: a key of spec.pausedNames must be a slot name or WORKER:NAME
                   messageExpression: '''invalid key "%s": expected a slot name or WORKER:NAME''.format([self.filter(k, !((k.size() > 127 ? k.matches(''^[a-z0-9]+([-.][a-z0-9]+)*:[A-Za-z0-9]+([-_.][A-Za-z0-9]+)*$'') : k.matches(''^([a-z0-9]+([-.][a-z0-9]+)*:|[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?:)?[A-Za-z0-9]+([-_.][A-Za-z0-9]+)*$'')) && !k.matches(''^[^:]{254}|[^:]{64}$'')))[0]])'
                   rule: 'self.all(k, ((k.size() > 127 ? k.matches(''^[a-z0-9]+([-.][a-z0-9]+)*:[A-Za-z0-9]+([-_.][A-Za-z0-9]+)*$'') : k.matches(''^([a-z0-9]+([-.][a-z0-9]+)*:|[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?:)?[A-Za-z0-9]+([-_.][A-Za-z0-9]+)*$'')) && !k.matches(''^[^:]{254}|[^:]{64}$'')))'
+              pausedWorkers:
+                additionalProperties:
+                  default: ''
+                  maxLength: 200
+                  type: string
+                description: 'Workers that get no new grants, by the value of the pod label, each with a reason. Holders keep their slots. Requires `perWorker`, and has no effect with `mode: Disabled`. Omit it from manifests, so that applying them retains the entries of `sluice pause`.'
+                maxProperties: 1000
+                type: object
+                x-kubernetes-validations:
+                - message: 'a key of spec.pausedWorkers must be a worker''s name: use only the value of the pod label, such as worker-1'
+                  rule: 'self.all(k, k.size() > 63 ? k.size() <= 253 && k.matches(''^[a-z0-9]+([-.][a-z0-9]+)*$'') : k.matches(''^[A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?$''))'
               perWorker:
                 description: If set, each worker gets a separate limit with `slots` slots.
                 properties:
@@ -304,6 +319,8 @@ spec:
               rule: '!has(self.startup) || !has(self.decay) && !has(self.perWorker) && !has(self.slotNames) && (!has(self.releasePolicy) || self.releasePolicy != ''Confirmed'')'
             - message: spec.startup must not be removed; to count running pods, delete the limit and create it again
               rule: '!has(oldSelf.startup) || has(self.startup)'
+            - message: spec.pausedWorkers requires spec.perWorker; resume the workers before you remove it
+              rule: '!has(self.pausedWorkers) || self.pausedWorkers.size() == 0 || has(self.perWorker)'
           status:
             description: Current state of a `ConcurrencyLimit`. Written by the controller.
             nullable: true
@@ -628,6 +645,26 @@ spec:
                 default: false
                 description: 'Whether pods may have started without being counted because of `mode: Disabled`. Nothing is granted until they are counted.'
                 type: boolean
+              pausedWorkers:
+                description: Entries of `spec.pausedWorkers` that the controller enforces. Absent if there are none.
+                nullable: true
+                properties:
+                  observedGeneration:
+                    description: Generation of the spec that `since` describes. If it differs from `status.observedGeneration`, the status was written by an older controller, which does not pause workers.
+                    format: int64
+                    type: integer
+                  since:
+                    additionalProperties:
+                      description: Time is a wrapper around time.Time which supports correct marshaling to YAML and JSON.  Wrappers are provided for many of the factory methods that the time package offers.
+                      format: date-time
+                      type: string
+                    description: Time at which a controller first observed each pause, by the last segment of the worker's key.
+                    maxProperties: 1000
+                    type: object
+                required:
+                - observedGeneration
+                - since
+                type: object
               previousBatch:
                 default: ''
                 description: ID of the preceding write.
