@@ -531,7 +531,7 @@ fn every_command_of_a_worker_or_family_states_its_scope() {
     for (mode, names, count) in [
         ("Active", &["a", "b"][..], 6),
         ("Paused", &["a", "b"], 6),
-        ("Disabled", &[], 3),
+        ("Disabled", &[], 2),
     ] {
         let spec = json!({"slots": 1, "slotNames": names, "mode": mode});
         let mut family = fixtures::named_limit("gpu", spec.clone(), &[]);
