@@ -126,3 +126,21 @@ async fn examples_work_as_documented() {
     );
     fixture.finish().await;
 }
+
+#[tokio::test]
+async fn each_replica_of_the_example_has_a_unique_number() {
+    let fixture = Fixture::new("cli-named-replicas").await;
+    let shell = Shell::open(fixture.plane(), fixture.namespace()).await;
+    let example = read_repository_file("examples/replica-numbers.yaml");
+    let (limit, deployment) = example.split_once("\n---\n").unwrap();
+
+    fixture.apply(limit).await;
+    apply_gated(&fixture, deployment).await;
+    assert_eq!(wait_for_values(&fixture, "NODE_ID", 3).await.len(), 3);
+
+    // The spare name lets a rolling update finish.
+    let rollout = "kubectl rollout restart deploy/ids && kubectl rollout status deploy/ids";
+    shell.run(&format!("{rollout} --timeout=60s")).await;
+    assert_eq!(wait_for_values(&fixture, "NODE_ID", 3).await.len(), 3);
+    fixture.finish().await;
+}
