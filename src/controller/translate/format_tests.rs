@@ -142,7 +142,7 @@ fn state(kind: LimitKind, leases: Vec<Lease>) -> LimitState {
         in_use: 1,
         taken: (kind == LimitKind::Limit).then_some(2),
         waiting: 1,
-        workers: BTreeSet::from(["w".into()]),
+        workers: BTreeSet::from(["w".into()]).into(),
         paused_workers: Default::default(),
         adopted: leases.clone(),
         leases,

@@ -100,7 +100,7 @@ pub(super) fn read(kind: LimitKind, text: &str, namespace: &Name) -> Result<Limi
                 next_name,
                 slots,
                 taken,
-                workers,
+                workers: Arc::new(workers),
                 paused_workers,
                 level,
                 ..record(status.ledger, namespace)?

@@ -105,19 +105,29 @@ impl LimitKey {
         (!worker.contains(SEGMENT_SEPARATOR)).then_some(worker)
     }
 
-    /// Returns the family and the worker, if this key has the form of a worker limit's key.
-    pub fn parent(&self) -> Option<(Self, Name)> {
-        let name = self.name.as_str();
+    /// Returns the position of the last separator in the name.
+    fn last_separator(&self) -> Option<usize> {
         // Most names contain no separator, and a byte scan detects that faster than a substring
         // search.
         let separator = SEGMENT_SEPARATOR.as_bytes();
-        let at = name
+        self.name
+            .as_str()
             .as_bytes()
             .windows(separator.len())
-            .rposition(|pair| pair == separator)?;
+            .rposition(|pair| pair == separator)
+    }
 
+    /// Returns `true` if this is a limit whose name has several segments.
+    pub(crate) fn may_be_worker(&self) -> bool {
+        self.kind == LimitKind::Limit && self.last_separator().is_some()
+    }
+
+    /// Returns the family and the worker, if this key has the form of a worker limit's key.
+    pub fn parent(&self) -> Option<(Self, Name)> {
+        let name = self.name.as_str();
+        let at = self.last_separator()?;
         let parent = name.get(..at)?;
-        let worker = name.get(at.saturating_add(separator.len())..)?;
+        let worker = name.get(at.saturating_add(SEGMENT_SEPARATOR.len())..)?;
         let key = Self::new(self.kind, self.namespace.clone(), parent.into());
         Some((key, worker.into()))
     }

@@ -289,7 +289,8 @@ impl LimitSpec {
             pause_reason: None,
             family: None,
             names: names.map(Arc::new),
-            ..self.clone()
+            admits: self.admits.clone(),
+            ..*self
         }
     }
 
@@ -414,8 +415,9 @@ pub struct LimitState {
     pub taken: Option<SlotCount>,
     /// The number of waiting requests. Informational.
     pub waiting: i64,
-    /// For a family, the workers whose limits may exist.
-    pub workers: BTreeSet<Name>,
+    /// For a family, the workers whose limits may exist. Reference-counted, because every reconcile
+    /// clones and compares the status.
+    pub workers: Arc<BTreeSet<Name>>,
     /// For a family, the individually paused workers as of `observed_generation`, with the time at
     /// which each pause was first recorded. It acknowledges the pauses, and no grant depends on it.
     pub paused_workers: Arc<BTreeMap<Name, Micros>>,

@@ -34,6 +34,9 @@ pub fn audit(ledger: &Ledger) -> Vec<InvariantViolation> {
         // An enqueued request has not been reconciled yet, so its state may be stale.
         if !ledger.work_queue.has_request(uid) {
             violations.extend(request.audit(&ledger.context));
+            if ledger.leads() {
+                violations.extend(request.audit_references(&ledger.context));
+            }
             if ledger.leads() && !ledger.is_indexed(request) {
                 let indexed = ledger.context.holder_index.get(uid);
                 let state = request.queue_state();
@@ -55,6 +58,7 @@ pub fn audit(ledger: &Ledger) -> Vec<InvariantViolation> {
 
     audit_indexes(ledger, &mut violations);
     audit_inheritance(ledger, &mut violations);
+    audit_worker_index(ledger, &mut violations);
     audit_history(ledger, &mut violations);
     let violation = |(invariant, what)| InvariantViolation { invariant, what };
     violations.into_iter().map(violation).collect()
@@ -67,6 +71,17 @@ fn audit_inheritance(ledger: &Ledger, violations: &mut Vec<Violation>) {
         if !limits.is_inheritance_current(key) {
             violations.push((0, format!("{key} has missed a change of its family")));
         }
+    }
+}
+
+/// Checks that every change of a worker has reached the index, once no such change is pending.
+fn audit_worker_index(ledger: &Ledger, violations: &mut Vec<Violation>) {
+    let is_pending = ledger.work_queue.has_requests()
+        || ledger.context.limits.has_changed_workers()
+        || ledger.loop_guard.suspended_requests().next().is_some();
+    if ledger.leads() && !is_pending {
+        let misindexed = ledger.misindexed_workers().into_iter();
+        violations.extend(misindexed.map(|what| (0, what)));
     }
 }
 

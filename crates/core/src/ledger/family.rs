@@ -88,41 +88,52 @@ impl Ledger {
     }
 
     /// Creates missing limits for registered workers, and updates specs that have drifted from the
-    /// family's.
+    /// family's. Visits only the workers that have changed, so the index must be up to date.
     pub(super) fn reconcile_workers(&mut self, key: &LimitKey) {
         let limits = &self.context.limits;
-        let Some(family) = limits.get(key) else {
-            return;
-        };
-        if limits.family(key).is_none() || family.is_deleting() {
+        if limits.family(key).is_none() || limits.get(key).is_some_and(Limit::is_deleting) {
             return;
         }
 
-        let registered = family.status().map(|status| status.workers.clone());
-        let mut workers = registered.unwrap_or_default();
-        // An outdated worker blocks its requests, so it is updated even if it is not registered.
-        for (worker, limit) in limits.workers(key) {
-            if limit.standing() == Standing::Outdated {
-                workers.extend(worker.worker_in(key).map(Name::from));
-            }
+        for worker in self.worker_index.take_changed(key) {
+            self.reconcile_worker(key, &worker);
         }
-
-        for worker in workers {
-            let worker_key = key.child(&worker);
-            let is_needed = self.is_needed(&worker_key);
-            let limits = &mut self.context.limits;
-            let Some(desired) = limits.get(key).and_then(|family| family.prescribe(&worker)) else {
-                return;
-            };
-            let limit = limits.get_or_insert(&worker_key);
-            let action = limit.reconcile_worker(desired, is_needed, self.context.now.tick);
-            if let WorkerAction::Wait(at) = action {
-                self.work_queue.set_timer(at, Timer::Limit(key.clone()));
-            }
-            self.apply_worker_action(&worker_key, action);
-        }
+        self.refresh_worker_index();
         self.evict_idle_workers(key);
         self.emit_unmatched_setting(key);
+    }
+
+    fn reconcile_worker(&mut self, family: &LimitKey, key: &LimitKey) {
+        let Some(worker) = key.worker_in(family).map(Name::from) else {
+            return;
+        };
+        let limits = &self.context.limits;
+        // An outdated worker blocks its requests, so it is updated even if it is not registered.
+        let is_outdated = limits.get(key).map(Limit::standing) == Some(Standing::Outdated);
+        if !is_outdated && !limits.is_registered(family, &worker) {
+            return;
+        }
+        let Some(desired) = limits
+            .get(family)
+            .and_then(|limit| limit.prescribe(&worker))
+        else {
+            return;
+        };
+
+        let is_needed = self.is_needed(key);
+        let limits = &mut self.context.limits;
+        let action =
+            limits
+                .get_or_insert(key)
+                .reconcile_worker(desired, is_needed, self.context.now.tick);
+        // Otherwise the family would visit this worker in every reconcile.
+        if matches!(action, WorkerAction::Nothing | WorkerAction::Wait(_)) {
+            limits.mark_unchanged(key);
+        }
+        if let WorkerAction::Wait(at) = action {
+            self.work_queue.set_timer(at, Timer::Limit(family.clone()));
+        }
+        self.apply_worker_action(key, action);
     }
 
     /// Checks that the version that a write of a worker limit produced has the requested spec.
@@ -214,6 +225,7 @@ impl Ledger {
 
     /// Stops or resumes grants on the worker limits that a change of this limit affects.
     pub(super) fn update_inheritance(&mut self, key: &LimitKey) {
+        self.mark_all_workers_changed(key);
         for key in self.context.limits.update_inheritance(key) {
             self.enqueue_limit_and_family(&key);
             self.invalidate_references(&key);

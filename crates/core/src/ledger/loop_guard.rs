@@ -46,6 +46,13 @@ impl LoopGuard {
         self.total = 0;
         self.counts.clear();
     }
+
+    pub(super) fn suspended_requests(&self) -> impl Iterator<Item = &Uid> {
+        self.suspended.keys().filter_map(|object| match object {
+            ReconcileKey::Request(uid) => Some(uid),
+            ReconcileKey::Limit(_) => None,
+        })
+    }
 }
 
 impl Ledger {

@@ -80,6 +80,8 @@ struct CompletedList {
     at: Tick,
     /// Limits that may have granted since the list started and have since been deleted or changed.
     changed: BTreeSet<LimitKey>,
+    /// For each family whose workers have reused the list, the older requests that are still waiting.
+    older: BTreeMap<LimitKey, Vec<Uid>>,
 }
 
 impl Recounts {
@@ -202,33 +204,71 @@ impl Ledger {
     /// names it. `listed_at` is set if the limit reuses an earlier list, in which case only
     /// requests from before that time matter.
     fn start_raising(&mut self, key: &LimitKey, listed_at: Option<Tick>) {
-        let waiting = self.attempts_to_raise(key, listed_at);
+        let in_family = self.family_requests(key, listed_at);
+        let waiting = self.attempts_to_raise(key, &in_family, listed_at);
         self.throttle_raises(key, waiting.len());
         if let Some(limit) = self.context.limits.get_mut(key) {
             limit.set_recount(RecountPhase::Raising(waiting));
         }
     }
 
-    /// Returns the requests that name a limit or, for a worker limit, its family.
-    fn named_by(&self, key: &LimitKey) -> impl Iterator<Item = (&Uid, &Request)> {
-        let family = key.parent().map(|(family, _)| family);
-        let uids: BTreeSet<&Uid> = [Some(key.clone()), family]
-            .into_iter()
-            .flatten()
-            .filter_map(|key| self.context.limits.get(&key))
-            .flat_map(|limit| limit.named_by())
-            .collect();
+    /// Returns the requests of a worker's family that an earlier `podLabel` may have sent to it.
+    ///
+    /// A family is unchanged since any list that its worker reuses, so only requests that are older
+    /// than that list can have used another label.
+    fn family_requests(&mut self, key: &LimitKey, listed_at: Option<Tick>) -> Vec<Uid> {
+        let Some((family, _)) = key.parent() else {
+            return Vec::new();
+        };
+        let limit = self.context.limits.get(&family);
+        let all = || {
+            limit
+                .into_iter()
+                .flat_map(Limit::named_by)
+                .cloned()
+                .collect()
+        };
+        let is_family = self.context.limits.family(&family).is_some();
+        let list = self.recounts.last_list.as_mut();
+        let Some(list) = list.filter(|_| is_family && listed_at.is_some()) else {
+            return all();
+        };
+
+        let older = list.older.entry(family).or_insert_with(all);
+        older.retain(|uid| {
+            self.requests
+                .get(uid)
+                .is_some_and(|request| request.is_waiting() && request.first_seen() <= list.at)
+        });
+        older.clone()
+    }
+
+    /// Returns the requests that name a limit, and `others`.
+    fn named_by<'a>(
+        &'a self,
+        key: &LimitKey,
+        others: impl Iterator<Item = &'a Uid>,
+    ) -> Vec<(&'a Uid, &'a Request)> {
+        let limit = self.context.limits.get(key);
+        let own = limit.into_iter().flat_map(Limit::named_by);
+        let uids: BTreeSet<&Uid> = own.chain(others).collect();
         uids.into_iter()
             .filter_map(|uid| Some((uid, &**self.requests.get(uid)?)))
+            .collect()
     }
 
     /// Returns the waiting requests, with their attempts, that may have a grant in flight from a
     /// previous incarnation.
-    fn attempts_to_raise(&self, key: &LimitKey, listed_at: Option<Tick>) -> BTreeMap<Uid, Attempt> {
+    fn attempts_to_raise(
+        &self,
+        key: &LimitKey,
+        in_family: &[Uid],
+        listed_at: Option<Tick>,
+    ) -> BTreeMap<Uid, Attempt> {
         let tombstone = self.context.limits.get(key).and_then(Limit::tombstone);
         let is_exhaustive = tombstone.is_some_and(|tombstone| tombstone.is_exhaustive);
         let mut waiting = BTreeMap::new();
-        for (uid, request) in self.named_by(key) {
+        for (uid, request) in self.named_by(key, in_family.iter()) {
             let view = request.view();
             let Some(attempt) = view.attempt else {
                 continue;
@@ -380,7 +420,8 @@ impl Ledger {
     fn adopt_all(&mut self, key: &LimitKey) -> WritePurpose {
         let mut running = 0_usize;
         let mut uncounted = Vec::new();
-        for (uid, request) in self.named_by(key) {
+        // A holder names every limit in which it counts, unless it could not be reconciled.
+        for (uid, request) in self.named_by(key, self.loop_guard.suspended_requests()) {
             let Some(new) = request.running_lease(key, &self.context) else {
                 continue;
             };

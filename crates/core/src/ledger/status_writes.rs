@@ -15,6 +15,9 @@ impl Ledger {
         let totals = workers
             .as_ref()
             .and_then(|_| self.refresh_family_totals(key));
+        // A family counts thousands of queues, so only its cached totals may visit them.
+        let waiting =
+            totals.map_or_else(|| self.context.queues.waiting(key), |totals| totals.waiting);
         let context = WriteContext {
             now: self.context.now,
             latest: self.context.latest,
@@ -22,7 +25,7 @@ impl Ledger {
             epoch: self.epoch().unwrap_or_default(),
             number: self.writes.saturating_add(1),
             purpose,
-            waiting: self.context.queues.waiting(key),
+            waiting,
             guards_missing: self.guards_missing.as_ref(),
             crds_lacking: self.crds_lacking.as_ref(),
             workers,

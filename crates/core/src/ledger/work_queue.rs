@@ -131,6 +131,11 @@ impl WorkQueue {
         self.requests.contains(uid)
     }
 
+    /// Returns `true` if any request is waiting to be reconciled.
+    pub(super) fn has_requests(&self) -> bool {
+        !self.requests.is_empty()
+    }
+
     /// Returns `true` if the limit is waiting to be reconciled.
     #[cfg(test)]
     pub(crate) fn has_limit(&self, key: &LimitKey) -> bool {

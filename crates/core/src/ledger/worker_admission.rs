@@ -1,7 +1,7 @@
 //! Enforces `maxWorkers`: admits waiting workers in queue order, and evicts the least recently used.
 //!
 //! A worker is registered in its family's status by compare-and-swap, so that the maximum holds
-//! across all controllers. Tested in `tests/workers.rs`.
+//! across all controllers. The decisions read `worker_index.rs`. Tested in `tests/workers.rs`.
 //!
 //! | a worker is | if |
 //! |---|---|
@@ -13,23 +13,12 @@
 //! | exempt | its limit only records the forced release of a running holder, so `maxWorkers` omits it |
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use super::Ledger;
+use super::worker_index::{Group, Position};
 use crate::data::bounds::WORKERS_MAX;
-use crate::data::{LimitKey, Name, Tick};
-use crate::limit::Limit;
-use crate::queue::Rank;
-
-/// The position of a worker that is not registered. Lower is admitted first.
-#[derive(PartialEq, Eq, PartialOrd, Ord)]
-enum Position<'a> {
-    /// Its limit already exists, for example after a restore.
-    Existing,
-    /// This is its first request.
-    Queued(&'a Rank),
-    /// None of its requests can be granted yet.
-    Ineligible,
-}
+use crate::data::{LimitKey, Name};
 
 /// The result of planning evictions.
 struct Evictions {
@@ -42,42 +31,34 @@ impl Ledger {
     /// Returns the workers to list in a family's status, or `None` if the limit is not a family.
     ///
     /// Registered workers that are still needed take precedence over new ones.
-    pub(super) fn desired_workers(&self, key: &LimitKey) -> Option<BTreeSet<Name>> {
-        let limit = self.context.limits.get(key)?;
-        let max = self.entries_max(key)?;
-        let mut workers = limit.status()?.workers.clone();
-        // The cache may lag, so a worker is unregistered only after a live read has confirmed that
-        // its limit does not exist.
-        workers.retain(|worker| {
-            let key = key.child(worker);
-            // A user has created a plain limit with the worker's name.
-            if self.context.limits.is_user_limit(&key) {
-                return false;
-            }
-            self.context
-                .limits
-                .get(&key)
-                .is_none_or(|limit| !limit.is_absent() || limit.may_exist())
-                || self.is_needed(&key)
-        });
-        if !limit.is_deleting() {
-            self.register_busy_workers(key, &mut workers);
+    pub(super) fn desired_workers(&self, family: &LimitKey) -> Option<Arc<BTreeSet<Name>>> {
+        let limit = self.context.limits.get(family)?;
+        let max = self.entries_max(family)?;
+        let roster = self.worker_index.roster(family);
+        let names = |group| roster.group(group).filter_map(|key| key.worker_in(family));
+
+        // The set is copied only if it changes.
+        let mut workers = Arc::clone(&limit.status()?.workers);
+        for worker in names(Group::Obsolete) {
+            Arc::make_mut(&mut workers).remove(worker);
+        }
+        if limit.is_deleting() {
+            return Some(workers);
         }
 
-        let free = max.saturating_sub(workers.len());
-        if free > 0 && !limit.is_deleting() {
-            let free = free.saturating_sub(self.busy_disowned_workers(key, &workers));
-            let mut waiting: Vec<_> = self.unregistered_workers(key, &workers).collect();
-            if waiting.len() > free {
-                waiting.select_nth_unstable(free);
-            }
-            let admitted: Vec<Name> = waiting
-                .into_iter()
-                .take(free)
-                .filter_map(|(_, worker)| worker.worker_in(key))
-                .map(Name::from)
-                .collect();
-            workers.extend(admitted);
+        // Workers whose holders are already running can exceed `maxWorkers`, as adopted holders can
+        // exceed the slots.
+        for worker in names(Group::Uncounted).take(WORKERS_MAX.saturating_sub(workers.len())) {
+            Arc::make_mut(&mut workers).insert(worker.into());
+        }
+
+        // A busy worker of a previous incarnation needs an entry once its limit has been replaced.
+        let disowned = names(Group::Disowned).filter(|worker| !workers.contains(*worker));
+        let free = max
+            .saturating_sub(workers.len())
+            .saturating_sub(disowned.count());
+        for worker in self.next_workers(family, &workers, free) {
+            Arc::make_mut(&mut workers).insert(worker);
         }
         Some(workers)
     }
@@ -87,64 +68,57 @@ impl Ledger {
     pub(super) fn entries_max(&self, family: &LimitKey) -> Option<usize> {
         let limits = &self.context.limits;
         let max = limits.workers_max(family)?;
-        let exempt = limits.workers(family).filter(|(key, limit)| {
-            limit.has_only_releases(self.context.now)
-                && !self.context.queues.is_wanted(key)
-                && self.is_busy_worker(key)
-                && !self.has_running_holder(key, |uid| !limit.is_released(uid))
+        let released = self.worker_index.roster(family).group(Group::Released);
+        let exempt = released.filter(|key| {
+            limits.get(key).is_some_and(|limit| {
+                limit.has_only_releases(self.context.now)
+                    && !self.context.queues.is_wanted(key)
+                    && self.is_busy_worker(key)
+                    && !self.has_running_holder(key, |uid| !limit.is_released(uid))
+            })
         });
         Some(max.saturating_add(exempt.count()).min(WORKERS_MAX))
     }
 
-    /// Registers workers whose holders are already running. They can exceed `maxWorkers`, as adopted
-    /// holders can exceed the slots.
-    fn register_busy_workers(&self, family: &LimitKey, registered: &mut BTreeSet<Name>) {
-        for key in self.uncounted_workers.range(family.worker_range()) {
-            if let Some(worker) = key.worker_in(family)
-                && !registered.contains(worker)
-                && registered.len() < WORKERS_MAX
-                && self.is_busy_worker(key)
-            {
-                registered.insert(worker.into());
-            }
-        }
-    }
-
-    /// Returns how many workers of a previous incarnation of the family still have holders. Each
-    /// needs an entry once its limit has been replaced.
-    fn busy_disowned_workers(&self, family: &LimitKey, registered: &BTreeSet<Name>) -> usize {
-        let limits = &self.context.limits;
-        let disowned = limits.workers(family).filter(|(key, limit)| {
-            limit.exists()
-                && key
-                    .worker_in(family)
-                    .is_some_and(|worker| !registered.contains(worker))
-                && !limits.may_be_worker_of(key, family)
+    /// Returns the first `count` workers that need an entry and are not in `registered`.
+    fn next_workers(
+        &self,
+        family: &LimitKey,
+        registered: &BTreeSet<Name>,
+        count: usize,
+    ) -> Vec<Name> {
+        let roster = self.worker_index.roster(family);
+        let waiting = roster.waiting.iter().filter(|(_, key)| {
+            key.worker_in(family)
+                .is_some_and(|worker| !registered.contains(worker))
         });
-        disowned.filter(|(key, _)| self.is_busy_worker(key)).count()
+        // A worker that has yielded competes for the entry that it is about to lose.
+        let yielded = roster
+            .group(Group::Obsolete)
+            .filter_map(|key| Some((self.admission_position(key, family)?, key.clone())));
+
+        let mut candidates: Vec<_> = waiting.take(count).cloned().chain(yielded).collect();
+        candidates.sort_unstable();
+        candidates
+            .iter()
+            .take(count)
+            .filter_map(|(_, key)| key.worker_in(family).map(Name::from))
+            .collect()
     }
 
-    /// Returns the workers that need an entry in the family's status, and have none.
-    fn unregistered_workers<'a>(
-        &'a self,
-        family: &'a LimitKey,
-        registered: &'a BTreeSet<Name>,
-    ) -> impl Iterator<Item = (Position<'a>, &'a LimitKey)> {
+    /// Returns the position of a worker that has no entry in the family's status, if it needs one.
+    pub(super) fn admission_position(&self, key: &LimitKey, family: &LimitKey) -> Option<Position> {
         let limits = &self.context.limits;
         let queues = &self.context.queues;
-        limits.workers(family).filter_map(move |(key, limit)| {
-            if registered.contains(key.worker_in(family)?) {
-                return None;
-            }
-            let position = match queues.first_rank(key) {
-                _ if limit.exists() => limits
-                    .may_be_worker_of(key, family)
-                    .then_some(Position::Existing),
-                Some(rank) => Some(Position::Queued(rank)),
-                None => queues.is_wanted(key).then_some(Position::Ineligible),
-            };
-            Some((position?, key))
-        })
+        if limits.get(key)?.exists() {
+            return limits
+                .may_be_worker_of(key, family)
+                .then_some(Position::Existing);
+        }
+        match queues.first_rank(key) {
+            Some(rank) => Some(Position::Queued(rank.clone())),
+            None => queues.is_wanted(key).then_some(Position::Ineligible),
+        }
     }
 
     /// Deletes the limits of as many idle workers as the waiting workers need.
@@ -166,12 +140,7 @@ impl Ledger {
             .is_some_and(|limit| limit.set_can_replace_workers(evictions.suffice))
         {
             // A pass updates the limit that is recorded as blocking each request.
-            for (key, _) in self
-                .context
-                .limits
-                .workers(family)
-                .filter(|(_, limit)| !limit.exists())
-            {
+            for key in self.worker_index.roster(family).group(Group::Missing) {
                 self.work_queue.enqueue_pass(key);
             }
         }
@@ -179,40 +148,35 @@ impl Ledger {
 
     fn plan_evictions(&self, family: &LimitKey) -> Option<Evictions> {
         let limits = &self.context.limits;
-        let now = self.context.now.tick;
         let max = self.entries_max(family)?;
-        let registered = &limits.get(family)?.status()?.workers;
-        let mut active = 0_usize;
-        let mut idle: Vec<(Tick, LimitKey)> = Vec::new();
-        for key in registered.iter().map(|worker| family.child(worker)) {
-            let is_needed = self.is_needed(&key);
-            let limit = limits
-                .existing(&key)
-                .filter(|limit| !limit.is_deletion_in_flight());
-            // A limit whose deletion fails must not block the eviction of the others.
-            let evictable = limit.filter(|limit| !is_needed && !limit.is_backing_off(now));
-            if let Some(since) = evictable.and_then(Limit::idle_since) {
-                idle.push((since, key));
-            } else if is_needed || limit.is_some() {
-                active = active.saturating_add(1);
-            }
-        }
+        limits.get(family)?.status()?;
+        let roster = self.worker_index.roster(family);
+
+        // A limit whose deletion fails must not block the eviction of the others.
+        let is_backing_off = |key: &&LimitKey| {
+            limits
+                .get(key)
+                .is_some_and(|limit| limit.is_backing_off(self.context.now.tick))
+        };
+        let backing_off = roster.group(Group::Delayed).filter(is_backing_off).count();
+        let active = roster.count(Group::Active).saturating_add(backing_off);
+        let idle = roster.idle.len().saturating_sub(backing_off);
 
         let available = max.saturating_sub(active);
-        // Stop counting early, because thousands of workers may be waiting.
-        let waiting = self
-            .unregistered_workers(family, registered)
-            .take(available.saturating_add(1))
-            .count();
+        let waiting = roster.waiting.len();
         let retained = match waiting.min(available) {
             // No eviction would admit a waiting worker.
-            0 => idle.len(),
+            0 => idle,
             admitted => available.saturating_sub(admitted),
         };
-        idle.sort_unstable();
-        idle.truncate(idle.len().saturating_sub(retained));
+        let evicted = roster
+            .idle
+            .iter()
+            .map(|(_, key)| key)
+            .filter(|key| !is_backing_off(key))
+            .take(idle.saturating_sub(retained));
         Some(Evictions {
-            workers: idle.into_iter().map(|(_, key)| key).collect(),
+            workers: evicted.cloned().collect(),
             suffice: waiting.max(1) <= available,
         })
     }

@@ -10,6 +10,7 @@
 use std::collections::BTreeSet;
 
 use super::Ledger;
+use super::worker_index::{Group, Position};
 use crate::data::{LimitKey, Uid};
 use crate::limit::Limit;
 
@@ -22,62 +23,48 @@ impl Ledger {
 
     /// Determines which registered workers of a family yield.
     pub(super) fn update_yielding_workers(&mut self, family: &LimitKey) {
-        let Some(status) = self.context.limits.get(family).and_then(Limit::status) else {
+        if self.context.limits.family(family).is_none() {
             return;
-        };
-        let registered: Vec<LimitKey> = status
-            .workers
-            .iter()
-            .map(|worker| family.child(worker))
-            .collect();
-        let yielding = self
-            .yielding_workers(family, &registered)
-            .unwrap_or_default();
+        }
+        self.refresh_worker_index();
+        let yielding = self.yielding_workers(family).unwrap_or_default();
+        let roster = self.worker_index.roster(family);
+        let previous: BTreeSet<LimitKey> = roster.group(Group::Yielding).cloned().collect();
 
-        for key in &registered {
-            let yields = yielding.contains(key);
-            if let Some(limit) = self.context.limits.get_mut(key)
-                && limit.yields() != yields
-            {
-                limit.set_yields(yields);
+        for key in yielding.symmetric_difference(&previous) {
+            if let Some(limit) = self.context.limits.get_mut(key) {
+                limit.set_yields(yielding.contains(key));
                 self.work_queue.enqueue_write(key);
             }
         }
+        self.refresh_worker_index();
     }
 
-    fn yielding_workers(
-        &self,
-        family: &LimitKey,
-        registered: &[LimitKey],
-    ) -> Option<BTreeSet<LimitKey>> {
-        let limits = &self.context.limits;
+    fn yielding_workers(&self, family: &LimitKey) -> Option<BTreeSet<LimitKey>> {
         let queues = &self.context.queues;
+        let roster = self.worker_index.roster(family);
+        let registered = &self.context.limits.get(family)?.status()?.workers;
         let is_full = registered.len() >= self.entries_max(family)?;
-        if !is_full {
+        if !is_full || roster.count(Group::Stalled) == 0 {
             return None;
         }
 
-        let mut stalled: BTreeSet<LimitKey> = registered
-            .iter()
-            .filter(|key| self.is_stalled(key))
-            .cloned()
-            .collect();
-        if stalled.is_empty() {
-            return None;
-        }
-
-        let waiting = limits
-            .workers(family)
-            .filter(|(key, _)| self.lacks_registration(key));
-        let first = waiting
-            .filter_map(|(key, _)| queues.first_rank(key))
+        // Workers that already have a limit come first, whatever their rank.
+        let waiting = || roster.waiting.iter();
+        let has_limit = |(position, _): &&(Position, LimitKey)| *position == Position::Existing;
+        let first = waiting()
+            .take_while(has_limit)
+            .chain(waiting().find(|worker| !has_limit(worker)))
+            .filter_map(|(_, key)| queues.first_rank(key))
             .min()?;
-        stalled.retain(|key| queues.first_rank(key).is_some_and(|own| first < own));
-        Some(stalled)
+        let later = roster
+            .group(Group::Stalled)
+            .filter(|key| queues.first_rank(key).is_some_and(|own| first < own));
+        Some(later.cloned().collect())
     }
 
     /// Returns `true` if a worker has waiting requests, and each also needs an unregistered worker.
-    fn is_stalled(&self, worker: &LimitKey) -> bool {
+    pub(super) fn is_stalled(&self, worker: &LimitKey) -> bool {
         let queues = &self.context.queues;
         // A recount briefly dequeues its requests, which hides their ranks.
         queues.is_wanted(worker)
@@ -88,7 +75,8 @@ impl Ledger {
             })
     }
 
-    fn lacks_registration(&self, key: &LimitKey) -> bool {
+    /// Returns `true` if `key` is a worker of a family whose status does not list it.
+    pub(super) fn lacks_registration(&self, key: &LimitKey) -> bool {
         let limits = &self.context.limits;
         if limits.is_user_limit(key) {
             return false;
@@ -107,16 +95,19 @@ impl Ledger {
         if let Some(limit) = self.context.limits.get_mut(worker) {
             limit.set_yields(false);
         }
-        let keys: BTreeSet<LimitKey> = self
-            .context
+        for key in self.requested_with(worker) {
+            self.enqueue_limit_and_family(&key);
+        }
+        self.context.limits.remove_if_unused(worker);
+    }
+
+    /// Returns the limits of the requests that are waiting for a worker, including that worker.
+    pub(super) fn requested_with(&self, worker: &LimitKey) -> BTreeSet<LimitKey> {
+        self.context
             .queues
             .shapes_for(worker)
             .flat_map(|shape| shape.demand.keys().cloned())
-            .collect();
-        for key in &keys {
-            self.enqueue_limit_and_family(key);
-        }
-        self.context.limits.remove_if_unused(worker);
+            .collect()
     }
 
     /// Returns `true` if a holder is running on this worker, and the family counts its holders.
@@ -154,7 +145,7 @@ impl Ledger {
 
     /// Records the workers among a holder's limits that do not count it, and enqueues their families.
     pub(super) fn record_uncounted_workers(&mut self, holder: &Uid, keys: &BTreeSet<LimitKey>) {
-        let limits = &self.context.limits;
+        let limits = &mut self.context.limits;
         for key in keys {
             if let Some((family, _)) = limits.parent_family(key)
                 && limits
@@ -162,6 +153,7 @@ impl Ledger {
                     .is_none_or(|limit| limit.lease(holder).is_none())
             {
                 self.uncounted_workers.insert(key.clone());
+                limits.mark_changed(key);
                 self.work_queue.enqueue_write(&family);
             }
         }

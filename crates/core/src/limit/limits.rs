@@ -15,6 +15,9 @@ pub(crate) struct Limits {
     by_key: BTreeMap<LimitKey, Limit>,
     /// The served namespaces that the controller cannot read. Every limit shares this set.
     denied: Arc<BTreeSet<Name>>,
+    /// The possible workers that `ledger/worker_index.rs` must index again. Every mutable access to a
+    /// limit marks it, so that no change can be overlooked.
+    changed_workers: BTreeSet<LimitKey>,
 }
 
 impl Limits {
@@ -23,16 +26,39 @@ impl Limits {
     }
 
     pub(crate) fn get_mut(&mut self, key: &LimitKey) -> Option<&mut Limit> {
+        self.mark_changed(key);
         self.by_key.get_mut(key)
     }
 
     /// Returns the limit with this key, inserting a placeholder if it is unknown.
     pub(crate) fn get_or_insert(&mut self, key: &LimitKey) -> &mut Limit {
+        self.mark_changed(key);
         let new = || Limit {
             denied: Arc::clone(&self.denied),
             ..Limit::new(key.clone())
         };
         self.by_key.entry(key.clone()).or_insert_with(new)
+    }
+
+    /// Records that this limit, its queues or its requests have changed, if it can be a worker.
+    pub(crate) fn mark_changed(&mut self, key: &LimitKey) {
+        if key.may_be_worker() && !self.changed_workers.contains(key) {
+            self.changed_workers.insert(key.clone());
+        }
+    }
+
+    /// Removes the mark of a mutable access that has changed nothing.
+    pub(crate) fn mark_unchanged(&mut self, key: &LimitKey) {
+        self.changed_workers.remove(key);
+    }
+
+    pub(crate) fn has_changed_workers(&self) -> bool {
+        !self.changed_workers.is_empty()
+    }
+
+    /// Takes the next marked worker.
+    pub(crate) fn next_changed_worker(&mut self) -> Option<LimitKey> {
+        self.changed_workers.pop_first()
     }
 
     /// Records whether a namespace is denied. Returns the limits whose quarantine has changed.
@@ -113,6 +139,7 @@ impl Limits {
     pub(crate) fn remove_if_unused(&mut self, key: &LimitKey) {
         if self.by_key.get(key).is_some_and(Limit::is_unused) {
             self.by_key.remove(key);
+            self.mark_changed(key);
         }
     }
 
@@ -152,6 +179,13 @@ impl Limits {
     pub(crate) fn parent_family(&self, key: &LimitKey) -> Option<(LimitKey, Name)> {
         key.parent()
             .filter(|(family, _)| self.family(family).is_some())
+    }
+
+    /// Returns `true` if the status of `family` lists this worker.
+    pub(crate) fn is_registered(&self, family: &LimitKey, worker: &Name) -> bool {
+        self.get(family)
+            .and_then(Limit::status)
+            .is_some_and(|status| status.workers.contains(worker))
     }
 
     /// Returns `true` if `worker` was created for `family`, which may have become a plain limit

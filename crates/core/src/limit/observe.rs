@@ -69,6 +69,7 @@ impl Limit {
                     || external_slots(cached) != external_slots(object)
             });
 
+        let is_readability_changed = self.status().is_some() != object.status.read().is_some();
         let was_quarantined = self.quarantine().is_some();
         let recounted = self.update_recount(object, is_edited, process);
         self.bucket = self.bucket_for(object, now);
@@ -76,8 +77,11 @@ impl Limit {
         self.validate_epoch(horizon);
         self.worker.is_absent = false;
         self.recompute_usage();
-        delta.affects_inheritance =
-            is_touched || has_new_owner || !is_same || self.has_lost_names() != had_lost_names;
+        delta.affects_inheritance = is_touched
+            || has_new_owner
+            || !is_same
+            || is_readability_changed
+            || self.has_lost_names() != had_lost_names;
         delta.is_quarantine_toggled = self.quarantine().is_some() != was_quarantined;
         delta.affects_all =
             is_touched || delta.affects_resolution || recounted || delta.is_quarantine_toggled;
@@ -140,9 +144,16 @@ impl Limit {
         if let Some(write) = self.write.in_flight() {
             delta.adopted = self.new_adoptions(write, status);
         }
-        if let Some(previous) = self.status() {
-            let unregistered = previous.workers.difference(&status.workers);
-            delta.unregistered.extend(unregistered.cloned());
+        if let Some(previous) = self.status()
+            && !Arc::ptr_eq(&previous.workers, &status.workers)
+        {
+            for worker in previous.workers.symmetric_difference(&status.workers) {
+                if status.workers.contains(worker) {
+                    delta.registered.push(worker.clone());
+                } else {
+                    delta.unregistered.push(worker.clone());
+                }
+            }
         }
 
         let mut held = BTreeMap::new();

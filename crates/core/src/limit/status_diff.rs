@@ -3,6 +3,8 @@
 //!
 //! This module only compares. `write.rs` decides whether to write.
 
+use std::sync::Arc;
+
 use crate::data::LimitState;
 use crate::messages::SATURATED;
 
@@ -62,7 +64,7 @@ impl StatusDiff {
             // `sluice pause --wait` is waiting for this acknowledgement.
             && *paused_workers == next.paused_workers
             // A worker that is no longer needed may stay in the status for a while.
-            && next.workers.is_subset(workers);
+            && (Arc::ptr_eq(workers, &next.workers) || next.workers.is_subset(workers));
 
         let same_cosmetic = *in_use == next.in_use
             && *observed_generation == next.observed_generation

@@ -130,7 +130,7 @@ pub(crate) struct WriteContext<'a> {
     /// Features missing from the installed CRDs, if known.
     pub(crate) crds_lacking: Option<&'a Arc<str>>,
     /// For a family, the workers that have or should have a limit.
-    pub(crate) workers: Option<BTreeSet<Name>>,
+    pub(crate) workers: Option<Arc<BTreeSet<Name>>>,
     /// For a family, the counts to display in place of its own.
     pub(crate) totals: Option<FamilyTotals>,
 }
@@ -194,6 +194,8 @@ pub(crate) struct LimitDelta {
     pub(crate) shrunk: Vec<Uid>,
     /// Requests whose leases changed or will no longer be written.
     pub(crate) changed: Vec<Uid>,
+    /// Workers that a family has started to list.
+    pub(crate) registered: Vec<Name>,
     /// Workers that a family no longer lists.
     pub(crate) unregistered: Vec<Name>,
     /// Whether the object was created, replaced or deleted.

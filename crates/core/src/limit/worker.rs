@@ -102,6 +102,18 @@ impl Limit {
         }
     }
 
+    /// Returns `true` if [`retained_state`](Self::retained_state) can be set at any time.
+    pub(crate) fn may_retain_state(&self) -> bool {
+        let Some(object) = self.object() else {
+            return false;
+        };
+        let assigned = self.owner().and_then(|owner| owner.slots);
+        self.manual_slots(assigned).is_some()
+            || object.quarantine.is_some()
+            || object.external_usage.is_some()
+            || self.decay().is_some()
+    }
+
     /// Returns when the usage report becomes stale, or `None` if there is no fresh one.
     fn report_fresh_until(&self, now: Now) -> Option<Tick> {
         let stale_at = self
@@ -113,12 +125,15 @@ impl Limit {
         (remaining > Span(0)).then(|| now.tick.after(remaining))
     }
 
-    /// Returns `true` if the limit stores nothing but the annotation that releases a holder.
-    pub(crate) fn has_only_releases(&self, now: Now) -> bool {
+    /// Returns `true` if an annotation releases a holder.
+    pub(crate) fn has_releases(&self) -> bool {
         self.object()
             .is_some_and(|object| !object.released.is_empty())
-            && self.held.is_empty()
-            && self.retained_state(now).is_none()
+    }
+
+    /// Returns `true` if the limit stores nothing but the annotation that releases a holder.
+    pub(crate) fn has_only_releases(&self, now: Now) -> bool {
+        self.has_releases() && self.held.is_empty() && self.retained_state(now).is_none()
     }
 
     /// Returns `true` if the worker can be evicted although requests are waiting for it.
@@ -150,6 +165,11 @@ impl Limit {
     pub(crate) fn is_backing_off(&self, now: Tick) -> bool {
         self.worker.deletion.delayed_until(now).is_some()
             || (self.read.is_needed() && self.no_write_before(now).is_some())
+    }
+
+    /// Returns `true` if [`is_backing_off`](Self::is_backing_off) can be true at any time.
+    pub(crate) fn may_be_backing_off(&self) -> bool {
+        self.worker.deletion.rejections > 0 || self.read.is_needed()
     }
 
     /// Deletes an idle worker limit before its timeout, so that another worker can be admitted.
@@ -403,6 +423,7 @@ mod tests {
         family.family = Some(FamilySpec {
             label: "sluice.dev/worker".into(),
             overrides: [("big".into(), 9)].into(),
+            paused: [].into(),
             workers_max: 10,
             idle: Span::seconds(1),
         });

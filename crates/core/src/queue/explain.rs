@@ -413,12 +413,10 @@ impl Context {
             return Some(format!("{key} does not exist; {suggestion}"));
         }
         if let Cause::TooManyWorkers(family) = cause {
-            let unused = self
-                .limits
-                .workers(family)
-                .filter(|(_, worker)| worker.holders().len() == 0);
-            let retained =
-                unused.filter_map(|(key, worker)| Some((key, worker.retained_state(self.now)?)));
+            let unused = self.retaining_workers.range(family.worker_range());
+            let retained = unused
+                .filter(|key| key.worker_in(family).is_some())
+                .filter_map(|key| Some((key, self.limits.get(key)?.retained_state(self.now)?)));
             let retained = retained_workers(retained, namespace)?;
             return Some(format!("{}; {retained}", cause.sentence()));
         }

@@ -2,7 +2,7 @@
 
 use super::plan::PlanEntry;
 use super::{Phase, Request};
-use crate::data::{LimitKey, Mode};
+use crate::data::{End, LimitKey, Mode};
 use crate::limit::Violation;
 use crate::queue::{Context, QueueState};
 
@@ -31,6 +31,17 @@ impl Request {
             violations.push((6, format!("{uid} is queued after its gate was removed")));
         }
         violations
+    }
+
+    /// Checks that a holder references every limit in which it counts, so that a recount finds it.
+    pub(crate) fn audit_references(&self, context: &Context) -> Option<Violation> {
+        let may_run = self.view.is_gate_open() && self.termination() != End::Confirmed;
+        if !may_run || self.is_lease_only() || self.is_back_off() {
+            return None;
+        }
+        let keys = self.held_limits(context).keys;
+        let missing = keys.iter().find(|key| !self.referenced.contains(*key))?;
+        Some((0, format!("{} does not reference {missing}", self.uid())))
     }
 
     /// Returns `true` if this plan entry is durable for the current attempt, as required before the

@@ -226,6 +226,10 @@ impl Request {
         self.cancel_queued(actions);
         self.stop_waiting(actions);
         self.phase = Phase::Held;
+        // The holder may still be running, on a worker that changes with its family.
+        if end != End::Confirmed && self.view.is_gate_open() && !self.is_lease_only() {
+            self.register_held(context, actions);
+        }
         self.free_slots(end, context, actions);
     }
 

@@ -1,6 +1,6 @@
 //! Consistent lists of all requests, for recounts: scheduling, results and reuse.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::Ledger;
 use super::{CompletedList, ListFreshness};
@@ -16,7 +16,7 @@ impl Ledger {
     /// It can if no controller has written to the limit yet and, since that list started, no other
     /// limit has had this name and its family has let no request through.
     pub(super) fn list_freshness(&self, key: &LimitKey, limit: &Limit) -> ListFreshness {
-        let Some(CompletedList { at, changed }) = &self.recounts.last_list else {
+        let Some(CompletedList { at, changed, .. }) = &self.recounts.last_list else {
             return ListFreshness::Stale;
         };
         if limit.was_ever_written() || has_changed(changed, key) {
@@ -136,11 +136,11 @@ impl Ledger {
         }
 
         let at = self.context.now.tick;
-        self.recounts.last_list = self
-            .recounts
-            .changed
-            .take()
-            .map(|changed| CompletedList { at, changed });
+        self.recounts.last_list = self.recounts.changed.take().map(|changed| CompletedList {
+            at,
+            changed,
+            older: BTreeMap::new(),
+        });
         for key in keys {
             if let Some(limit) = self.context.limits.get_mut(&key) {
                 limit.set_recount(RecountPhase::Listed);

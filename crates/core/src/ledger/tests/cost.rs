@@ -1,14 +1,17 @@
-//! Tests that the cost of a grant does not grow with the number of holders.
+//! Tests that the cost of a grant does not grow with the number of holders or workers.
 //!
 //! A status lists every lease, so a pass that writes or receives one may visit each of them. Many
 //! grants share such a pass. All other passes occur once or more per grant.
 
 use std::collections::VecDeque;
+use std::ops::Range;
+use std::sync::Arc;
 
-use crate::data::bounds::LEASES_MAX;
+use crate::data::bounds::{LEASES_MAX, WORKERS_MAX};
 use crate::testing::cost::measure;
 use crate::testing::harness::Harness;
-use crate::testing::helpers::{add_mention, harness, is_gate_open, terminate};
+use crate::testing::helpers::{add_mention, harness, harness_with_specs, is_gate_open, terminate};
+use crate::testing::scenario::spec;
 use crate::testing::{limit_spec, lock, pod};
 use crate::*;
 
@@ -22,12 +25,19 @@ struct Cost {
     without_status: u64,
     /// The maximum in a pass with a status.
     per_status: u64,
+    /// The total in all passes.
+    total: u64,
 }
 
 /// Delivers the watch events from `position` on, and all responses, one per pass.
-fn deliver(harness: &mut Harness, mut position: usize, cost: &mut Cost) {
+fn deliver(harness: &mut Harness, position: usize, cost: &mut Cost) {
+    deliver_within(Span::seconds(1), harness, position, cost);
+}
+
+/// Like [`deliver`], and fires the timers that are due within `span`.
+fn deliver_within(span: Span, harness: &mut Harness, mut position: usize, cost: &mut Cost) {
     let start = harness.controllers[0].ledger.context.now.tick;
-    let (end, mut inbox) = (start.after(Span::seconds(1)), VecDeque::new());
+    let (end, mut inbox) = (start.after(span), VecDeque::new());
     loop {
         let events = harness.server.log[position..].iter();
         inbox.extend(events.filter_map(|entry| entry.change.watch_event()));
@@ -54,6 +64,7 @@ fn deliver(harness: &mut Harness, mut position: usize, cost: &mut Cost) {
             ledger.take_history();
             effects
         });
+        cost.total += comparisons;
         if has_status
             || effects
                 .iter()
@@ -148,4 +159,91 @@ fn cost_of_a_blocked_request_for_several_limits_does_not_grow_with_the_holders()
         let scans = (GRANTS * LEASES_MAX) as u64;
         assert!(many.without_status <= few.without_status + scans / 2);
     }
+}
+
+/// Creates a pod for each of these workers of the family `gpu`.
+fn create_on_workers(harness: &mut Harness, prefix: &str, workers: Range<usize>) -> Vec<Uid> {
+    let pods = workers.map(|index| {
+        let mut view = pod(&format!("{prefix}-{index}"), "gpu");
+        view.labels = Arc::new([("worker".into(), format!("w{index}").into())].into());
+        view
+    });
+    pods.map(|view| harness.server.put_pod(view).uid).collect()
+}
+
+/// Returns a family with one slot per worker, and the pods of its first `workers` workers.
+fn busy_family(workers_max: usize, workers: usize) -> (Harness, Vec<Uid>) {
+    let mut spec = spec("1", &["family=worker"]);
+    spec.family.as_mut().unwrap().workers_max = workers_max;
+    let mut harness = harness_with_specs([("gpu", spec)]);
+    let mut pods = Vec::new();
+    for first in (0..workers).step_by(GRANTS) {
+        pods.extend(create_on_workers(
+            &mut harness,
+            "old",
+            first..first + GRANTS,
+        ));
+        harness.settle_seconds(1);
+    }
+    harness.settle_seconds(10);
+    (harness, pods)
+}
+
+/// Refreshes the family's totals, which visits every worker but is not repeated for two seconds.
+fn refresh_totals(harness: &mut Harness) {
+    create_on_workers(harness, "extra", GRANTS..GRANTS + 1);
+    harness.drain();
+    harness.advance_ms(500);
+    harness.drain();
+}
+
+/// Returns the cost of [`GRANTS`] handovers in a full family, for which as many workers are waiting.
+fn handover_cost_with(workers: usize) -> u64 {
+    let (mut harness, pods) = busy_family(workers, 2 * workers);
+    refresh_totals(&mut harness);
+
+    let mut cost = Cost::default();
+    for (index, holder) in pods.iter().enumerate().take(GRANTS) {
+        let position = harness.server.log.len();
+        let next = create_on_workers(&mut harness, "new", index..index + 1);
+        terminate(&mut harness, holder);
+        deliver_within(Span(0), &mut harness, position, &mut cost);
+        assert!(is_gate_open(&harness, &next[0]));
+    }
+    cost.total
+}
+
+#[test]
+#[ignore = "takes seconds; tests/run runs it"]
+fn cost_of_a_handover_does_not_grow_with_the_workers() {
+    let [few, many] = [100, WORKERS_MAX].map(handover_cost_with);
+    println!("100 workers: {few}\n{WORKERS_MAX} workers: {many}");
+    // A lookup among 2,000 entries takes half as many comparisons again as one among 200.
+    assert!(many <= 2 * few);
+}
+
+/// Returns the cost of [`GRANTS`] new workers, up to a total of `workers`.
+fn registration_cost_with(workers: usize) -> u64 {
+    let (mut harness, _) = busy_family(WORKERS_MAX, workers - GRANTS);
+    refresh_totals(&mut harness);
+
+    let mut cost = Cost::default();
+    for index in workers - GRANTS..workers {
+        let position = harness.server.log.len();
+        let first = create_on_workers(&mut harness, "new", index..index + 1);
+        deliver_within(Span(0), &mut harness, position, &mut cost);
+        assert!(is_gate_open(&harness, &first[0]));
+    }
+    cost.total
+}
+
+#[test]
+#[ignore = "takes seconds; tests/run runs it"]
+fn new_worker_only_compares_the_names_of_the_others() {
+    let [few, many] = [100, WORKERS_MAX].map(registration_cost_with);
+    println!("100 workers: {few}\n{WORKERS_MAX} workers: {many}");
+    // The old and the new `status.workers` are compared a few times. A visit to each worker or its
+    // holder would add a lookup, which takes ten comparisons or more.
+    let rewrites = (5 * GRANTS * WORKERS_MAX) as u64;
+    assert!(many <= 2 * few + rewrites);
 }
