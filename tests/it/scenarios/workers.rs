@@ -112,7 +112,7 @@ async fn setting_applies_or_is_reported() {
         .edit_limit("gpu--w", json!({"mode": "Paused", "slots": 1}))
         .await;
     let advice = fixture.wait_for_event("gpu--w", "EditReverted").await;
-    assert!(advice.contains("spec.slots to 0"), "{advice}");
+    assert!(advice.contains("sluice pause gpu:w "), "{advice}");
     fixture.pod("b").slots("gpu").worker("w").create().await;
     fixture.wait_for_queue_length("gpu--w", 1).await;
     // The override equals the family's count, and must still replace the manual one.

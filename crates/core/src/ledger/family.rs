@@ -207,7 +207,8 @@ impl Ledger {
             WorkerAction::Revert(write) => {
                 self.work_queue.enqueue_effect(Effect::WriteChild(write));
                 if let Some((family, _)) = key.parent() {
-                    self.emit_for_limit(key, EventMessage::EditReverted(family));
+                    let worker = key.clone();
+                    self.emit_for_limit(key, EventMessage::EditReverted { family, worker });
                 }
             }
             WorkerAction::Read => self.work_queue.enqueue_write(key),

@@ -7,7 +7,7 @@
 //! |---|---|
 //! | registered | its family's status has an entry for it |
 //! | busy | a holder is running on it |
-//! | needed | it is busy, or a request is waiting for it and it does not yield (`worker_demand.rs`) |
+//! | needed | it is busy, or a request that no pause blocks is waiting for it and it does not yield (`worker_demand.rs`) |
 //! | idle | it is not needed, and deleting its limit would lose no state |
 //! | disowned | its limit belongs to a previous incarnation of the family |
 //! | exempt | its limit only records the forced release of a running holder, so `maxWorkers` omits it |
@@ -72,7 +72,7 @@ impl Ledger {
         let exempt = released.filter(|key| {
             limits.get(key).is_some_and(|limit| {
                 limit.has_only_releases(self.context.now)
-                    && !self.context.queues.is_wanted(key)
+                    && !self.is_requested(key)
                     && self.is_busy_worker(key)
                     && !self.has_running_holder(key, |uid| !limit.is_released(uid))
             })
@@ -109,15 +109,14 @@ impl Ledger {
     /// Returns the position of a worker that has no entry in the family's status, if it needs one.
     pub(super) fn admission_position(&self, key: &LimitKey, family: &LimitKey) -> Option<Position> {
         let limits = &self.context.limits;
-        let queues = &self.context.queues;
         if limits.get(key)?.exists() {
             return limits
                 .may_be_worker_of(key, family)
                 .then_some(Position::Existing);
         }
-        match queues.first_rank(key) {
+        match self.first_rank(key) {
             Some(rank) => Some(Position::Queued(rank.clone())),
-            None => queues.is_wanted(key).then_some(Position::Ineligible),
+            None => self.is_requested(key).then_some(Position::Ineligible),
         }
     }
 

@@ -5,7 +5,10 @@
 //! could deadlock. Such a worker therefore *yields* to a request that ranks earlier, as in
 //! wound-wait. The first request never yields, so evictions cannot cycle.
 //!
-//! Tested in `tests/workers.rs`.
+//! A request that needs a paused worker keeps none of its workers active, in any family. A drain
+//! beside a backlog would otherwise occupy `maxWorkers` for as long as it lasts.
+//!
+//! Tested in `tests/workers.rs` and `tests/paused_workers.rs`.
 
 use std::collections::BTreeSet;
 
@@ -13,12 +16,37 @@ use super::Ledger;
 use super::worker_index::{Group, Position};
 use crate::data::{LimitKey, Uid};
 use crate::limit::Limit;
+use crate::queue::{Rank, Shape};
 
 impl Ledger {
     /// Returns `true` if a limit must be created or retained for the requests that name it.
     pub(super) fn is_needed(&self, key: &LimitKey) -> bool {
+        if !key.may_be_worker() {
+            return self.context.queues.is_wanted(key);
+        }
         let yields = self.context.limits.get(key).is_some_and(Limit::yields);
-        (self.context.queues.is_wanted(key) && !yields) || self.is_busy_worker(key)
+        (self.is_requested(key) && !yields) || self.is_busy_worker(key)
+    }
+
+    /// Iterates over the shapes of a worker's requests, except those that need a paused worker.
+    fn unpaused_shapes(&self, worker: &LimitKey) -> impl Iterator<Item = &Shape> {
+        let shapes = self.context.queues.shapes_for(worker);
+        shapes.filter(|shape| self.context.paused_worker(shape).is_none())
+    }
+
+    /// Returns `true` if a request that needs no paused worker is waiting for this one.
+    pub(super) fn is_requested(&self, worker: &LimitKey) -> bool {
+        self.unpaused_shapes(worker).next().is_some()
+    }
+
+    /// Returns the rank of the first such request that is queued.
+    pub(super) fn first_rank(&self, worker: &LimitKey) -> Option<&Rank> {
+        self.context
+            .queues
+            .heads_for(worker)
+            .filter(|(shape, _)| self.context.paused_worker(shape).is_none())
+            .map(|(_, rank)| rank)
+            .min()
     }
 
     /// Determines which registered workers of a family yield.
@@ -41,7 +69,6 @@ impl Ledger {
     }
 
     fn yielding_workers(&self, family: &LimitKey) -> Option<BTreeSet<LimitKey>> {
-        let queues = &self.context.queues;
         let roster = self.worker_index.roster(family);
         let registered = &self.context.limits.get(family)?.status()?.workers;
         let is_full = registered.len() >= self.entries_max(family)?;
@@ -55,21 +82,20 @@ impl Ledger {
         let first = waiting()
             .take_while(has_limit)
             .chain(waiting().find(|worker| !has_limit(worker)))
-            .filter_map(|(_, key)| queues.first_rank(key))
+            .filter_map(|(_, key)| self.first_rank(key))
             .min()?;
         let later = roster
             .group(Group::Stalled)
-            .filter(|key| queues.first_rank(key).is_some_and(|own| first < own));
+            .filter(|key| self.first_rank(key).is_some_and(|own| first < own));
         Some(later.cloned().collect())
     }
 
     /// Returns `true` if a worker has waiting requests, and each also needs an unregistered worker.
     pub(super) fn is_stalled(&self, worker: &LimitKey) -> bool {
-        let queues = &self.context.queues;
         // A recount briefly dequeues its requests, which hides their ranks.
-        queues.is_wanted(worker)
-            && queues.are_all_queued(worker)
-            && queues.shapes_for(worker).all(|shape| {
+        self.is_requested(worker)
+            && self.context.queues.are_all_queued(worker)
+            && self.unpaused_shapes(worker).all(|shape| {
                 let mut others = shape.demand.keys().filter(|key| *key != worker);
                 others.any(|key| self.lacks_registration(key))
             })

@@ -47,6 +47,8 @@ pub(super) enum Group {
     /// Registered, and each of its requests also needs an unregistered worker.
     Stalled,
     Yielding,
+    /// Paused individually.
+    Paused,
 }
 
 /// What the index records about one worker.
@@ -195,11 +197,18 @@ impl Ledger {
         }
 
         let was_unregistered = self.worker_index.is_in(key, Group::Unregistered);
+        let was_paused = self.worker_index.is_in(key, Group::Paused);
         self.worker_index.update(key, facts);
-        // The other workers of its requests may have become stalled, or ceased to be.
-        if was_unregistered != self.worker_index.is_in(key, Group::Unregistered) {
+
+        // The other workers of its requests may have become stalled or unneeded, or ceased to be.
+        let is_pause_toggled = was_paused != self.worker_index.is_in(key, Group::Paused);
+        if is_pause_toggled || was_unregistered != self.worker_index.is_in(key, Group::Unregistered)
+        {
             for other in self.requested_with(key) {
                 self.context.limits.mark_changed(&other);
+                if is_pause_toggled {
+                    self.enqueue_limit_and_family(&other);
+                }
             }
         }
     }
@@ -261,6 +270,7 @@ impl Ledger {
             (Group::Missing, limit.is_some() && existing.is_none()),
             (Group::Released, existing.is_some_and(Limit::has_releases)),
             (Group::Stalled, is_registered && self.is_stalled(key)),
+            (Group::Paused, limits.is_paused_worker(key)),
             (Group::Yielding, limit.is_some_and(Limit::yields)),
         ];
         let position = if is_registered {

@@ -188,6 +188,15 @@ impl Limits {
             .is_some_and(|status| status.workers.contains(worker))
     }
 
+    /// Returns `true` if `key` is a worker that its family pauses individually, with or without a limit.
+    pub(crate) fn is_paused_worker(&self, key: &LimitKey) -> bool {
+        let Some((family, worker)) = key.parent() else {
+            return false;
+        };
+        let spec = self.get(&family).and_then(Limit::spec);
+        spec.is_some_and(|spec| spec.worker_pause(&worker).is_some()) && !self.is_user_limit(key)
+    }
+
     /// Returns `true` if `worker` was created for `family`, which may have become a plain limit
     /// since.
     pub(crate) fn is_worker_of(&self, worker: &LimitKey, family: &LimitKey) -> bool {

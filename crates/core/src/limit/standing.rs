@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use super::names::constrain_worker_spec;
 use super::{DesiredWorker, Limit};
-use crate::data::{FamilyRef, LimitObject, Name, Owner, SlotCount, Uid};
+use crate::data::{FamilyRef, LimitObject, Mode, Name, Owner, SlotCount, Uid};
 
 /// A worker limit's relation to its family, which decides whether its spec is authoritative. Every
 /// limit counts and releases, but only a current one grants.
@@ -33,6 +33,8 @@ pub(super) struct Inherited {
     standing: Standing,
     /// The reason an administrator gave for quarantining the family.
     pub(super) quarantine: Option<Arc<str>>,
+    /// The user's reason for pausing the worker or its family.
+    pause_reason: Option<Arc<str>>,
     /// Whether older CRDs have pruned the family's slot names.
     pub(super) has_lost_names: bool,
 }
@@ -59,6 +61,21 @@ impl Owner {
 impl Limit {
     pub(crate) fn standing(&self) -> Standing {
         self.inherited.standing
+    }
+
+    /// Returns the user's reason for the pause, if the limit is paused and has one.
+    pub(crate) fn pause_reason(&self) -> Option<&str> {
+        let spec = self.spec().filter(|spec| spec.mode == Mode::Paused)?;
+        let inherited = self.inherited.pause_reason.as_deref();
+        inherited.or(spec.pause_reason.as_deref())
+    }
+
+    /// Returns this family's reason for pausing a worker: the worker's own, or else the family's.
+    pub(crate) fn worker_pause_reason(&self, worker: &Name) -> Option<&Arc<str>> {
+        let spec = self.spec()?;
+        spec.worker_pause(worker)
+            .filter(|reason| !reason.is_empty())
+            .or(spec.pause_reason.as_ref())
     }
 
     /// Returns what this family prescribes for a worker, or `None` if it is not a family.
@@ -143,6 +160,7 @@ impl Limit {
         Inherited {
             standing,
             quarantine: family.object().and_then(|object| object.quarantine.clone()),
+            pause_reason: family.worker_pause_reason(worker).cloned(),
             has_lost_names: family.has_lost_names(),
         }
     }

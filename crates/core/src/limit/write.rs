@@ -119,6 +119,7 @@ impl Limit {
         if let Some(workers) = &context.workers {
             next.workers.clone_from(workers);
         }
+        self.acknowledge_pauses(context.now.server, &mut next);
         if self.is_named() {
             // An older controller would grant slots without names. This format stops it.
             next.schema = NAMES_SCHEMA;
@@ -146,6 +147,25 @@ impl Limit {
             WriteUrgency::Nothing => self.write.cancel_paced(),
         }
         result
+    }
+
+    /// Lists the workers that the spec pauses, each with the time of its first listing.
+    ///
+    /// `sluice pause --wait` relies on this: a worker that such a status does not register has no
+    /// running holder, and gets no limit until it is resumed.
+    fn acknowledge_pauses(&self, now: Micros, next: &mut LimitState) {
+        let family = self
+            .spec()
+            .filter(|_| !self.is_disabled())
+            .and_then(|spec| spec.family.as_ref());
+        let paused = || family.into_iter().flat_map(|family| family.paused.keys());
+        if paused().eq(next.paused_workers.keys()) {
+            return;
+        }
+
+        let since = |worker| next.paused_workers.get(worker).copied().unwrap_or(now);
+        let acknowledged = paused().map(|worker| (worker.clone(), since(worker)));
+        next.paused_workers = Arc::new(acknowledged.collect());
     }
 
     /// Removes the released leases from `next`, and reduces the partly released ones.
@@ -322,6 +342,7 @@ impl Limit {
             deleting: cached.deleting,
             is_worker: self.is_worker_limit(),
             spec: self.spec(),
+            pause_reason: self.pause_reason(),
             external: self.external_usage().map_or(0, |usage| usage.slots),
             consumed: self.slots_of(next.level),
             lacks_names: self.lacks_names(),

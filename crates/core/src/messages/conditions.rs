@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use super::condition_names::{OVER_COMMITTED, QUARANTINED, READY, SATURATED, UNGUARDED, reasons};
 use super::named_slots::{NAMES_MISSING, UNNAMED_HOLDERS};
+use super::reason_suffix;
 use crate::data::{
     Condition, INACTIVE, Lease, LimitKey, LimitKind, LimitSpec, LimitState, Micros, Mode, Name,
     SlotCount,
@@ -24,6 +25,8 @@ pub(crate) struct ConditionInputs<'a> {
     pub(crate) is_worker: bool,
     /// The spec, or `None` if it is invalid.
     pub(crate) spec: Option<&'a LimitSpec>,
+    /// The user's reason for the pause, if the limit is paused and has one.
+    pub(crate) pause_reason: Option<&'a str>,
     /// Slots in use outside Sluice.
     pub(crate) external: SlotCount,
     /// Slots that were consumed and have not refilled yet.
@@ -136,7 +139,13 @@ fn describe_mode(inputs: &ConditionInputs<'_>, next: &mut LimitState) {
     if before.is_some_and(|before| *before.reason != *reason) {
         Arc::make_mut(&mut next.conditions).remove(INACTIVE);
     }
-    inputs.condition(next, INACTIVE, is_inactive, reason, mode_effect(spec.mode));
+    inputs.condition(
+        next,
+        INACTIVE,
+        is_inactive,
+        reason,
+        &inputs.mode_message(spec.mode),
+    );
 }
 
 /// Describes the effect of a mode on requests.
@@ -322,7 +331,11 @@ fn readiness<'a>(
                     .into(),
             ),
         },
-        Mode::Paused => (true, reasons::PAUSED, mode_effect(Mode::Paused).into()),
+        Mode::Paused => (
+            true,
+            reasons::PAUSED,
+            inputs.mode_message(Mode::Paused).into(),
+        ),
         Mode::Active if spec.names.is_some() && !next.entries().all(Lease::is_named) => (
             false,
             reasons::UNNAMED_HOLDERS,
@@ -343,6 +356,11 @@ impl ConditionInputs<'_> {
     /// Returns whether the limit's slots refill over time.
     pub(crate) fn decays(&self) -> bool {
         self.spec.is_some_and(|spec| spec.decay.is_some())
+    }
+
+    /// Describes the effect of the limit's mode, with the reason for a pause.
+    fn mode_message(&self, mode: Mode) -> String {
+        format!("{}{}", mode_effect(mode), reason_suffix(self.pause_reason))
     }
 
     /// Sets a condition if it has changed.

@@ -4,7 +4,7 @@
 
 use super::conditions::mode_effect;
 use super::text::duration;
-use super::{Cause, NO_PODS, NameConflict, Quarantine, WaitMessage, how_to_resume};
+use super::{Cause, NO_PODS, NameConflict, Quarantine, WaitMessage, how_to_resume, reason_suffix};
 use crate::data::{BlockingPods, HolderKind, LimitKey, Mode, Span, Token};
 
 /// The content of an event.
@@ -46,8 +46,8 @@ pub(crate) enum EventMessage {
     NameConflict(NameConflict),
     /// A setting of a family matches no pod, as this message explains.
     UnmatchedSetting(String),
-    /// A user's edit of a worker limit of this family was reverted.
-    EditReverted(LimitKey),
+    /// A user's edit of a worker limit was reverted.
+    EditReverted { family: LimitKey, worker: LimitKey },
     /// A limit was deleted while it had this many holders.
     GoneWhileHeld(usize),
     /// A restored backup reverted a limit to an older version.
@@ -56,8 +56,8 @@ pub(crate) enum EventMessage {
     Quarantined(Quarantine),
     /// A limit left quarantine.
     QuarantineEnded,
-    /// The mode of a limit, lock or family changed to this one.
-    ModeChanged(LimitKey, Mode),
+    /// The mode of a limit, lock or family changed to this one, with the reason for a pause.
+    ModeChanged(LimitKey, Mode, Option<String>),
 }
 
 impl EventMessage {
@@ -101,14 +101,14 @@ impl EventMessage {
             Self::ImplausibleToken(..) => ("TokenDisbelieved", true),
             Self::NameConflict(_) => ("NameConflict", true),
             Self::UnmatchedSetting(_) => ("UnmatchedSetting", true),
-            Self::EditReverted(_) => ("EditReverted", true),
+            Self::EditReverted { .. } => ("EditReverted", true),
             Self::GoneWhileHeld(_) => ("GoneWhileHeld", true),
             Self::BackupRestored => ("BackupRestored", true),
             Self::Quarantined(_) => ("Quarantined", true),
             Self::QuarantineEnded => ("QuarantineEnded", false),
-            Self::ModeChanged(_, Mode::Active) => ("Activated", false),
-            Self::ModeChanged(_, Mode::Paused) => ("Paused", false),
-            Self::ModeChanged(_, Mode::Disabled) => ("Disabled", false),
+            Self::ModeChanged(_, Mode::Active, _) => ("Activated", false),
+            Self::ModeChanged(_, Mode::Paused, _) => ("Paused", false),
+            Self::ModeChanged(_, Mode::Disabled, _) => ("Disabled", false),
         }
     }
 
@@ -138,9 +138,11 @@ impl EventMessage {
             Self::Waiting(_, note, _)
             | Self::UnknownAnnotation(note)
             | Self::UnmatchedSetting(note) => note,
-            Self::EditReverted(family) => format!(
+            Self::EditReverted { family, worker } => format!(
                 "reverted an edit, because every field except spec.slots follows {family}; edit \
-                 that limit instead. To pause only this worker, set its spec.slots to 0"
+                 that limit instead. To pause only this worker, run `sluice pause {} -n {}`",
+                worker.short(),
+                worker.namespace
             ),
             Self::ManyWaiting(key, waiting) => format!(
                 "{waiting} pods and claims are waiting for {key}; events for some of them were \
@@ -223,14 +225,19 @@ impl EventMessage {
             Self::QuarantineEnded => {
                 "quarantine ended; grants resume once running pods are counted".to_owned()
             }
-            Self::ModeChanged(key, mode) => mode_changed(&key, mode),
+            Self::ModeChanged(key, mode, reason) => mode_changed(&key, mode, reason.as_deref()),
         }
     }
 }
 
 /// Returns the message for a new mode, with the command that restores `Active`.
-fn mode_changed(key: &LimitKey, mode: Mode) -> String {
-    let change = format!("mode set to {}: {}", mode.as_str(), mode_effect(mode));
+fn mode_changed(key: &LimitKey, mode: Mode, reason: Option<&str>) -> String {
+    let reason = reason_suffix(reason);
+    let change = format!(
+        "mode set to {}: {}{reason}",
+        mode.as_str(),
+        mode_effect(mode)
+    );
     match mode {
         Mode::Active => change,
         Mode::Paused | Mode::Disabled => format!("{change}; {}", how_to_resume(key)),

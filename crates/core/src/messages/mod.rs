@@ -13,6 +13,7 @@ mod long_running;
 mod manual;
 mod named_slots;
 mod overtaking;
+mod pause;
 mod reason;
 mod request_status;
 mod retained_workers;
@@ -34,12 +35,13 @@ pub use manual::manual;
 pub(crate) use named_slots::{NameConflict, names_suffix};
 pub(crate) use overtaking::Protection;
 pub use overtaking::{Overtakers, Overtaking};
+pub(crate) use pause::{how_to_resume, reason_suffix};
 pub use reason::{Reason, RequestPhase};
 pub use request_status::{NO_PODS, RequestStatus, is_missing, unread};
 pub(crate) use retained_workers::{RetainedState, retained_workers};
 pub use stall::StallLocation;
 pub use waiting::ahead_in;
 pub(crate) use waiting::{
-    Ahead, WaitContext, WaitMessage, explain, how_to_resume, in_namespace, misspelt,
-    not_per_worker, other_kind, timed_out, too_large,
+    Ahead, WaitContext, WaitMessage, explain, in_namespace, misspelt, not_per_worker, other_kind,
+    timed_out, too_large,
 };

@@ -168,15 +168,6 @@ pub(crate) fn not_per_worker(existing: &LimitKey, namespace: &Name) -> String {
     format!("{existing} is not per worker: request {name}")
 }
 
-/// Returns the hint for a paused limit or lock.
-pub(crate) fn how_to_resume(paused: &LimitKey) -> String {
-    let name = paused.short();
-    format!(
-        "to resume, run `sluice resume {name} -n {}`",
-        paused.namespace
-    )
-}
-
 /// Returns the hint for a limit or lock of the same name in another namespace that the request may
 /// use. Creating a second one would count its holders separately.
 pub(crate) fn in_namespace(existing: &LimitKey, requester: &Name) -> String {

@@ -10,7 +10,7 @@ use crate::data::{Amount, LimitKey, LimitKind, Mode, Name, SlotCount, Uid, is_mi
 use crate::limit::{Limit, Standing};
 use crate::messages::{
     Ahead, Cause, Holders, WaitContext, WaitMessage, explain, how_to_resume, in_namespace,
-    misspelt, names_suffix, not_per_worker, other_kind, retained_workers, too_large,
+    misspelt, names_suffix, not_per_worker, other_kind, reason_suffix, retained_workers, too_large,
 };
 
 /// The maximum number of names compared with a missing name. Bounded, because requests can
@@ -51,7 +51,11 @@ impl Context {
 
     fn absence_obstacle(&self, shape: &Shape, key: &LimitKey) -> Option<Cause> {
         if let Some((family, worker)) = self.limits.parent_family(key) {
-            return Some(self.limits.missing_worker_cause(&family, &worker, key));
+            // No worker gets a limit for a request that needs a paused one.
+            return Some(match self.paused_worker(shape) {
+                Some(paused) => Cause::Paused(paused.clone()),
+                None => self.limits.missing_worker_cause(&family, &worker, key),
+            });
         }
         (!shape.ignore_missing).then(|| Cause::NotFound(key.clone()))
     }
@@ -68,6 +72,11 @@ impl Context {
             return Some(Cause::Quarantined(key.clone()));
         }
         let spec = limit.spec()?;
+        let has_lease = resuming.is_some_and(|uid| limit.lease(uid).is_some());
+        // The pause applies even while the worker's limit is outdated or being deleted.
+        if !has_lease && self.limits.is_paused_worker(key) {
+            return Some(Cause::Paused(key.clone()));
+        }
         // The family recreates a worker that it is deleting, if a request waits for it.
         if limit.is_being_rewritten() && key.parent().is_some() {
             return Some(Cause::ChildPending(key.clone()));
@@ -82,7 +91,6 @@ impl Context {
             return Some(cause);
         }
 
-        let has_lease = resuming.is_some_and(|uid| limit.lease(uid).is_some());
         match spec.mode {
             Mode::Disabled => return None,
             Mode::Paused if !has_lease => return Some(Cause::Paused(key.clone())),
@@ -424,10 +432,34 @@ impl Context {
             return None;
         };
 
-        // A worker's mode follows its family.
-        let family = self.limits.parent_family(key);
-        let paused = family.as_ref().map_or(key, |(family, _)| family);
-        Some(format!("{}; {}", cause.sentence(), how_to_resume(paused)))
+        let (paused, reason) = self.pause_of(key);
+        let reason = reason_suffix(reason);
+        Some(format!(
+            "{}{reason}; {}",
+            cause.sentence(),
+            how_to_resume(&paused)
+        ))
+    }
+
+    /// Returns the limit or worker to resume, and the reason for the pause of `key`.
+    fn pause_of(&self, key: &LimitKey) -> (LimitKey, Option<&str>) {
+        let parent = self.limits.parent_family(key);
+        let Some((family, worker)) = parent.filter(|_| !self.limits.is_user_limit(key)) else {
+            return (
+                key.clone(),
+                self.limits.get(key).and_then(Limit::pause_reason),
+            );
+        };
+
+        let limit = self.limits.get(&family);
+        let reason = limit.and_then(|limit| limit.worker_pause_reason(&worker));
+        let is_family_paused = limit.and_then(Limit::mode) == Some(Mode::Paused);
+        let paused = if is_family_paused {
+            family
+        } else {
+            key.clone()
+        };
+        (paused, reason.map(|reason| &**reason))
     }
 
     /// Returns a message that explains `cause` with the current numbers.

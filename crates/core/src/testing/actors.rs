@@ -8,7 +8,7 @@ use super::harness::Harness;
 use super::helpers::{SUSPENDED, add_mention, edit, edited, status, terminate};
 use super::random::family;
 use super::server::limit;
-use super::{claim, limit_spec, lock, pod};
+use super::{claim, limit_spec, lock, pod, set_worker_paused};
 
 /// Releases the leases of vanished pods, as an administrator would. A limit that requires proof of
 /// termination otherwise retains the slots of a pod that vanished while no controller was watching.
@@ -205,6 +205,15 @@ pub(super) fn change_family(harness: &mut Harness) {
         _ => drop(harness.server.delete_limit(&limit("fam"))),
     }
     collect_garbage(harness);
+}
+
+/// Pauses or resumes one of the family's workers, which need not have a limit.
+pub(super) fn pause_worker(harness: &mut Harness) {
+    let worker = harness.rng.one_of(&["w1", "w2", "w3"]);
+    let reason = harness.rng.one_in(2).then_some("maintenance");
+    edit(harness, "fam", |spec| {
+        set_worker_paused(spec, worker, reason)
+    });
 }
 
 /// Creates the family with this worker label, or as a plain limit, unless it exists.

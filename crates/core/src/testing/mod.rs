@@ -142,3 +142,14 @@ pub fn set_paused(spec: &mut LimitSpec, key: &str, reason: Option<&str>) {
     };
     *names = Arc::new(NamedSlots::clone(names).with_paused(paused));
 }
+
+/// Pauses a worker of a family with a reason, or resumes it. Ignores any other limit.
+pub fn set_worker_paused(spec: &mut LimitSpec, worker: &str, reason: Option<&str>) {
+    let Some(family) = &mut spec.family else {
+        return;
+    };
+    match reason {
+        Some(reason) => family.paused.insert(worker.into(), reason.into()),
+        None => family.paused.remove(worker),
+    };
+}

@@ -8,8 +8,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use super::super::*;
 use super::actors::{
-    change_family, collect_garbage, create_family, holders_act, kubelet_acts, operator_acts, sweep,
-    user_acts,
+    change_family, collect_garbage, create_family, holders_act, kubelet_acts, operator_acts,
+    pause_worker, sweep, user_acts,
 };
 use super::at_rest;
 pub use super::coverage::EntryCheck;
@@ -61,6 +61,9 @@ fn run(seed: u64, check: EntryCheck, bug: Option<SeededBug>) -> Result<Coverage,
         }
         if harness.rng.one_in(200) {
             change_family(&mut harness);
+        }
+        if harness.rng.one_in(200) {
+            pause_worker(&mut harness);
         }
         if harness.rng.one_in(10) {
             kubelet_acts(&mut harness);

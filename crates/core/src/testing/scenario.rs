@@ -14,7 +14,7 @@ use super::super::*;
 use super::harness::Harness;
 use super::helpers::{SUSPENDED, add_mention, create, edit, edited, operator_release, terminate};
 use super::server::limit;
-use super::{claim, limit_spec, lock, pod, set_names, set_paused};
+use super::{claim, limit_spec, lock, pod, set_names, set_paused, set_worker_paused};
 
 mod transcript;
 
@@ -67,7 +67,8 @@ impl ScenarioRunner {
             "delete-limit" => {
                 self.harness.server.delete_limit(&limit(words[0]));
             }
-            "resize" | "mode" | "family" | "names" | "pause-name" | "resume-name" => {
+            "resize" | "mode" | "family" | "names" | "pause-name" | "resume-name"
+            | "pause-worker" | "resume-worker" => {
                 edit(&mut self.harness, words[0], |spec| {
                     change(spec, verb, words[1])
                 });
@@ -249,8 +250,8 @@ pub fn lock_spec(options: &[&str]) -> LimitSpec {
     }
 }
 
-/// Applies a scenario's `resize`, `mode`, `family`, `names`, `pause-name` or `resume-name` command
-/// to a spec.
+/// Applies a scenario's `resize`, `mode`, `family`, `names`, `pause-` or `resume-` command to a
+/// spec.
 pub fn change(spec: &mut LimitSpec, verb: &str, to: &str) {
     match (verb, to) {
         ("resize", slots) => spec.capacity = slots.parse().unwrap(),
@@ -261,6 +262,8 @@ pub fn change(spec: &mut LimitSpec, verb: &str, to: &str) {
         ("names", names) => set_names(spec, names),
         ("pause-name", key) => set_paused(spec, key, Some("maintenance")),
         ("resume-name", key) => set_paused(spec, key, None),
+        ("pause-worker", worker) => set_worker_paused(spec, worker, Some("maintenance")),
+        ("resume-worker", worker) => set_worker_paused(spec, worker, None),
         (_, "none") => spec.family = None,
         (_, label) => {
             if let Some(family) = &mut spec.family {

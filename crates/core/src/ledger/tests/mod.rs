@@ -28,6 +28,7 @@ mod namespace_access;
 mod old_clusters;
 mod only_latest;
 mod overtakers;
+mod paused_workers;
 mod prefect_parity;
 mod priority;
 mod reuse;

@@ -97,6 +97,13 @@ impl ScenarioRunner {
         for worker in old.workers.difference(&new.workers) {
             parts.push(format!("drops worker {worker}"));
         }
+        for (verb, these, others) in [("pauses", new, old), ("resumes", old, new)] {
+            for worker in these.paused_workers.keys() {
+                if !others.paused_workers.contains_key(worker) {
+                    parts.push(format!("{verb} worker {worker}"));
+                }
+            }
+        }
         for (word, was, is) in [
             ("fenced", old.fenced, new.fenced),
             ("open", old.open, new.open),
