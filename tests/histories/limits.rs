@@ -49,6 +49,10 @@ pub(crate) fn limit(object: &LimitObject) -> objects::Limit {
         },
         family_label: family.map(|it| it.label.to_string()),
         workers_max: family.map_or(0, |it| it.workers_max),
+        paused_workers: family
+            .iter()
+            .flat_map(|family| family.paused.keys().map(Name::to_string))
+            .collect(),
         has_lost_owner: object
             .owner
             .as_ref()

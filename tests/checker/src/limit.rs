@@ -39,6 +39,8 @@ pub struct Limit {
     pub family_label: Option<String>,
     /// Maximum number of workers of a family.
     pub workers_max: usize,
+    /// The key segments of the workers in `spec.pausedWorkers`.
+    pub paused_workers: BTreeSet<String>,
     /// UIDs of its owners.
     pub owners: BTreeSet<String>,
     /// Whether it was restored from a backup without its owner. Its family recognises it by its annotation.
@@ -138,6 +140,7 @@ impl Limit {
         let released = released.into_iter().flat_map(|uids| uids.split(','));
         let owners = metadata["ownerReferences"].as_array().into_iter().flatten();
         let paused = spec["pausedNames"].as_object().into_iter().flatten();
+        let paused_workers = spec["pausedWorkers"].as_object().into_iter().flatten();
         let is_derived = metadata["annotations"][PARENT].is_string();
         Self {
             kind,
@@ -161,6 +164,9 @@ impl Limit {
             workers_max: workers_max.map_or(WORKERS_MAX, |most| {
                 usize::try_from(most).unwrap_or(usize::MAX)
             }),
+            paused_workers: paused_workers
+                .map(|(worker, _)| super::worker::segment(worker))
+                .collect(),
             owners: owners.map(|owner| text(&owner["uid"])).collect(),
             allows: match spec["allowedNamespaces"]["from"].as_str() {
                 Some("All") => Allows::All,

@@ -258,7 +258,7 @@ impl Held {
                 }
                 // These parts do not affect the outcome.
                 ["fenced:" | "open:" | "level:", _]
-                | ["reserves" | "drops", "worker", _]
+                | ["reserves" | "drops" | "pauses" | "resumes", "worker", _]
                 | [_, "is", "released", "in", _, "s"] => {}
                 _ => return None,
             }

@@ -249,6 +249,7 @@ fn fit(
 
     match limit.mode {
         Mode::Paused => Fit::NotQueued,
+        Mode::Active if is_paused_worker(object_ref, limit) => Fit::NotQueued,
         _ if !allowed || limit.status.unreadable > 0 => Fit::NotQueued,
         _ if limit.has_lost_names() => Fit::NotQueued,
         _ if limit.is_named() && cluster.is_job(requester.uid) => Fit::NotQueued,
@@ -273,6 +274,12 @@ fn fit(
         Mode::Active if has_capacity(limit, requester.uid, want.amount) => Fit::Fits,
         Mode::Active => Fit::Waits,
     }
+}
+
+/// Returns `true` if `limit` is a family that pauses the worker at `object_ref`, which has no limit.
+fn is_paused_worker(object_ref: &ObjectRef, limit: &Limit) -> bool {
+    let worker = object_ref.name.rsplit_once("--");
+    worker.is_some_and(|(_, worker)| limit.paused_workers.contains(worker))
 }
 
 /// Returns `true` if the request cannot fit until a name is resumed. `limit` is the family if the

@@ -67,7 +67,11 @@ pub(super) fn spec(json: &Value) -> LimitSpec {
         admits: admits(&json["allowedNamespaces"]),
         terminating_timeout: seconds(&json["terminatingTimeoutSeconds"]),
         startup_timeout: seconds(&json["startup"]["timeoutSeconds"]),
-        family: family(&json["perWorker"]),
+        family: family(json),
+        pause_reason: json["pauseReason"]
+            .as_str()
+            .filter(|_| spec.mode == Mode::Paused)
+            .map(Arc::from),
         decay: decay(&json["decay"]),
         namespace_max: json["maxSlotsPerNamespace"].as_u64(),
         lease: seconds(&json["leaseDurationSeconds"]),
@@ -91,13 +95,16 @@ fn admits(allowed: &Value) -> Admits {
     }
 }
 
-fn family(per_worker: &Value) -> Option<FamilySpec> {
+fn family(spec: &Value) -> Option<FamilySpec> {
+    let per_worker = &spec["perWorker"];
+    let paused = fields(&spec["pausedWorkers"]);
+    let paused = paused.map(|(worker, reason)| Some((worker, reason.as_str()?.into())));
     let overrides = fields(&per_worker["overrides"]);
     let overrides = overrides.map(|(worker, slots)| Some((worker, small(slots)?)));
     Some(FamilySpec {
         label: per_worker["podLabel"].as_str()?.into(),
         overrides: overrides.collect::<Option<_>>()?,
-        paused: Default::default(),
+        paused: paused.collect::<Option<_>>()?,
         workers_max: per_worker["maxWorkers"].as_u64()?.try_into().ok()?,
         idle: seconds(&per_worker["idleSeconds"])?,
     })

@@ -98,7 +98,7 @@ impl Generator {
         match self.rng.u8(..3) {
             0 => Some(Action::Delete(key)),
             1 if slots != limit.slots => Some(Action::ScaleWorker(key, slots)),
-            _ if limit.spec["mode"] == "Paused" => Some(Action::EditWorker(key, "Active")),
+            _ if limit.is_paused() => Some(Action::EditWorker(key, "Active")),
             _ if !limit.has("slotNames") => Some(Action::EditWorker(key, "Disabled")),
             _ => None,
         }

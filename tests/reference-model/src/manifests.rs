@@ -220,6 +220,17 @@ impl<'a> Limit<'a> {
         self.spec["mode"] == "Disabled"
     }
 
+    /// Returns `true` if the manifest is paused, or lists this worker in `pausedWorkers`.
+    pub(crate) fn is_paused(self) -> bool {
+        self.spec["mode"] == "Paused" || self.is_paused_worker()
+    }
+
+    /// Returns `true` if `pausedWorkers` lists this worker. A `Disabled` family pauses none.
+    pub(crate) fn is_paused_worker(self) -> bool {
+        let is_listed = |worker| !self.spec["pausedWorkers"][worker].is_null();
+        self.worker.is_some_and(is_listed) && !self.is_disabled()
+    }
+
     pub(crate) fn has(self, field: &str) -> bool {
         !self.spec[field].is_null()
     }

@@ -79,7 +79,7 @@ impl Model {
             |count: &Count| !count.is_required || count.names.len() as u64 != count.slots;
         let mut counts = self.counts(&demand.key, estimate);
 
-        if limit.spec["mode"] == "Paused" {
+        if limit.is_paused() {
             Some("the limit is paused")
         } else if matches!(&self.disruption, Some(Disruption::Quarantine(key)) if *key == demand.manifest)
         {
@@ -203,9 +203,20 @@ impl Model {
         active.len()
     }
 
+    /// Returns the demands of the waiting requests. Those that need a paused worker occupy none of
+    /// `maxWorkers`, so they are omitted.
     fn waiting_demands(&self) -> Vec<Demand> {
-        let resolved = self.waiting.values().map(|it| self.manifests.resolve(it));
-        resolved.flat_map(|it| it.demands).collect()
+        let is_paused = |demand: &Demand| {
+            self.manifests
+                .limit(&demand.key)
+                .is_some_and(Limit::is_paused_worker)
+        };
+        self.waiting
+            .values()
+            .map(|request| self.manifests.resolve(request).demands)
+            .filter(|demands| !demands.iter().any(is_paused))
+            .flatten()
+            .collect()
     }
 
     pub(crate) fn is_worker_of(&self, key: &str, family: &str) -> bool {

@@ -113,7 +113,7 @@ pub fn run_many(batch: &Batch, progress: impl Fn(u64) + Sync) -> Summary {
 
 /// Coverage targets for a batch of a few thousand seeds: each fault, and each row of the recovery table. A missed target
 /// indicates a gap in the simulation.
-pub const MUST_BE_REACHED: [&str; 111] = [
+pub const MUST_BE_REACHED: [&str; 112] = [
     "response: 409",
     "response: 422",
     "response: 429",
@@ -175,6 +175,7 @@ pub const MUST_BE_REACHED: [&str; 111] = [
     "users: edited a derived limit",
     "users: edited a limit continuously",
     "users: lifted a quarantine",
+    "users: paused a worker",
     "users: quarantined a limit or lock",
     "users: edited a request",
     "users: forged a field",

@@ -129,7 +129,8 @@ fn execute(sim: &mut Simulation, words: &[&str], ended: &mut BTreeSet<Uid>) -> u
             server.delete_limit(&limit(name));
         }
         [
-            verb @ ("resize" | "mode" | "family" | "names" | "pause-name" | "resume-name"),
+            verb @ ("resize" | "mode" | "family" | "names" | "pause-name" | "resume-name"
+            | "pause-worker" | "resume-worker"),
             name,
             to,
         ] => {

@@ -1,5 +1,5 @@
 //! Invariants 1 and 2: the holders in a status plus external usage fit the capacity, unless the
-//! write granted nothing, and each holder has exactly one entry.
+//! write granted nothing, and each holder has exactly one entry. A paused limit has no capacity for a grant.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,7 +7,7 @@ use super::Rule;
 use crate::change::Change;
 use crate::checker::Report;
 use crate::cluster_state::ClusterState;
-use crate::limit::{Limit, Status};
+use crate::limit::{Limit, Mode, Status};
 use crate::request::Amount;
 use crate::version::{Kind, ObjectRef};
 use crate::violation::Invariant;
@@ -44,6 +44,11 @@ impl Rule for Capacity {
                 "{} of its entries cannot be parsed, so they cannot be counted",
                 new.status.unreadable
             );
+            report.add(Invariant::Capacity, &change.object_ref, message);
+        }
+
+        if let (Mode::Paused, Some(entry)) = (new.mode, change.fresh.first()) {
+            let message = format!("{} was granted during a pause", entry.holder());
             report.add(Invariant::Capacity, &change.object_ref, message);
         }
 

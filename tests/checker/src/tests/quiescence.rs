@@ -136,3 +136,12 @@ fn pod_waiting_for_creatable_worker_limit_is_reported() {
     script.play("limit gpu--w0 1");
     assert_quiescent(&script);
 }
+
+#[test]
+fn pod_waiting_for_paused_worker_is_not_reported() {
+    let family = r#"create gpu 1 perWorker={"maxWorkers":1} pausedWorkers={"w1":""}"#;
+    let mut script = Script::from(&*format!("{family}; pod a gpu:w1"));
+    assert_quiescent(&script);
+    script.play("pod b gpu:w2");
+    assert_not_quiescent(&script, "there is free capacity in limit ns/gpu--w2");
+}

@@ -94,6 +94,17 @@ fn shared_lease_becomes_exclusive_in_shared_lock() {
 }
 
 #[test]
+fn grant_during_a_pause_is_reported() {
+    let paused = "limit gpu 2; holder a gpu; pod b gpu; edit gpu mode=Paused";
+    assert_valid(&*format!("{paused}; finish a; write gpu -a"));
+    assert_violation(
+        &*format!("{paused}; write gpu +b"),
+        Capacity,
+        "during a pause",
+    );
+}
+
+#[test]
 fn grant_of_externally_used_slots_is_reported() {
     let object_ref = ObjectRef::new(Kind::Limit, "ns", "gpu");
     let version = |outside: &str, leases: &[&str]| {

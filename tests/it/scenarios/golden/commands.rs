@@ -48,6 +48,11 @@ impl Runner<'_> {
                 let paused = json!({"pausedNames": {(*key): reason}});
                 home.edit_limit(name, paused).await;
             }
+            [verb @ ("pause-worker" | "resume-worker"), name, worker] => {
+                let reason = (*verb == "pause-worker").then_some("maintenance");
+                let paused = json!({"pausedWorkers": {(*worker): reason}});
+                home.edit_limit(name, paused).await;
+            }
             ["family", name, "none"] => home.edit_limit(name, json!({"perWorker": null})).await,
             ["family", name, label] => {
                 let family = json!({"perWorker": {"podLabel": label}});

@@ -66,6 +66,7 @@ impl Generator {
         }
         vec![
             ("mode", json!(["Active", "Paused", "Disabled"])),
+            ("pauseReason", json!([null, "maintenance"])),
             ("allowedNamespaces", json!(allowed)),
             ("order", json!(["Backfill", "Strict"])),
             ("releasePolicy", json!(["Presumed", "Confirmed"])),
@@ -87,6 +88,10 @@ impl Generator {
             (
                 "perWorker.overrides",
                 json!([null, {"a": 0}, {"a": 2}, {"a": 2, "b": 3}]),
+            ),
+            (
+                "pausedWorkers",
+                json!([null, null, {"a": "maintenance"}, {"b": "", "own": ""}]),
             ),
         ]
     }
@@ -159,6 +164,7 @@ fn is_valid(old: &Value, new: &Value) -> bool {
         has("slotNames") && (has("decay") || new["mode"] == "Disabled"),
         has("pausedNames") && !has("slotNames"),
         paused.any(|(key, _)| key.contains(':')) && !has("perWorker"),
+        has("pausedWorkers") && !has("perWorker"),
         has("terminatingTimeoutSeconds") && is_confirmed,
         has("startup") && (has("decay") || has("perWorker") || has("slotNames") || is_confirmed),
         is_removed("slotNames") || is_removed("startup"),

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use sluice::api::names;
 use sluice::ledger::testing::lock;
 use sluice::ledger::testing::server::{entries, limit};
+use sluice::ledger::testing::set_worker_paused;
 use sluice::ledger::{
     Admits, Decay, FamilySpec, LOCK_SLOTS, LimitKey, LimitKind, LimitSpec, Mode, Operator, Order,
     ReleasePolicy, Requirement, Sharing, Span, Uid,
@@ -222,6 +223,19 @@ impl Simulation {
             self.server.delete_limit(&child);
             self.reach("users: deleted a derived limit");
         }
+    }
+
+    /// Pauses or resumes one of the family's workers, which need not have a limit.
+    pub(super) fn pause_worker(&mut self) {
+        let worker = self.rng.one_of(&["w1", "w2", "w3"]);
+        let reason = (!self.rng.one_in(3)).then_some("maintenance");
+        self.server.edit_spec(&limit("fam"), |spec| {
+            set_worker_paused(spec, worker, reason);
+        });
+        self.reach(match reason {
+            Some(_) => "users: paused a worker",
+            None => "users: resumed a worker",
+        });
     }
 
     /// An operator quarantines a limit or lock, or lifts its quarantine.

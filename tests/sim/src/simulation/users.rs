@@ -74,6 +74,7 @@ enum UserAction {
     ForceRelease,
     ChangeNamespace,
     EditFamily,
+    PauseWorker,
     ForceDelete,
     Quarantine,
     ChangeDecay,
@@ -106,7 +107,7 @@ const ACTIONS: [(UserAction, u64); 23] = [
     (UserAction::CleanUp, 1),
     (UserAction::UseClaims, 12),
     (UserAction::ReportExternalUsage, 1),
-    (UserAction::CleanUp, 1),
+    (UserAction::PauseWorker, 1),
 ];
 
 /// The request of a new pod.
@@ -170,6 +171,7 @@ impl Simulation {
             UserAction::RemoveForeignGate => self.remove_foreign_gate(),
             UserAction::ForceRelease => self.release_manually(),
             UserAction::ChangeNamespace => self.change_namespace(),
+            UserAction::PauseWorker => self.pause_worker(),
             UserAction::EditFamily => self.edit_family(),
             UserAction::ForceDelete => self.force_delete(),
             UserAction::Quarantine => self.quarantine(),

@@ -208,6 +208,9 @@ fn limit_manifest(limit: &LimitObject) -> Value {
     if let Some(family) = &spec.family {
         object["spec"]["perWorker"] = json!({"podLabel": family.label.as_str(),
             "maxWorkers": family.workers_max, "idleSeconds": family.idle.0 / 1_000});
+        for (worker, reason) in &family.paused {
+            object["spec"]["pausedWorkers"][worker.as_str()] = json!(&**reason);
+        }
     }
     if **status != LimitState::default() {
         object["status"] = status_json(key.kind, status, &key.namespace);
