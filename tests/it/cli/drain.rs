@@ -67,7 +67,7 @@ async fn drain_beside_a_backlog_starts_nothing_on_its_worker_and_delays_no_other
     }
     fixture.wait_for_queue_length("gpu--w1", 3).await;
 
-    let command = fixture.sluice_command("pause gpu:w1 --reason 'new driver' --wait");
+    let command = fixture.sluice_command("pause gpu:w1 --reason 'new driver' --wait --timeout 10m");
     let drain = tokio::spawn(run_async(command));
     let event = fixture.wait_for_event("b1", "LimitPaused").await;
     assert_contains(&event, "\"new driver\"");
@@ -311,7 +311,9 @@ async fn wait_fails_if_the_worker_is_resumed() {
     let fixture = Fixture::new("cli-drain-resumed").await;
     fixture.create_family("gpu", 1).await;
     run_pod(&fixture, "a", "w1").await;
-    let drain = tokio::spawn(run_async(fixture.sluice_command("pause gpu:w1 --wait")));
+    let drain = tokio::spawn(run_async(
+        fixture.sluice_command("pause gpu:w1 --wait --timeout 10m"),
+    ));
     fixture
         .wait_for_limit("gpu--w1", "paused", |limit| {
             limit.spec()["mode"] == "Paused"
