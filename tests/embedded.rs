@@ -60,7 +60,10 @@ impl Backend for EmbeddedBackend {
     }
 
     async fn create_lock(&self, key: &str) {
-        self.0.create_lock(key, &LockSpec::default()).await.unwrap();
+        self.0
+            .create_lock(key, None, &LockSpec::default())
+            .await
+            .unwrap();
     }
 
     fn builder(&self) -> ClientBuilder {
@@ -75,7 +78,7 @@ impl Backend for EmbeddedBackend {
             lock: false,
             key: limit.to_owned(),
         };
-        let status = self.0.limit_statuses(&[wanted]).await.remove(0);
+        let (status, _) = self.0.read_limit(&wanted).await.unwrap();
         let found = status.found.unwrap_or_default();
         (found.held, found.waiting)
     }

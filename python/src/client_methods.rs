@@ -203,7 +203,7 @@ impl Client {
         let embedded = self.limits(py)?;
         match wait(
             py,
-            Box::pin(embedded.create_lock(key, &LockSpec::default())),
+            Box::pin(embedded.create_lock(key, None, &LockSpec::default())),
         )? {
             Err(StoreError::Exists(_)) => Ok(()),
             done => done.map_err(invalid),

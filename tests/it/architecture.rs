@@ -57,7 +57,7 @@ fn ledger_forbids_clocks_randomness_and_hash_maps() {
 const LAYERS: [(&str, &str); 10] = [
     (
         "crates/api/src",
-        "duration key worker names slot_names rules spec request status via granted limit claim_extension claim lock",
+        "duration key worker names slot_names rules spec request status via granted limit claim lock",
     ),
     (
         "crates/core/src",

@@ -9,7 +9,7 @@
 //! a real API server in `tests/it/crds.rs`.
 
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{
-    CustomResourceDefinition, JSON, JSONSchemaProps,
+    CustomResourceDefinition, JSON,
 };
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
@@ -26,7 +26,6 @@ use crate::spec::{Decay, MAX_SECONDS};
 use crate::status::{LockMode, MAX_LEASE_SLOTS, MAX_TOKEN, MAX_UID_LENGTH, MAX_USES};
 use crate::via::{MAX_VIA_LENGTH, Via};
 
-pub use crate::claim_extension::{ClaimSlotsExtension, ClaimSpecExtension};
 pub use crate::spec::MIN_LEASE_DURATION_SECONDS;
 
 /// The default `leaseDurationSeconds`, used if neither the claim nor its limits set one.
@@ -65,11 +64,6 @@ pub const MAX_MESSAGE_LENGTH: usize = 1024;
 
 /// The request of a `SlotClaim`. Immutable, except for `session`, `user`, `copies`, `renew` and
 /// `release`.
-// A doc comment would become part of the CRD.
-#[cfg_attr(
-    doc,
-    doc = "\n**Lacks newer fields.** To replace an object, read it as [`Lossless`](crate::Lossless)."
-)]
 #[derive(CustomResource, Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[kube(
     group = "sluice.dev",
@@ -234,6 +228,23 @@ pub struct ClaimSlots {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = MAX_NAME_LENGTH))]
     pub worker: Option<String>,
+    /// Fewest slots that a `RateLimit` claim accepts. If the limit can never have all of `slots`
+    /// free beside its current holders, the claim takes as many as it can have, but at least this
+    /// number. `status.grants` reports the amount. Not allowed with `reusable`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "i32", range(min = 1, max = MAX_WEIGHT))]
+    pub min_slots: Option<u32>,
+}
+
+impl Default for ClaimSlots {
+    fn default() -> Self {
+        Self {
+            limit: String::new(),
+            slots: one_slot(),
+            worker: None,
+            min_slots: None,
+        }
+    }
 }
 
 /// A request for one lock.
@@ -254,10 +265,11 @@ pub struct ClaimLock {
 pub enum ClaimKind {
     /// Slots are held until they are released or lost.
     #[default]
-    #[serde(alias = "BackOff")]
     Concurrency,
     /// Slots are consumed once and refill over time.
     RateLimit,
+    /// The limits, which must have `decay`, are suspended until the claim is released or lost.
+    BackOff,
 }
 
 /// The action if a claim's limit or lock does not exist.
@@ -329,6 +341,12 @@ pub struct SlotClaimStatus {
     #[serde(skip_serializing_if = "String::is_empty")]
     #[schemars(length(max = MAX_MESSAGE_LENGTH))]
     pub message: String,
+    /// Number of requests ahead of this claim in the queue when `message` was written.
+    /// Informational: it is not updated as the queue advances, and counting stops at 1000. Absent
+    /// if the claim is not queued.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "i32", range(min = 0))]
+    pub ahead: Option<u32>,
     /// Limit or lock that `reason` refers to, such as the one that blocked a `Pending` claim when
     /// `message` was written. Absent if the reason refers to none.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -380,34 +398,6 @@ impl SlotClaimStatus {
     /// `renew.until` as an ordinary claim, and does not end it on time.
     pub fn is_hold(&self) -> bool {
         self.phase == ClaimPhase::Granted && self.reason == HOLD_REASON
-    }
-}
-
-/// The queue position in the status of a `SlotClaim`.
-///
-/// It is deserialized from the same object as [`SlotClaimStatus`]. A new field in that type would
-/// break applications that build it with a struct literal.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
-#[non_exhaustive]
-pub struct ClaimQueueStatus {
-    /// The number of requests ahead in the queue when `status.message` was written. `None` if the
-    /// claim is not queued, or if the controller or the CRD predates this field.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub ahead: Option<u32>,
-}
-
-/// Returns the schema of [`ClaimQueueStatus::ahead`].
-fn ahead_schema() -> JSONSchemaProps {
-    let description = "Number of requests ahead of this claim in the queue when `message` was written. \
-        Informational: it is not updated as the queue advances, and counting stops at 1000. \
-        Absent if the claim is not queued.";
-    JSONSchemaProps {
-        description: Some(description.to_owned()),
-        type_: Some("integer".to_owned()),
-        format: Some("int32".to_owned()),
-        minimum: Some(0.0),
-        ..JSONSchemaProps::default()
     }
 }
 
@@ -537,14 +527,9 @@ pub fn crd() -> CustomResourceDefinition {
             continue;
         };
 
-        if let Some(spec) = parts.get_mut("spec") {
-            crate::claim_extension::extend_schema(spec);
-        }
         if let Some(status) = parts.get_mut("status") {
             status.default = Some(JSON(serde_json::json!({})));
             status.nullable = None;
-            let fields = status.properties.get_or_insert_default();
-            fields.insert("ahead".to_owned(), ahead_schema());
         }
     }
     crd

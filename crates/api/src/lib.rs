@@ -21,7 +21,6 @@
 //! and `tests/it/crds.rs` tests the CRDs against a real API server.
 
 pub mod claim;
-mod claim_extension;
 pub mod conditions;
 pub mod duration;
 pub mod granted;

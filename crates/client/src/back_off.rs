@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use sluice_api::claim::MIN_LEASE_DURATION_SECONDS;
+use sluice_api::claim::{ClaimKind, MIN_LEASE_DURATION_SECONDS};
 use sluice_api::key::quoted;
 use sluice_api::worker::parse_key;
 use tracing::warn;
@@ -104,7 +104,7 @@ impl Client {
     async fn hold_back_off(&self, key: &str) -> Result<(), String> {
         let draft = Draft {
             slots: vec![(key.to_owned(), 1)],
-            is_back_off: true,
+            kind: ClaimKind::BackOff,
             own_claim: true,
             lease: Some(LEASE),
             // Releasing the claim after a pause of the API server would let requests through.

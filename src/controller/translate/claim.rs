@@ -13,13 +13,10 @@ use super::patch::{add, remove, test, without_nulls};
 use super::pod::{arrival, effective_priority, lease_granted, version};
 use super::status::{attempt_number, attempt_of, time};
 use crate::api::claim::{
-    ClaimGrant, ClaimPhase as ApiPhase, ClaimSpecExtension, HOLD_REASON, SlotClaimSpec,
-    SlotClaimStatus,
+    ClaimGrant, ClaimPhase as ApiPhase, HOLD_REASON, SlotClaimSpec, SlotClaimStatus,
 };
 use crate::controller::transport::PatchOperation;
-use crate::convert::{
-    api_decay, claim_grant, claim_view, claim_wants, extend_view, limit_reference,
-};
+use crate::convert::{api_decay, claim_grant, claim_view, claim_wants, limit_reference};
 use crate::ledger::{
     Amount, Attempt, ClaimAction, ClaimView, Granted, GrantedLease, InvalidRequest, LimitKey, Name,
     RequestView, Span,
@@ -36,7 +33,6 @@ pub fn claim(object: DynamicObject, priority_max: Option<i32>) -> RequestView {
     let namespace: Name = meta.namespace.clone().unwrap_or_default().into();
     let spec = data.get_mut("spec").map(Value::take).unwrap_or_default();
     let status = data.get_mut("status").map(Value::take).unwrap_or_default();
-    let extension = ClaimSpecExtension::read(&spec);
     let (spec, spec_broken) = match SlotClaimSpec::deserialize(&spec) {
         Ok(spec) => (spec, None),
         Err(error) => (parse_valid_fields(&spec), Some(format!("spec: {error}"))),
@@ -74,8 +70,7 @@ pub fn claim(object: DynamicObject, priority_max: Option<i32>) -> RequestView {
 
     let uid = meta.uid.unwrap_or_default().into();
     let name = meta.name.unwrap_or_default().into();
-    let mut view = RequestView::for_claim(uid, namespace, name, parsed, claim);
-    extend_view(&mut view, &spec, &extension);
+    let view = RequestView::for_claim(uid, namespace, name, parsed, claim);
     RequestView {
         version: version(meta.resource_version.as_deref().unwrap_or_default()),
         arrival: arrival(meta.creation_timestamp.as_ref()),

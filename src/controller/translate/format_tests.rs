@@ -215,6 +215,7 @@ fn previous_version_reads_claims() {
             limit: "gpu".to_owned(),
             slots: 2,
             worker: Some("w".to_owned()),
+            min_slots: None,
         }],
         locks: vec![ClaimLock {
             lock: "deploy".to_owned(),

@@ -50,6 +50,7 @@ fn claim_spec(limit: &str) -> SlotClaimSpec {
             limit: limit.to_owned(),
             slots: 1,
             worker: None,
+            min_slots: None,
         }],
         session: "first".to_owned(),
         ..SlotClaimSpec::default()

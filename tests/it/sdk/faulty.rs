@@ -10,9 +10,10 @@ use async_trait::async_trait;
 use futures::StreamExt as _;
 use futures::stream::BoxStream;
 use sluice::api::{ConcurrencyLimitSpec, LockSpec};
+use sluice::client::in_process::InProcessStore;
 use sluice::client::store::{
-    ClaimAt, ClaimVersion, LimitStatus, NewClaim, ServerStartup, Store, StoreError, Swap, Wanted,
-    Watched,
+    ClaimAt, ClaimVersion, LimitStatus, LoginFailure, NameStatus, NewClaim, RequestLimiter,
+    ServerStartup, Store, StoreError, Swap, Wanted, Watched,
 };
 use sluice::client::{Client, ClientBuilder, Cluster};
 use tokio::sync::watch;
@@ -123,6 +124,38 @@ impl Store for FaultyStore {
         self.inner.namespace()
     }
 
+    fn address(&self) -> Option<String> {
+        self.inner.address()
+    }
+
+    fn server(&self) -> Option<&str> {
+        self.inner.server()
+    }
+
+    fn server_time(&self) -> Option<Duration> {
+        self.inner.server_time()
+    }
+
+    fn pending_login(&self) -> Option<&str> {
+        self.inner.pending_login()
+    }
+
+    async fn log_in(&self) -> Result<(), StoreError> {
+        self.inner.log_in().await
+    }
+
+    fn login_failure(&self) -> Option<LoginFailure> {
+        self.inner.login_failure()
+    }
+
+    async fn close(&self) {
+        self.inner.close().await;
+    }
+
+    fn has_logged_in(&self) -> bool {
+        self.inner.has_logged_in()
+    }
+
     async fn user(&self) -> Result<String, StoreError> {
         self.intercept(Call::User, self.inner.user()).await
     }
@@ -160,12 +193,9 @@ impl Store for FaultyStore {
         self.intercept(Call::Get, self.inner.get(name)).await
     }
 
-    async fn get_with_position(
-        &self,
-        name: &str,
-    ) -> Result<Option<(ClaimVersion, Option<u32>)>, StoreError> {
-        let get = self.inner.get_with_position(name);
-        self.intercept(Call::Get, get).await
+    async fn poll(&self, session: &str, name: &str) -> Result<Option<ClaimVersion>, StoreError> {
+        self.intercept(Call::Get, self.inner.poll(session, name))
+            .await
     }
 
     async fn of_pod(&self, uid: &str) -> Result<Vec<ClaimVersion>, StoreError> {
@@ -175,21 +205,12 @@ impl Store for FaultyStore {
     async fn renew(
         &self,
         at: &ClaimAt,
-        seq: i64,
-        copies: Option<i32>,
-    ) -> Result<ClaimVersion, StoreError> {
-        self.inner.renew(at, seq, copies).await
-    }
-
-    async fn renew_after(
-        &self,
-        at: &ClaimAt,
         last: i64,
         seq: i64,
         copies: Option<i32>,
     ) -> Result<ClaimVersion, StoreError> {
         self.renewals.fetch_add(1, Ordering::Relaxed);
-        let renewed = self.inner.renew_after(at, last, seq, copies);
+        let renewed = self.inner.renew(at, last, seq, copies);
         self.intercept(Call::Renew, renewed).await
     }
 
@@ -197,15 +218,11 @@ impl Store for FaultyStore {
         self.intercept(Call::Adopt, self.inner.adopt(swap)).await
     }
 
-    async fn release(&self, at: &ClaimAt) -> Result<ClaimVersion, StoreError> {
-        self.intercept(Call::Release, self.inner.release(at)).await
-    }
-
-    async fn release_after(&self, at: &ClaimAt, last: i64) -> Result<ClaimVersion, StoreError> {
+    async fn release(&self, at: &ClaimAt, last: Option<i64>) -> Result<ClaimVersion, StoreError> {
         if self.stuck.lock().unwrap().contains(&at.name) {
             return Err(StoreError::Unknown("this release was dropped".to_owned()));
         }
-        self.intercept(Call::Release, self.inner.release_after(at, last))
+        self.intercept(Call::Release, self.inner.release(at, last))
             .await
     }
 
@@ -230,15 +247,28 @@ impl Store for FaultyStore {
         self.inner.watch_lock(key).await
     }
 
-    async fn create_lock(&self, key: &str, spec: &LockSpec) -> Result<(), StoreError> {
-        self.inner.create_lock(key, spec).await
+    async fn create_lock(
+        &self,
+        key: &str,
+        name: Option<&str>,
+        spec: &LockSpec,
+    ) -> Result<(), StoreError> {
+        self.inner.create_lock(key, name, spec).await
     }
 
     async fn create_limit(&self, key: &str, spec: &ConcurrencyLimitSpec) -> Result<(), StoreError> {
         self.inner.create_limit(key, spec).await
     }
 
-    async fn limit_statuses(&self, wanted: &[Wanted]) -> Vec<LimitStatus> {
-        self.inner.limit_statuses(wanted).await
+    async fn read_limit(&self, wanted: &Wanted) -> Result<(LimitStatus, NameStatus), StoreError> {
+        self.inner.read_limit(wanted).await
+    }
+
+    fn direct(&self) -> Option<&dyn InProcessStore> {
+        self.inner.direct()
+    }
+
+    fn limiter(&self) -> Option<&RequestLimiter> {
+        self.inner.limiter()
     }
 }

@@ -101,13 +101,13 @@ async fn renewal_by_a_clone_is_detected_without_a_watch() {
         uid: claim.metadata.uid.unwrap(),
         session: claim.spec.session,
     };
-    copy.renew_after(&at, last, last + 1, None).await.unwrap();
+    copy.renew(&at, last, last + 1, None).await.unwrap();
     assert_eq!(slots.lost().await, Loss::Adopted);
     assert!(started.elapsed() < LEASE, "{:?}", started.elapsed());
     assert!(slots.release().await.is_err());
-    assert!(copy.release_after(&at, last).await.is_err());
+    assert!(copy.release(&at, Some(last)).await.is_err());
     assert!(!copy.get(&name).await.unwrap().unwrap().spec.release);
-    copy.release_after(&at, last + 1).await.unwrap();
+    copy.release(&at, Some(last + 1)).await.unwrap();
     finish_empty(fixture, "gpu").await;
 }
 

@@ -35,8 +35,8 @@ pub(crate) fn begin_in_process(
     engine.session().clone_into(&mut spec.session);
     spec.user = IN_PROCESS_USER.to_owned();
     let holder: Arc<dyn Holder> = Arc::clone(&holder_state) as _;
-    let extension = &submission.plan.extension;
-    let outcome = match store.claim_extended(NewClaim { name, spec }, extension, holder) {
+    let is_flexible = spec.slots.iter().any(|entry| entry.min_slots.is_some());
+    let outcome = match store.claim(NewClaim { name, spec }, holder) {
         Ok(outcome) => outcome,
         Err(error) => {
             engine.untrack_task(task);
@@ -52,7 +52,7 @@ pub(crate) fn begin_in_process(
                 let missing = wanted.missing(&granted, engine.store().namespace());
                 holder_state.grant(|grant| grant.missing = missing);
             }
-            if !extension.slots.is_empty() {
+            if is_flexible {
                 // The claim is deleted below, and the caller needs the amounts.
                 let granted = store.tokens(&id);
                 holder_state.grant(|grant| grant.tokens = granted);

@@ -124,6 +124,7 @@ fn plan() -> Plan {
                 limit: "gpu".to_owned(),
                 slots: 1,
                 worker: None,
+                min_slots: None,
             }],
             ..SlotClaimSpec::default()
         }),

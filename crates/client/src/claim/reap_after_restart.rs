@@ -102,7 +102,7 @@ async fn release(engine: &Engine, claim: &ClaimVersion) -> Result<(), StoreError
     }
 
     // The server rejects the release if the claim has been taken over since it was listed.
-    match engine.store().release(&claim.at()).await {
+    match engine.store().release(&claim.at(), None).await {
         Ok(_) => {
             debug!(target: "sluice::client", claim = claim.name, "released a claim left by a previous process");
             Ok(())

@@ -64,7 +64,7 @@ async fn release(engine: &Engine, dead: DeadSession) {
             continue;
         }
 
-        match store.release(&found.at()).await {
+        match store.release(&found.at(), None).await {
             Ok(_) => {
                 debug!(target: "sluice::client", claim = name, "released an idle claim left by a dead process");
             }

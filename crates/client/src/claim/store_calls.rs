@@ -11,7 +11,7 @@ use crate::engine::Engine;
 use crate::holder::{HolderState, Intent};
 use crate::store::{
     ClaimVersion, HEDGE_AFTER, NewClaim, Priority, RESPONSE_TIMEOUT_MIN, RequestPermit, Store,
-    StoreError, with_timeout,
+    StoreError, try_read_limit, with_timeout,
 };
 use sluice_api::claim::SlotClaimSpec;
 use sluice_api::limit::{ConcurrencyLimitSpec, Decay};
@@ -186,23 +186,16 @@ async fn call_store(
                 name: name.into(),
                 spec: Box::new(spec),
             };
-            if plan.extension.is_empty() {
-                store.create(&claim).await.map(written)
-            } else {
-                store
-                    .create_extended(&claim, &plan.extension)
-                    .await
-                    .map(written)
-            }
+            store.create(&claim).await.map(written)
         }
         StoreCall::Read | StoreCall::Confirm(_) => {
             Ok(read_response(engine, store.get(name).await?))
         }
         StoreCall::TakeOver(swap) => store.adopt(&swap).await.map(written),
-        StoreCall::Release(at, after) => store.release_after(&at, after).await.map(written),
+        StoreCall::Release(at, after) => store.release(&at, Some(after)).await.map(written),
         StoreCall::Delete(uid) => store.delete(name, &uid).await.map(|()| StoreResponse::Done),
         StoreCall::Renew(at, renewal) => store
-            .renew_after(&at, renewal.after, renewal.seq, renewal.copies)
+            .renew(&at, renewal.after, renewal.seq, renewal.copies)
             .await
             .map(written),
         // Handled by the task without contacting the server.
@@ -216,16 +209,15 @@ async fn warn_if_different(
     key: String,
     template: Box<ConcurrencyLimitSpec>,
 ) {
-    let wanted = [Wanted { lock: false, key }];
-    let status = store.limit_statuses(&wanted).await.pop();
-    let Some(found) = status.and_then(|status| status.found) else {
+    let wanted = Wanted { lock: false, key };
+    let Some(found) = try_read_limit(store.as_ref(), &wanted).await else {
         return;
     };
     let Some(actual) = found.slots.and_then(|slots| i32::try_from(slots).ok()) else {
         return;
     };
 
-    let key = &wanted[0].key;
+    let key = &wanted.key;
     let slots = template.slots;
     match template.decay {
         Some(decay) => warn_if_admits_more(key, actual, found.decay, Bucket { slots, decay }),

@@ -36,16 +36,14 @@ use http::Method;
 use k8s_openapi::jiff::Timestamp;
 use kube::core::{ObjectList, TypeMeta};
 use kube::{Api, Client, Config, Resource as _};
-use serde::de::DeserializeOwned;
-use serde::{Deserialize as _, Serialize};
+use serde::Serialize;
 use serde_json::{Value, json};
 
 use crate::data::{ConnectError, LimitStatus, LoginFailure, Wanted};
 use crate::store::{
-    ClaimAt, ClaimVersion, NameStatus, NewClaim, Priority, RequestLimiter, ServerStartup, Store,
-    StoreError, Swap, Watched, limiter, with_timeout,
+    ClaimAt, ClaimVersion, InProcessStore, NameStatus, NewClaim, Priority, RequestLimiter,
+    ServerStartup, Store, StoreError, Swap, Watched, limiter, with_timeout,
 };
-use sluice_api::claim::ClaimSpecExtension;
 use sluice_api::key::QualifiedKey;
 use sluice_api::limit::{ConcurrencyLimit, ConcurrencyLimitSpec};
 use sluice_api::lock::{Lock, LockSpec};
@@ -175,16 +173,6 @@ impl Cluster {
 
     fn claim(&self, name: &str) -> String {
         format!("{}/{name}", self.claims)
-    }
-
-    /// Reads a claim, or returns `None` if it does not exist.
-    async fn read<T: DeserializeOwned>(&self, name: &str) -> Result<Option<T>, StoreError> {
-        let path = self.claim(name);
-        match call::<Value, T>(&self.client, Method::GET, &path, JSON, None).await {
-            Ok(claim) => Ok(Some(claim)),
-            Err(StoreError::NotFound(_)) => Ok(None),
-            Err(error) => Err(error),
-        }
     }
 
     /// Lists the claims that have this label, bypassing any cache.
@@ -323,15 +311,6 @@ impl Store for Cluster {
     }
 
     async fn create(&self, claim: &NewClaim) -> Result<ClaimVersion, StoreError> {
-        self.create_extended(claim, &ClaimSpecExtension::default())
-            .await
-    }
-
-    async fn create_extended(
-        &self,
-        claim: &NewClaim,
-        extension: &ClaimSpecExtension,
-    ) -> Result<ClaimVersion, StoreError> {
         let mut labels = json!({(names::SESSION): claim.spec.session});
         if let Some(pod) = &claim.spec.pod_ref {
             labels[names::POD_UID] = json!(pod.uid);
@@ -352,7 +331,6 @@ impl Store for Cluster {
             },
             "spec": claim.spec,
         });
-        extension.write(&mut body["spec"]);
 
         let mut created = self.post(&body, claim.spec.priority).await;
         if matches!(created, Err(StoreError::Forbidden(_)))
@@ -367,7 +345,12 @@ impl Store for Cluster {
     }
 
     async fn get(&self, name: &str) -> Result<Option<ClaimVersion>, StoreError> {
-        Ok(self.read::<SlotClaim>(name).await?.map(Into::into))
+        let path = self.claim(name);
+        match call::<Value, SlotClaim>(&self.client, Method::GET, &path, JSON, None).await {
+            Ok(claim) => Ok(Some(claim.into())),
+            Err(StoreError::NotFound(_)) => Ok(None),
+            Err(error) => Err(error),
+        }
     }
 
     async fn poll(&self, session: &str, name: &str) -> Result<Option<ClaimVersion>, StoreError> {
@@ -388,28 +371,11 @@ impl Store for Cluster {
         }
     }
 
-    async fn get_with_position(
-        &self,
-        name: &str,
-    ) -> Result<Option<(ClaimVersion, Option<u32>)>, StoreError> {
-        self.read(name).await?.map(with_position).transpose()
-    }
-
     async fn of_pod(&self, uid: &str) -> Result<Vec<ClaimVersion>, StoreError> {
         self.list(names::POD_UID, uid).await
     }
 
     async fn renew(
-        &self,
-        at: &ClaimAt,
-        seq: i64,
-        copies: Option<i32>,
-    ) -> Result<ClaimVersion, StoreError> {
-        self.change(&self.renewals, at, None, renewing(seq, copies))
-            .await
-    }
-
-    async fn renew_after(
         &self,
         at: &ClaimAt,
         last: i64,
@@ -436,13 +402,9 @@ impl Store for Cluster {
             .await
     }
 
-    async fn release(&self, at: &ClaimAt) -> Result<ClaimVersion, StoreError> {
-        self.change(&self.client, at, None, release_ops()).await
-    }
-
-    async fn release_after(&self, at: &ClaimAt, last: i64) -> Result<ClaimVersion, StoreError> {
-        self.change(&self.client, at, Some(last), release_ops())
-            .await
+    async fn release(&self, at: &ClaimAt, last: Option<i64>) -> Result<ClaimVersion, StoreError> {
+        let release = json!({"op": "add", "path": "/spec/release", "value": true});
+        self.change(&self.client, at, last, vec![release]).await
     }
 
     async fn delete(&self, name: &str, uid: &str) -> Result<(), StoreError> {
@@ -472,42 +434,19 @@ impl Store for Cluster {
         self.create_for(key, limit).await.map(drop)
     }
 
-    async fn create_lock(&self, key: &str, spec: &LockSpec) -> Result<(), StoreError> {
-        let lock = |name: &str| Lock::new(name, spec.clone());
-        self.create_for(key, lock).await.map(drop)
-    }
-
-    async fn create_hashed_lock(
+    async fn create_lock(
         &self,
         key: &str,
-        name: &str,
+        name: Option<&str>,
         spec: &LockSpec,
     ) -> Result<(), StoreError> {
         let lock = |object_name: &str| {
             let mut lock = Lock::new(object_name, spec.clone());
-            let annotation = (names::LOCK_NAME.to_owned(), name.to_owned());
-            lock.metadata.annotations = Some([annotation].into());
+            let annotations = |name: &str| [(names::LOCK_NAME.to_owned(), name.to_owned())].into();
+            lock.metadata.annotations = name.map(annotations);
             lock
         };
         self.create_for(key, lock).await.map(drop)
-    }
-
-    async fn limit_statuses(&self, wanted: &[Wanted]) -> Vec<LimitStatus> {
-        self.limit_statuses_with_names(wanted)
-            .await
-            .into_iter()
-            .map(|(status, _)| status)
-            .collect()
-    }
-
-    async fn limit_statuses_with_names(&self, wanted: &[Wanted]) -> Vec<(LimitStatus, NameStatus)> {
-        let reads = wanted.iter().map(|wanted| async {
-            let unread = |_| (LimitStatus::of(wanted), NameStatus::default());
-            // The caller cannot take one permit for several reads.
-            let read = limiter::send(self, Priority::Ordinary, self.read_limit(wanted));
-            read.await.unwrap_or_else(unread)
-        });
-        futures::future::join_all(reads).await
     }
 
     async fn read_limit(&self, wanted: &Wanted) -> Result<(LimitStatus, NameStatus), StoreError> {
@@ -516,6 +455,10 @@ impl Store for Cluster {
 
     async fn watch_lock(&self, key: &str) -> Result<BoxStream<'static, Vec<i64>>, StoreError> {
         watch::watch_lock(&self.client, &self.namespace, key).await
+    }
+
+    fn direct(&self) -> Option<&dyn InProcessStore> {
+        None
     }
 
     fn limiter(&self) -> Option<&RequestLimiter> {
@@ -535,14 +478,6 @@ impl std::fmt::Debug for Cluster {
     }
 }
 
-/// Decodes a claim and its `status.ahead`, which [`SlotClaim`] does not include.
-fn with_position(object: Value) -> Result<(ClaimVersion, Option<u32>), StoreError> {
-    let queue = claim::ClaimQueueStatus::deserialize(&object["status"]).unwrap_or_default();
-    let claim: SlotClaim = serde_json::from_value(object)
-        .map_err(|error| store_error(&kube::Error::SerdeError(error), false))?;
-    Ok((claim.into(), queue.ahead))
-}
-
 /// Returns the patch operations that renew a claim.
 fn renewing(seq: i64, copies: Option<i32>) -> Vec<Value> {
     let mut changes = vec![json!({"op": "replace", "path": "/spec/renew", "value": renewal(seq)})];
@@ -550,11 +485,6 @@ fn renewing(seq: i64, copies: Option<i32>) -> Vec<Value> {
         copies.map(|copies| json!({"op": "replace", "path": "/spec/copies", "value": copies})),
     );
     changes
-}
-
-/// Returns the patch operation that releases a claim.
-fn release_ops() -> Vec<Value> {
-    vec![json!({"op": "add", "path": "/spec/release", "value": true})]
 }
 
 /// Builds a renewal with this sequence number. The timestamp is informational.

@@ -4,13 +4,13 @@ use std::sync::Arc;
 
 use sluice_api::Via as ApiVia;
 use sluice_api::claim::{ClaimGrant, ClaimIfMissing, ClaimKind, LimitReference, SlotClaimSpec};
-use sluice_api::claim::{ClaimPhase as ApiPhase, ClaimSpecExtension, SlotClaimStatus};
+use sluice_api::claim::{ClaimPhase as ApiPhase, ClaimSlots, SlotClaimStatus};
 use sluice_api::granted::GrantedKind;
 use sluice_api::key::{Key, QualifiedKey};
 use sluice_api::status::LockMode;
+use sluice_core::Via;
 use sluice_core::{Amount, GrantedLease, LimitKey, LimitKind, Mention, Name, ParsedRequest, Span};
 use sluice_core::{ClaimPhase, ClaimView, LeaseTerms, Micros, Reuse, ReusePurpose, RevokeReason};
-use sluice_core::{RequestView, Via};
 
 /// Converts the fields that are specific to claims. Omits the description, the user and the
 /// session, which an embedded ledger does not need.
@@ -45,14 +45,14 @@ pub fn claim_view(spec: &SlotClaimSpec, status: &SlotClaimStatus, namespace: &Na
         description: None,
         user: None,
         session: None,
-        is_back_off: false,
-        min_slots: Vec::new(),
+        is_back_off: spec.kind == ClaimKind::BackOff,
+        min_slots: min_slots(spec),
         reuse: (spec.reusable && !is_taken(spec)).then(|| Reuse {
             // A session may be copied into another namespace, where it counts as a different
             // client.
             program: format!("{namespace}/{}", spec.session).into(),
             purpose: match spec.kind {
-                ClaimKind::Concurrency => ReusePurpose::Hold,
+                ClaimKind::Concurrency | ClaimKind::BackOff => ReusePurpose::Hold,
                 ClaimKind::RateLimit => ReusePurpose::Rate,
             },
             copies: spec.copies_in(status),
@@ -65,28 +65,16 @@ pub fn claim_view(spec: &SlotClaimSpec, status: &SlotClaimStatus, namespace: &Na
     }
 }
 
-/// Adds the extension of a claim's spec to the view that was converted from `spec`.
-pub fn extend_view(view: &mut RequestView, spec: &SlotClaimSpec, extension: &ClaimSpecExtension) {
-    let (Some(claim), Ok(wants)) = (&mut view.claim, &mut view.parsed) else {
-        return;
-    };
-
-    if extension.is_back_off {
-        claim.is_back_off = true;
-        // The ledger checks on arrival that a take of one slot would be valid.
-        let take = |mention: &Mention| Mention {
-            limit: mention.limit.clone(),
-            amount: Amount::Rate(1),
-        };
-        wants.mentions = wants.mentions.iter().map(take).collect();
-    } else if is_taken(spec) {
-        claim.min_slots = spec
-            .slots
-            .iter()
-            .zip(&extension.slots)
-            .map(|(entry, extra)| extra.min_slots.unwrap_or(entry.slots.unsigned_abs()))
-            .collect();
+/// Returns the fewest slots that a take accepts for each entry, or nothing if no amount is flexible.
+fn min_slots(spec: &SlotClaimSpec) -> Vec<u32> {
+    let least = |entry: &ClaimSlots| entry.min_slots.filter(|least| *least > 0);
+    if !is_taken(spec) || spec.slots.iter().all(|entry| least(entry).is_none()) {
+        return Vec::new();
     }
+    spec.slots
+        .iter()
+        .map(|entry| least(entry).unwrap_or(entry.slots.unsigned_abs()))
+        .collect()
 }
 
 /// Returns the end of a hold. A hold with an invalid time lasts as long as its lease.
@@ -187,7 +175,10 @@ pub fn claim_mentions(spec: &SlotClaimSpec, namespace: &Name) -> Result<Arc<[Men
             None => key.key,
         };
 
-        let amount = if rate {
+        let amount = if spec.kind == ClaimKind::BackOff {
+            // The ledger checks on arrival that a take of one slot would be valid.
+            Amount::Rate(1)
+        } else if rate {
             Amount::Rate(slots)
         } else {
             Amount::Slots(slots)

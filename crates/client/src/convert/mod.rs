@@ -10,8 +10,8 @@ use jiff::Timestamp;
 use sluice_core::Micros;
 
 pub use claim::{
-    api_via, claim_grant, claim_mentions, claim_view, claim_wants, extend_view, limit_reference,
-    seconds, wants_of,
+    api_via, claim_grant, claim_mentions, claim_view, claim_wants, limit_reference, seconds,
+    wants_of,
 };
 pub use limit::{api_decay, api_slot_names, decay, limit_spec, lock_spec, slot_names};
 

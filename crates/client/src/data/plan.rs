@@ -9,9 +9,9 @@ use std::time::Duration;
 
 use super::{AcquireError, IfUnavailable, OnDemandLock, OnLoss, Pod, Token, Wanted};
 use sluice_api::claim::{
-    ClaimIfMissing, ClaimKind, ClaimLock, ClaimSlots, ClaimSpecExtension,
-    DEFAULT_LEASE_DURATION_SECONDS, LimitReference, MAX_CLAIM_SECONDS, MAX_COPIES,
-    MAX_HOLDER_LENGTH, MIN_LEASE_DURATION_SECONDS, SlotClaimSpec,
+    ClaimIfMissing, ClaimKind, ClaimLock, ClaimSlots, DEFAULT_LEASE_DURATION_SECONDS,
+    LimitReference, MAX_CLAIM_SECONDS, MAX_COPIES, MAX_HOLDER_LENGTH, MIN_LEASE_DURATION_SECONDS,
+    SlotClaimSpec,
 };
 use sluice_api::granted::GrantedKind;
 use sluice_api::key::{QualifiedKey, quoted};
@@ -64,8 +64,6 @@ pub(crate) struct Draft {
     pub(crate) follows_denial: bool,
     /// The fewest slots that a take accepts of each limit, if that is less than `slots`.
     pub(crate) min_slots: Vec<(String, u32)>,
-    /// Whether the claim suspends its limits instead of taking slots.
-    pub(crate) is_back_off: bool,
     /// The locks to create again if they are deleted while the request is waiting.
     pub(crate) on_demand: Vec<OnDemandLock>,
     pub(crate) on_loss: OnLoss,
@@ -81,8 +79,6 @@ pub(crate) struct Plan {
     pub(crate) pod: Option<Pod>,
     /// The spec, without user, session and renewal.
     pub(crate) spec: Box<SlotClaimSpec>,
-    /// The parts of the spec that its type cannot represent.
-    pub(crate) extension: ClaimSpecExtension,
     /// The locks to create again if they are deleted while the request is waiting.
     pub(crate) on_demand: Vec<OnDemandLock>,
     pub(crate) on_loss: OnLoss,
@@ -202,11 +198,6 @@ impl Draft {
             let keys = slots.iter().map(|entry| entry.limit.clone()).collect();
             (keys, template)
         });
-        let extension = if self.is_back_off {
-            ClaimSpecExtension::back_off()
-        } else {
-            min_slots(&slots, &self.min_slots)
-        };
 
         let is_held = self.kind == ClaimKind::Concurrency;
         let pod = if is_held { self.pod.as_ref() } else { None };
@@ -238,7 +229,6 @@ impl Draft {
             id: self.id,
             pod: pod.cloned(),
             spec: Box::new(spec),
-            extension,
             on_demand: self.on_demand,
             on_loss: self.on_loss,
             is_work_running: false,
@@ -272,7 +262,9 @@ impl Draft {
             )));
         }
 
-        let entry = |(limit, slots)| ClaimSlots {
+        let least = |limit: &str| self.min_slots.iter().find(|(key, _)| key == limit);
+        let entry = |(limit, slots): (String, u32)| ClaimSlots {
+            min_slots: least(&limit).map(|(_, least)| *least),
             limit,
             slots: i32::try_from(slots).unwrap_or(i32::MAX),
             worker: self.worker.clone(),
@@ -296,20 +288,6 @@ impl Draft {
         };
         Ok(merged.into_iter().map(entry).collect())
     }
-}
-
-/// Returns the extension that gives each of these entries its `minSlots`, if it has one.
-fn min_slots(slots: &[ClaimSlots], least: &[(String, u32)]) -> ClaimSpecExtension {
-    if least.is_empty() {
-        return ClaimSpecExtension::default();
-    }
-    let of = |entry: &ClaimSlots| {
-        least
-            .iter()
-            .find(|(limit, _)| *limit == entry.limit)
-            .map(|(_, slots)| *slots)
-    };
-    ClaimSpecExtension::with_min_slots(slots.iter().map(of))
 }
 
 /// Sums duplicate limits and sorts them by key.
@@ -347,7 +325,9 @@ impl Plan {
         // Each use already gets a separate token.
         plan.spec.takeover = false;
         plan.spec.timeout_seconds = None;
-        plan.extension = ClaimSpecExtension::default();
+        for entry in &mut plan.spec.slots {
+            entry.min_slots = None;
+        }
         plan.timeout = None;
         plan
     }
@@ -430,7 +410,7 @@ impl Plan {
     /// Returns the plan for an allotment of the rate limit at `index`.
     pub(crate) fn allotment(&self, index: usize, slots: u32) -> Self {
         let mut plan = self.reusable();
-        let entry = self.spec.slots.get(index).map(|entry| ClaimSlots {
+        let entry = plan.spec.slots.get(index).map(|entry| ClaimSlots {
             slots: i32::try_from(slots).unwrap_or(i32::MAX),
             ..entry.clone()
         });

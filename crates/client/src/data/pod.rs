@@ -150,6 +150,7 @@ mod tests {
                 limit: limit.to_owned(),
                 slots,
                 worker: None,
+                min_slots: None,
             }],
             ..SlotClaimSpec::default()
         }

@@ -14,23 +14,13 @@ use crate::store::{
     ClaimOutcome, ClaimVersion, Holder, InProcessId, InProcessStore, NewClaim, Pace, StoreError,
     Take,
 };
-use sluice_api::claim::ClaimSpecExtension;
 use sluice_core::{ClaimPhase, LimitKey, LimitKind};
 
 impl InProcessStore for Embedded {
     fn claim(&self, claim: NewClaim, holder: Arc<dyn Holder>) -> Result<ClaimOutcome, StoreError> {
-        self.claim_extended(claim, &ClaimSpecExtension::default(), holder)
-    }
-
-    fn claim_extended(
-        &self,
-        claim: NewClaim,
-        extension: &ClaimSpecExtension,
-        holder: Arc<dyn Holder>,
-    ) -> Result<ClaimOutcome, StoreError> {
         self.shared.with_after(
             |server| {
-                let mut stored = new_stored_claim(server, claim, extension)?;
+                let mut stored = new_stored_claim(server, claim)?;
                 stored.holder = Some(holder);
                 let uid = stored.view.uid.clone();
                 server.insert(stored);

@@ -2,6 +2,7 @@
 //! server.
 
 use std::sync::{Arc, LazyLock};
+use std::time::Duration;
 
 use async_trait::async_trait;
 use futures::stream::BoxStream;
@@ -13,15 +14,13 @@ use super::server::{EmbeddedServer, limit_key};
 use super::store::Embedded;
 use super::stored_claim::StoredClaim;
 use super::watch;
-use crate::convert::{claim_mentions, extend_view, lock_spec, wants_of};
-use crate::data::{LimitStatus, Wanted};
+use crate::convert::{claim_mentions, lock_spec, wants_of};
+use crate::data::{LimitStatus, LoginFailure, Wanted};
 use crate::store::{
-    ClaimAt, ClaimVersion, InProcessStore, NameStatus, NewClaim, ServerStartup, Store, StoreError,
-    Swap, Watched,
+    ClaimAt, ClaimVersion, InProcessStore, NameStatus, NewClaim, RequestLimiter, ServerStartup,
+    Store, StoreError, Swap, Watched,
 };
-use sluice_api::claim::{
-    ClaimKind, ClaimSpecExtension, MAX_SEQ_STEP, MIN_LEASE_DURATION_SECONDS, SlotClaimSpec,
-};
+use sluice_api::claim::{ClaimKind, MAX_SEQ_STEP, MIN_LEASE_DURATION_SECONDS, SlotClaimSpec};
 use sluice_api::key::QualifiedKey;
 use sluice_api::limit::ConcurrencyLimitSpec;
 use sluice_api::lock::LockSpec;
@@ -59,7 +58,6 @@ fn check(spec: &SlotClaimSpec) -> Result<(), StoreError> {
 pub(super) fn new_stored_claim(
     server: &mut EmbeddedServer,
     claim: NewClaim,
-    extension: &ClaimSpecExtension,
 ) -> Result<Box<StoredClaim>, StoreError> {
     check(&claim.spec)?;
 
@@ -85,8 +83,7 @@ pub(super) fn new_stored_claim(
     let uid = uid_of(server.next_uid());
     let arrival = server.now().server;
     let name = Name::from(claim.name);
-    let mut stored = StoredClaim::new(uid, namespace, name, claim.spec, wants, arrival);
-    extend_view(&mut stored.view, &stored.spec, extension);
+    let stored = StoredClaim::new(uid, namespace, name, claim.spec, wants, arrival);
     Ok(Box::new(stored))
 }
 
@@ -181,27 +178,48 @@ impl Store for Embedded {
         NAMESPACE
     }
 
+    fn address(&self) -> Option<String> {
+        None
+    }
+
+    fn server(&self) -> Option<&str> {
+        None
+    }
+
+    fn server_time(&self) -> Option<Duration> {
+        None
+    }
+
+    fn pending_login(&self) -> Option<&str> {
+        None
+    }
+
+    async fn log_in(&self) -> Result<(), StoreError> {
+        Ok(())
+    }
+
+    fn login_failure(&self) -> Option<LoginFailure> {
+        None
+    }
+
+    async fn close(&self) {}
+
+    fn has_logged_in(&self) -> bool {
+        true
+    }
+
     async fn user(&self) -> Result<String, StoreError> {
         Ok(USER.to_owned())
     }
 
     async fn create(&self, claim: &NewClaim) -> Result<ClaimVersion, StoreError> {
-        self.create_extended(claim, &ClaimSpecExtension::default())
-            .await
-    }
-
-    async fn create_extended(
-        &self,
-        claim: &NewClaim,
-        extension: &ClaimSpecExtension,
-    ) -> Result<ClaimVersion, StoreError> {
         self.shared.with_after(
             |server| {
                 if server.claim_by_name(&claim.name).is_some() {
                     return Err(StoreError::Exists(format!("claim {}", claim.name)));
                 }
 
-                let stored = new_stored_claim(server, claim.clone(), extension)?;
+                let stored = new_stored_claim(server, claim.clone())?;
                 let uid = stored.view.uid.clone();
                 let created = stored.read();
                 server.insert(stored);
@@ -215,13 +233,6 @@ impl Store for Embedded {
     }
 
     async fn get(&self, name: &str) -> Result<Option<ClaimVersion>, StoreError> {
-        Ok(self.get_with_position(name).await?.map(|(claim, _)| claim))
-    }
-
-    async fn get_with_position(
-        &self,
-        name: &str,
-    ) -> Result<Option<(ClaimVersion, Option<u32>)>, StoreError> {
         Ok(self.shared.with(|server| {
             let stored = server.claim_by_name(name)?;
             let mut claim = stored.read();
@@ -231,21 +242,20 @@ impl Store for Embedded {
                 claim.status.reason = waiting.reason.into_owned();
                 claim.status.message = waiting.message;
             }
-            Some((claim, server.ahead(stored)))
+            claim.status.ahead = server.ahead(stored);
+            Some(claim)
         }))
     }
 
-    async fn renew(
-        &self,
-        at: &ClaimAt,
-        seq: i64,
-        _copies: Option<i32>,
-    ) -> Result<ClaimVersion, StoreError> {
-        let check = |stored: &StoredClaim| check_renewal(stored, seq);
-        self.update(at, check, |stored| stored.spec.renew.seq = seq)
+    async fn poll(&self, _session: &str, name: &str) -> Result<Option<ClaimVersion>, StoreError> {
+        self.get(name).await
     }
 
-    async fn renew_after(
+    async fn of_pod(&self, _uid: &str) -> Result<Vec<ClaimVersion>, StoreError> {
+        Ok(Vec::new())
+    }
+
+    async fn renew(
         &self,
         at: &ClaimAt,
         last: i64,
@@ -275,12 +285,9 @@ impl Store for Embedded {
         })
     }
 
-    async fn release(&self, at: &ClaimAt) -> Result<ClaimVersion, StoreError> {
-        self.update(at, |_| Ok(()), |stored| stored.spec.release = true)
-    }
-
-    async fn release_after(&self, at: &ClaimAt, last: i64) -> Result<ClaimVersion, StoreError> {
-        let check = |stored: &StoredClaim| check_last_renewal(stored, last);
+    async fn release(&self, at: &ClaimAt, last: Option<i64>) -> Result<ClaimVersion, StoreError> {
+        let check =
+            |stored: &StoredClaim| last.map_or(Ok(()), |last| check_last_renewal(stored, last));
         self.update(at, check, |stored| stored.spec.release = true)
     }
 
@@ -308,22 +315,18 @@ impl Store for Embedded {
         self.create_limit(LimitKind::Limit, key, spec)
     }
 
-    async fn create_lock(&self, key: &str, spec: &LockSpec) -> Result<(), StoreError> {
+    async fn create_lock(
+        &self,
+        key: &str,
+        _name: Option<&str>,
+        spec: &LockSpec,
+    ) -> Result<(), StoreError> {
         let spec = lock_spec(spec.clone()).map_err(StoreError::Invalid)?;
         self.create_limit(LimitKind::Lock, key, spec)
     }
 
-    async fn limit_statuses(&self, wanted: &[Wanted]) -> Vec<LimitStatus> {
-        self.limit_statuses_with_names(wanted)
-            .await
-            .into_iter()
-            .map(|(status, _)| status)
-            .collect()
-    }
-
-    async fn limit_statuses_with_names(&self, wanted: &[Wanted]) -> Vec<(LimitStatus, NameStatus)> {
-        self.shared
-            .with(|server| wanted.iter().map(|wanted| status(server, wanted)).collect())
+    async fn read_limit(&self, wanted: &Wanted) -> Result<(LimitStatus, NameStatus), StoreError> {
+        Ok(self.shared.with(|server| status(server, wanted)))
     }
 
     async fn watch_lock(&self, key: &str) -> Result<BoxStream<'static, Vec<i64>>, StoreError> {
@@ -336,5 +339,9 @@ impl Store for Embedded {
 
     fn direct(&self) -> Option<&dyn InProcessStore> {
         Some(self)
+    }
+
+    fn limiter(&self) -> Option<&RequestLimiter> {
+        None
     }
 }

@@ -160,6 +160,7 @@ impl StoredClaim {
             },
             reason: self.reason.clone(),
             message: self.message.clone(),
+            ahead: self.ahead,
             limit: None,
             grants: self
                 .leases()

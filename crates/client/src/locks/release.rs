@@ -71,10 +71,9 @@ impl Locks {
 
         let at = claim.at();
         let released = self
-            .call_store(
-                RELEASE_RETRY,
-                |store| async move { store.release(&at).await },
-            )
+            .call_store(RELEASE_RETRY, |store| async move {
+                store.release(&at, None).await
+            })
             .await;
         match released {
             // If the response to an earlier attempt was lost, the controller has deleted the claim.

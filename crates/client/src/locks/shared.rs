@@ -58,9 +58,7 @@ impl SharedClaim {
             let at = claim.at();
             let last = claim.spec.renew.seq;
             let since = self.clock.now();
-            let renewal = self
-                .store
-                .renew_after(&at, last, last.saturating_add(1), None);
+            let renewal = self.store.renew(&at, last, last.saturating_add(1), None);
             match renewal.await {
                 Ok(claim) => return Ok(claim.is_held().then(|| lease_of(&claim, since))),
                 Err(StoreError::NotFound(_)) => return Ok(None),
@@ -124,7 +122,7 @@ impl SharedClaim {
         else {
             return Ok(());
         };
-        match self.store.release(&claim.at()).await {
+        match self.store.release(&claim.at(), None).await {
             Ok(_) | Err(StoreError::NotFound(_)) => Ok(()),
             Err(error) => Err(error),
         }

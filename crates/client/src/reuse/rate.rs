@@ -23,6 +23,7 @@ use super::take_queue::{TakeQueue, Ticket};
 use crate::claim::{Caller, PendingAcquire, Slots, Submission, begin_dedicated, launch};
 use crate::data::{AcquireError, Found, LeaseState, Plan, Stamp, locked};
 use crate::holder::{EventKind, Grant, HolderState};
+use crate::store::try_read_limit;
 
 /// Another allotment is requested for a take that has to wait longer than this in total.
 const ORDER_AFTER: Duration = Duration::from_millis(2);
@@ -377,12 +378,16 @@ impl ReuseCache {
     /// Reads all limits of a take, and returns the allotment size for each. Returns `None` if one
     /// has no suitable size, because the take then needs an ordinary claim for all of them.
     async fn read_allotment_sizes(&self, plan: &Plan, take: &Take) -> Option<Vec<OrderSize>> {
-        let statuses = self.engine.store().limit_statuses(&plan.wanted()).await;
+        let store = self.engine.store().as_ref();
+        let wanted = plan.wanted();
+        let reads = wanted.iter().map(|wanted| try_read_limit(store, wanted));
+        let limits = futures::future::join_all(reads).await;
+
         let mut sizes = Vec::new();
         for (index, (limit, slots)) in take.slots.iter().enumerate() {
-            let rate = statuses
+            let rate = limits
                 .get(index)
-                .and_then(|status| status.found.as_ref())
+                .and_then(Option::as_ref)
                 .and_then(LimitRate::of);
             let growth = self.rate_state().allotments.growth(limit);
             match rate.filter(|rate| rate.allotment_size(1).is_some()) {

@@ -16,7 +16,9 @@ pub(crate) async fn create_lock(
 ) -> Result<(), AcquireError> {
     outcome(
         key,
-        retry.send(store, || store.create_lock(key, spec)).await,
+        retry
+            .send(store, || store.create_lock(key, None, spec))
+            .await,
     )
 }
 
@@ -37,7 +39,7 @@ pub(crate) async fn create_on_demand(
     }
 
     lock.check_references(store, retry).await?;
-    let create = || store.create_hashed_lock(&key, &lock.name, &lock.template);
+    let create = || store.create_lock(&key, Some(&lock.name), &lock.template);
     outcome(&quoted(&lock.name), retry.send(store, create).await)
 }
 

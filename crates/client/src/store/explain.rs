@@ -250,8 +250,8 @@ async fn read_state(
 
 async fn status_message(store: &dyn Store, claim: Option<&str>) -> Option<StatusMessage> {
     let name = claim?;
-    let (claim, ahead) = Retry::IMMEDIATE
-        .send(store, || store.get_with_position(name))
+    let claim = Retry::IMMEDIATE
+        .send(store, || store.get(name))
         .await
         .ok()??;
     if claim.status.phase == ClaimPhase::Granted {
@@ -265,7 +265,7 @@ async fn status_message(store: &dyn Store, claim: Option<&str>) -> Option<Status
         reason: Reason::parse(&reason),
         message: without_timeout_prefix(&message).to_owned(),
         // Older controllers and CRDs have no `status.ahead`.
-        ahead: ahead.or_else(|| ahead_in(&message)),
+        ahead: claim.status.ahead.or_else(|| ahead_in(&message)),
     })
 }
 

@@ -10,7 +10,7 @@ use std::time::Duration;
 use super::{ClaimVersion, NewClaim, StoreError};
 pub use crate::data::GrantedNames;
 use crate::data::{Loss, Token};
-use sluice_api::claim::{ClaimSpecExtension, SlotClaimSpec};
+use sluice_api::claim::SlotClaimSpec;
 use sluice_core::Uid;
 
 /// An in-process holder, which is notified when its claim is lost.
@@ -94,28 +94,11 @@ pub trait InProcessStore: Debug + Send + Sync {
     /// Creates a claim.
     fn claim(&self, claim: NewClaim, holder: Arc<dyn Holder>) -> Result<ClaimOutcome, StoreError>;
 
-    /// Like [`InProcessStore::claim`], for a claim whose spec has an extension.
-    fn claim_extended(
-        &self,
-        claim: NewClaim,
-        extension: &ClaimSpecExtension,
-        holder: Arc<dyn Holder>,
-    ) -> Result<ClaimOutcome, StoreError> {
-        if extension.is_back_off {
-            Err(super::unsupported_back_off())
-        } else {
-            self.claim(claim, holder)
-        }
-    }
-
     /// Returns the fencing tokens of the claim.
     fn tokens(&self, id: &InProcessId) -> Vec<Token>;
 
     /// Returns the slot names of the claim.
-    fn slot_names(&self, id: &InProcessId) -> GrantedNames {
-        let _ = id;
-        GrantedNames::default()
-    }
+    fn slot_names(&self, id: &InProcessId) -> GrantedNames;
 
     /// Releases the claim.
     fn release_claim(&self, id: &InProcessId);
@@ -126,21 +109,12 @@ pub trait InProcessStore: Debug + Send + Sync {
 
     /// Returns the bounds of a limit that accepts requests larger than its burst, or `None` if it
     /// denies them.
-    fn pace(&self, limit: &str) -> Option<Pace> {
-        let _ = limit;
-        None
-    }
+    fn pace(&self, limit: &str) -> Option<Pace>;
 
     /// Returns a lower bound on the time until a request larger than the burst is admitted.
-    fn least_wait(&self, takes: &[Take]) -> Duration {
-        let _ = takes;
-        Duration::ZERO
-    }
+    fn least_wait(&self, takes: &[Take]) -> Duration;
 
     /// Charges the remaining slots of such a request after it has taken the burst. Returns the
     /// delay until it is admitted.
-    fn let_through(&self, takes: &[Take]) -> Duration {
-        let _ = takes;
-        Duration::ZERO
-    }
+    fn let_through(&self, takes: &[Take]) -> Duration;
 }

@@ -36,7 +36,6 @@ use std::time::Duration;
 use async_trait::async_trait;
 use futures::stream::BoxStream;
 
-use sluice_api::claim::ClaimSpecExtension;
 use sluice_api::limit::ConcurrencyLimitSpec;
 use sluice_api::lock::LockSpec;
 
@@ -156,12 +155,16 @@ impl StoreError {
     }
 }
 
-/// Returns the error of a store that cannot create a back-off.
-fn unsupported_back_off() -> StoreError {
-    StoreError::Invalid("the store does not support claims of kind BackOff".to_owned())
+/// Reads a limit or lock once, for a caller that can continue without it.
+pub(crate) async fn try_read_limit(store: &dyn Store, wanted: &Wanted) -> Option<Found> {
+    let read = limiter::send(store, Priority::Ordinary, store.read_limit(wanted));
+    let (status, _) = read.await.ok()?;
+    status.found
 }
 
 /// A server that stores the claims of one namespace.
+///
+/// Every method that differs among stores is required, so that a wrapper cannot omit one.
 ///
 /// ```
 /// use futures::StreamExt as _;
@@ -175,13 +178,13 @@ fn unsupported_back_off() -> StoreError {
 /// let claim = store.create(&NewClaim { name: "build-7".into(), spec: spec.clone() }).await?;
 /// assert_eq!(claim.status.grants[0].key, "matlab");
 /// let at = ClaimAt { name: claim.name, uid: claim.uid, session: "a1b2".to_owned() };
-/// assert_eq!(store.renew(&at, 1, None).await?.spec.renew.seq, 1);
-/// assert!(store.renew(&at, 1, None).await.is_err());         // each attempt needs a new number
+/// assert_eq!(store.renew(&at, 0, 1, None).await?.spec.renew.seq, 1);
+/// assert!(store.renew(&at, 1, 1, None).await.is_err());      // each attempt needs a new number
 /// let version = store.get("build-7").await?.map_or(0, |claim| claim.version);
 /// let swap = Swap { at: at.clone(), seq: 1, version, session: "c3d4".to_owned(), new_seq: 2 };
 /// assert_eq!(store.adopt(&swap).await?.spec.session, "c3d4");
 /// let at = ClaimAt { session: "c3d4".to_owned(), ..at };
-/// assert!(store.release(&at).await?.spec.release);           // the controller deletes it
+/// assert!(store.release(&at, None).await?.spec.release);     // the controller deletes it
 ///
 /// let claim = store.create(&NewClaim { name: "build-8".into(), spec }).await?;
 /// store.delete(&claim.name, &claim.uid).await?;
@@ -190,8 +193,8 @@ fn unsupported_back_off() -> StoreError {
 /// let template = LimitTemplate::with_slots(4);
 /// store.create_limit("db", &template).await?;
 /// assert!(matches!(store.create_limit("db", &template).await, Err(StoreError::Exists(_))));
-/// let seen = store.limit_statuses(&[Wanted { lock: false, key: "db".to_owned() }]).await;
-/// assert_eq!(seen[0].what, "limit db");
+/// let (status, _) = store.read_limit(&Wanted { lock: false, key: "db".to_owned() }).await?;
+/// assert_eq!(status.what, "limit db");
 /// # Ok(()) }
 /// ```
 #[async_trait]
@@ -201,37 +204,25 @@ pub trait Store: Debug + Send + Sync + 'static {
 
     /// Returns the store's address, if other processes can reach it. Stores with the same address
     /// have the same claims.
-    fn address(&self) -> Option<String> {
-        None
-    }
+    fn address(&self) -> Option<String>;
 
     /// Returns the URL of the server, for error messages.
-    fn server(&self) -> Option<&str> {
-        None
-    }
+    fn server(&self) -> Option<&str>;
 
     /// Returns the credential plugin that must run before the next request, if there is one.
-    fn pending_login(&self) -> Option<&str> {
-        None
-    }
+    fn pending_login(&self) -> Option<&str>;
 
     /// Waits for the result of that plugin, which keeps running if the future is dropped.
-    async fn log_in(&self) -> Result<(), StoreError> {
-        Ok(())
-    }
+    async fn log_in(&self) -> Result<(), StoreError>;
 
     /// Returns how that plugin has failed, unless it has succeeded since.
-    fn login_failure(&self) -> Option<LoginFailure> {
-        None
-    }
+    fn login_failure(&self) -> Option<LoginFailure>;
 
     /// Kills that plugin, and starts no other.
-    async fn close(&self) {}
+    async fn close(&self);
 
     /// Returns whether this process has ever obtained credentials, even if they have expired.
-    fn has_logged_in(&self) -> bool {
-        self.pending_login().is_none()
-    }
+    fn has_logged_in(&self) -> bool;
 
     /// Returns the caller's authenticated user name. This is called before each new claim, so
     /// implementations should cache it.
@@ -240,88 +231,41 @@ pub trait Store: Debug + Send + Sync + 'static {
     /// Creates a claim.
     async fn create(&self, claim: &NewClaim) -> Result<ClaimVersion, StoreError>;
 
-    /// Like [`Store::create`], for a claim whose spec has an extension. The default behaves like a
-    /// server that predates the extension.
-    async fn create_extended(
-        &self,
-        claim: &NewClaim,
-        extension: &ClaimSpecExtension,
-    ) -> Result<ClaimVersion, StoreError> {
-        if extension.is_back_off {
-            Err(unsupported_back_off())
-        } else {
-            self.create(claim).await
-        }
-    }
-
     /// Returns a lower bound on the time since the Unix epoch by the clock of `status.grantedAt`,
     /// if the store knows one.
-    fn server_time(&self) -> Option<Duration> {
-        None
-    }
+    fn server_time(&self) -> Option<Duration>;
 
     /// Reads the current version of a claim, bypassing any cache.
     async fn get(&self, name: &str) -> Result<Option<ClaimVersion>, StoreError>;
 
     /// Like [`Store::get`] with a timeout, for a pending claim of this session. Concurrent calls may
     /// share one request.
-    async fn poll(&self, session: &str, name: &str) -> Result<Option<ClaimVersion>, StoreError> {
-        let _ = session;
-        with_timeout(self.request_timeout(), self.get(name)).await
-    }
-
-    /// Like [`Store::get`], but also returns the claim's queue position (`status.ahead`) if the
-    /// store knows it.
-    async fn get_with_position(
-        &self,
-        name: &str,
-    ) -> Result<Option<(ClaimVersion, Option<u32>)>, StoreError> {
-        Ok(self.get(name).await?.map(|claim| (claim, None)))
-    }
+    async fn poll(&self, session: &str, name: &str) -> Result<Option<ClaimVersion>, StoreError>;
 
     /// Lists the claims that are bound to the pod with this UID. A store without pods returns none.
-    async fn of_pod(&self, uid: &str) -> Result<Vec<ClaimVersion>, StoreError> {
-        let _ = uid;
-        Ok(Vec::new())
-    }
+    async fn of_pod(&self, uid: &str) -> Result<Vec<ClaimVersion>, StoreError>;
 
     /// Renews a claim with sequence number `seq`, on a connection that other requests cannot block.
+    ///
+    /// Fails unless the last renewal has the sequence number `last`, because a copy of this process
+    /// in a cloned VM may have renewed the claim in the meantime.
     ///
     /// `copies` is the number of concurrent acquisitions that need the claim from now on. Stores
     /// that decide each acquisition separately ignore it.
     async fn renew(
         &self,
         at: &ClaimAt,
+        last: i64,
         seq: i64,
         copies: Option<i32>,
     ) -> Result<ClaimVersion, StoreError>;
 
-    /// Like [`Store::renew`], but only if the sequence number of the last renewal is `last`.
-    ///
-    /// A copy of this process in a cloned VM may have renewed the claim in the meantime. Stores
-    /// that a copy cannot reach may skip the check.
-    async fn renew_after(
-        &self,
-        at: &ClaimAt,
-        last: i64,
-        seq: i64,
-        copies: Option<i32>,
-    ) -> Result<ClaimVersion, StoreError> {
-        let _ = last;
-        self.renew(at, seq, copies).await
-    }
-
     /// Takes over a claim by replacing its session, provided that the claim has not changed.
     async fn adopt(&self, swap: &Swap) -> Result<ClaimVersion, StoreError>;
 
-    /// Releases a claim by setting `spec.release`.
-    async fn release(&self, at: &ClaimAt) -> Result<ClaimVersion, StoreError>;
-
-    /// Like [`Store::release`], but only if the sequence number of the last renewal is `last`.
-    async fn release_after(&self, at: &ClaimAt, last: i64) -> Result<ClaimVersion, StoreError> {
-        let _ = last;
-        self.release(at).await
-    }
+    /// Releases a claim by setting `spec.release`. If `last` is given, fails unless the last renewal
+    /// has that sequence number.
+    async fn release(&self, at: &ClaimAt, last: Option<i64>) -> Result<ClaimVersion, StoreError>;
 
     /// Deletes the named claim if its UID matches.
     async fn delete(&self, name: &str, uid: &str) -> Result<(), StoreError>;
@@ -332,58 +276,28 @@ pub trait Store: Debug + Send + Sync + 'static {
     /// Creates a limit. Fails with [`StoreError::Exists`] if the key is in use.
     async fn create_limit(&self, key: &str, spec: &ConcurrencyLimitSpec) -> Result<(), StoreError>;
 
-    /// Creates a lock. Fails with [`StoreError::Exists`] if the key is in use.
-    async fn create_lock(&self, key: &str, spec: &LockSpec) -> Result<(), StoreError>;
-
-    /// Like [`Store::create_lock`], but also records the `name` whose hash is `key`, if the store
-    /// can display it.
-    async fn create_hashed_lock(
+    /// Creates a lock. Fails with [`StoreError::Exists`] if the key is in use. If `key` is the hash
+    /// of a `name`, a store that can display the name records it.
+    async fn create_lock(
         &self,
         key: &str,
-        name: &str,
+        name: Option<&str>,
         spec: &LockSpec,
-    ) -> Result<(), StoreError> {
-        let _ = name;
-        self.create_lock(key, spec).await
-    }
+    ) -> Result<(), StoreError>;
 
-    /// Reads the state of these limits and locks, as far as the caller has permission.
-    async fn limit_statuses(&self, wanted: &[Wanted]) -> Vec<LimitStatus>;
-
-    /// Like [`Store::limit_statuses`], but also returns the state of each limit's slot names if the
-    /// store knows it.
-    async fn limit_statuses_with_names(&self, wanted: &[Wanted]) -> Vec<(LimitStatus, NameStatus)> {
-        self.limit_statuses(wanted)
-            .await
-            .into_iter()
-            .map(|status| (status, NameStatus::default()))
-            .collect()
-    }
-
-    /// Like [`Store::limit_statuses_with_names`] for one limit or lock, but returns the error
-    /// of a failed read.
-    async fn read_limit(&self, wanted: &Wanted) -> Result<(LimitStatus, NameStatus), StoreError> {
-        Ok(self
-            .limit_statuses_with_names(std::slice::from_ref(wanted))
-            .await
-            .pop()
-            .unwrap_or_default())
-    }
+    /// Reads the state of a limit or lock, and of its slot names.
+    async fn read_limit(&self, wanted: &Wanted) -> Result<(LimitStatus, NameStatus), StoreError>;
 
     /// Streams the fencing tokens of a lock's holders, initially and after each change. The stream
     /// may lag behind a read, and may end at any time.
     async fn watch_lock(&self, key: &str) -> Result<BoxStream<'static, Vec<i64>>, StoreError>;
 
     /// Returns the synchronous interface of this store, if it can decide on the calling thread.
-    fn direct(&self) -> Option<&dyn InProcessStore> {
-        None
-    }
+    fn direct(&self) -> Option<&dyn InProcessStore>;
 
     /// Returns the limiter from which callers get a permit for each request, if requests need connections.
     #[doc(hidden)]
-    fn limiter(&self) -> Option<&RequestLimiter> {
-        None
-    }
+    fn limiter(&self) -> Option<&RequestLimiter>;
 
     /// Returns the state to which callers report the result of each request.
     #[doc(hidden)]

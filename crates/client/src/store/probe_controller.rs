@@ -69,6 +69,7 @@ impl ControllerProbe {
             limit: MISSING_LIMIT.to_owned(),
             slots: 1,
             worker: None,
+            min_slots: None,
         };
 
         NewClaim {

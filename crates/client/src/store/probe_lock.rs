@@ -41,7 +41,7 @@ pub(super) async fn is_available(
     if claim.status.phase.is_final() {
         let _ = retry.send(store, || store.delete(&at.name, &at.uid)).await;
     } else {
-        let _ = retry.send(store, || store.release(&at)).await;
+        let _ = retry.send(store, || store.release(&at, None)).await;
     }
 
     decided.map_err(|_| {

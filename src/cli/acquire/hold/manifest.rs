@@ -68,6 +68,7 @@ pub(super) fn spec(
                 limit: key(mention),
                 slots: i32::try_from(slots).unwrap_or(i32::MAX),
                 worker: None,
+                min_slots: None,
             }),
             Amount::Shared => spec.locks.push(lock(LockMode::Shared)),
             Amount::Exclusive => spec.locks.push(lock(LockMode::Exclusive)),

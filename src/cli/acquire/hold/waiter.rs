@@ -482,7 +482,7 @@ impl<'a> Waiter<'a> {
             }
 
             let at = claim.at();
-            match claims.retry(|| claims.store.release_after(&at, seq)).await {
+            match claims.retry(|| claims.store.release(&at, Some(seq))).await {
                 Ok(claim) if claim.status.phase == ClaimPhase::TimedOut => {}
                 Ok(_) | Err(StoreError::NotFound(_)) => return true,
                 Err(StoreError::Refused(_)) => delays.sleep().await,

@@ -16,6 +16,7 @@ pub(crate) fn wants(name: &str, of: &str) -> SlotClaimSpec {
             limit: of.to_owned(),
             slots: 1,
             worker: None,
+            min_slots: None,
         }],
         lease_duration_seconds: Some(20),
         session: format!("session-of-{name}"),

@@ -4,9 +4,7 @@
 use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
-use sluice::api::claim::{
-    ClaimKind, ClaimPhase, ClaimSpecExtension, SlotClaimSpec, SlotClaimStatus,
-};
+use sluice::api::claim::{ClaimKind, ClaimPhase, SlotClaimSpec, SlotClaimStatus};
 use sluice::controller::translate;
 use sluice::controller::transport::{Object, PatchOperation};
 use sluice::ledger::{Micros, Name, RequestView, Uid};
@@ -34,8 +32,6 @@ pub struct Claim {
     pub labels: BTreeMap<String, String>,
     /// The spec, written by the holder.
     pub spec: SlotClaimSpec,
-    /// The parts of the spec that its type cannot represent.
-    pub extension: ClaimSpecExtension,
     /// The holder's `renew.time`, if the API type cannot represent it.
     pub unparsable_time: Option<String>,
     /// The status, written by controllers.
@@ -148,7 +144,6 @@ impl Claim {
             "spec": self.spec,
             "status": self.status,
         });
-        self.extension.write(&mut object["spec"]);
         if let (Some(time), Some(renew)) =
             (&self.unparsable_time, object.pointer_mut("/spec/renew"))
         {

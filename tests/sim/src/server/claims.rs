@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use sluice::api::claim::{ClaimSpecExtension, SlotClaimSpec, SlotClaimStatus};
+use sluice::api::claim::{SlotClaimSpec, SlotClaimStatus};
 use sluice::controller::transport::{Address, Failure, PatchOperation, Subresource};
 use sluice::ledger::{ClaimDeletion, Name, Uid};
 
@@ -70,7 +70,6 @@ impl Server {
             created: self.clock(),
             spec: spec.clone(),
             labels: Default::default(),
-            extension: ClaimSpecExtension::default(),
             unparsable_time: None,
             status: SlotClaimStatus::default(),
         })

@@ -210,6 +210,7 @@ impl Simulation {
                     limit: (*limit).to_owned(),
                     slots: *slots,
                     worker: (!worker.is_empty()).then(|| (*worker).to_owned()),
+                    min_slots: None,
                 })
                 .collect(),
             locks: locks

@@ -49,6 +49,7 @@ impl Sim {
             limit: "llm".to_owned(),
             slots: i32::try_from(slots.min(pace.at_once)).unwrap(),
             worker: None,
+            min_slots: None,
         };
         let spec = SlotClaimSpec {
             slots: vec![entry],
@@ -58,7 +59,7 @@ impl Sim {
         let name = format!("claim-{}", self.server.next_uid()).into();
         let spec = Box::new(spec);
         let claim = NewClaim { name, spec };
-        let row = new_stored_claim(&mut self.server, claim, &Default::default()).unwrap();
+        let row = new_stored_claim(&mut self.server, claim).unwrap();
         self.waiting.insert(row.view.uid.clone(), slots);
         self.server.insert(row);
         self.server.flush();

@@ -2,7 +2,7 @@
 
 use serde::Deserialize;
 use serde_json::{Value, json};
-use sluice::api::claim::{ClaimSpecExtension, SlotClaimSpec};
+use sluice::api::claim::SlotClaimSpec;
 use sluice::controller::translate;
 use sluice::controller::transport::{Address, Failure, Kind, PatchOperation, Subresource};
 use sluice::election;
@@ -33,7 +33,6 @@ impl Server {
                 let spec: SlotClaimSpec = parse(&body["spec"])?;
                 let mut claim =
                     self.new_claim(&request.namespace.as_str().into(), &name.into(), &spec)?;
-                claim.extension = ClaimSpecExtension::read(&body["spec"]);
                 claim.labels = parse(&body["metadata"]["labels"])?;
                 self.put_claim(by, claim);
             }
