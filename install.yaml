@@ -2043,6 +2043,12 @@ spec:
                     description: Namespace of the object.
                     maxLength: 63
                     type: string
+                  otherKindExists:
+                    description: Whether the key of a missing limit belongs to a lock,
+                      or that of a missing lock to a limit. Set only with reason `LimitNotFound`,
+                      unless `message` suggests a different key.
+                    nullable: true
+                    type: boolean
                 required:
                 - key
                 - kind

@@ -406,6 +406,7 @@ pub const LAST_ATTEMPT: i64 = 1 << 32;
 
 /// Identifies a limit or lock.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
 pub struct LimitReference {
     /// Kind of the object.
     pub kind: GrantedKind,
@@ -415,6 +416,10 @@ pub struct LimitReference {
     /// Key of the object.
     #[schemars(length(max = MAX_NAME_LENGTH))]
     pub key: String,
+    /// Whether the key of a missing limit belongs to a lock, or that of a missing lock to a limit.
+    /// Set only with reason `LimitNotFound`, unless `message` suggests a different key.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub other_kind_exists: Option<bool>,
 }
 
 /// A limit or lock granted to a claim.

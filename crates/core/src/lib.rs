@@ -131,10 +131,10 @@ pub use ledger::{
 pub use messages::StallLocation;
 pub use messages::{
     BlockingServices, Cause, NO_PODS, OldPods, Overtakers, Overtaking, Reason, RequestPhase,
-    RequestStatus, ahead_in, does_not_exist, is_missing, unread,
+    RequestStatus, does_not_exist, is_missing, other_kind_exists, unread,
 };
 #[doc(hidden)]
-pub use messages::{CONDITION_REASONS, CONDITION_TYPES, fragments, manual};
+pub use messages::{CONDITION_REASONS, CONDITION_TYPES, manual};
 pub use request::Uncounted;
 
 /// The ledger's size limits, timeouts and intervals.

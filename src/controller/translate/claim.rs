@@ -13,7 +13,7 @@ use super::patch::{add, remove, test, without_nulls};
 use super::pod::{arrival, effective_priority, lease_granted, version};
 use super::status::{attempt_number, attempt_of, time};
 use crate::api::claim::{
-    ClaimGrant, ClaimPhase as ApiPhase, HOLD_REASON, SlotClaimSpec, SlotClaimStatus,
+    ClaimGrant, ClaimPhase as ApiPhase, HOLD_REASON, LimitReference, SlotClaimSpec, SlotClaimStatus,
 };
 use crate::controller::transport::PatchOperation;
 use crate::convert::{api_decay, claim_grant, claim_view, claim_wants, limit_reference};
@@ -183,6 +183,7 @@ pub(super) fn claim_operations(action: &ClaimAction) -> Vec<PatchOperation> {
             message,
             ahead,
             limit,
+            other_kind_exists,
         } => {
             let mut operations = still_pending(*from);
             operations.push(add(
@@ -194,7 +195,7 @@ pub(super) fn claim_operations(action: &ClaimAction) -> Vec<PatchOperation> {
                     "message": truncate_message(message),
                 }),
             ));
-            operations.extend(message_fields(*ahead, limit.as_ref()));
+            operations.extend(message_fields(*ahead, limit.as_ref(), *other_kind_exists));
             operations
         }
         ClaimAction::Revoke {
@@ -218,11 +219,12 @@ pub(super) fn claim_operations(action: &ClaimAction) -> Vec<PatchOperation> {
             message,
             ahead,
             limit,
+            other_kind_exists,
         } => {
             let mut operations = still_pending(*attempt);
             operations.push(add("/status/reason", json!(reason)));
             operations.push(add("/status/message", json!(truncate_message(message))));
-            operations.extend(message_fields(*ahead, limit.as_ref()));
+            operations.extend(message_fields(*ahead, limit.as_ref(), *other_kind_exists));
             operations
         }
         ClaimAction::Finish { from, attempt } => vec![
@@ -237,8 +239,15 @@ pub(super) fn claim_operations(action: &ClaimAction) -> Vec<PatchOperation> {
 /// Returns the operations that set the structured fields beside a claim's message.
 ///
 /// Each clears the value of an earlier message. The API server prunes a null `ahead`.
-fn message_fields(ahead: Option<u32>, limit: Option<&LimitKey>) -> Vec<PatchOperation> {
-    let limit = limit.map(limit_reference);
+fn message_fields(
+    ahead: Option<u32>,
+    limit: Option<&LimitKey>,
+    other_kind_exists: Option<bool>,
+) -> Vec<PatchOperation> {
+    let limit = limit.map(|limit| LimitReference {
+        other_kind_exists,
+        ..limit_reference(limit)
+    });
     let mut operations = vec![
         add("/status/ahead", json!(ahead)),
         add("/status/limit", json!(limit)),

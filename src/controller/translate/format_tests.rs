@@ -306,6 +306,7 @@ fn actions() -> Vec<ClaimAction> {
             message: "m".into(),
             ahead: Some(1),
             limit: None,
+            other_kind_exists: None,
         },
         ClaimAction::Recall { allowed: 0 },
         ClaimAction::RaiseAttempt {
@@ -319,6 +320,7 @@ fn actions() -> Vec<ClaimAction> {
             message: "m".into(),
             ahead: Some(1),
             limit: None,
+            other_kind_exists: None,
         },
         ClaimAction::Revoke {
             seq: 1,

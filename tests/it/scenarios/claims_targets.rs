@@ -4,7 +4,6 @@
 use kube::api::{Api, ApiResource, DynamicObject};
 use serde_json::{Value, json};
 use sluice::api::{ClaimPhase, SlotClaim};
-use sluice::ledger::ahead_in;
 
 use crate::support::{Fixture, reason_of, tokens_of};
 
@@ -167,7 +166,9 @@ async fn queue_position_is_in_both_field_and_message() {
         let status = wait_for_stored_status(&fixture, name, Some(reason)).await;
         assert_eq!(status["ahead"], ahead, "{status}");
         assert_eq!(status["limit"]["key"], "gpu", "{status}");
-        assert_eq!(ahead_in(status["message"].as_str().unwrap()), Some(ahead));
+        let message = status["message"].as_str().unwrap();
+        assert!(message.starts_with("limit "), "{message}");
+        assert!(message.contains(&format!(" {ahead} ahead")), "{message}");
     }
     fixture.release_claim("holder").await;
     fixture.wait_for_claim_granted("first").await;

@@ -589,6 +589,7 @@ impl Claiming {
         AcquireError::Missing {
             request: self.params.plan.summary.clone(),
             detail: detail.to_owned(),
+            advice: None,
         }
     }
 

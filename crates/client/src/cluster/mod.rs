@@ -523,13 +523,12 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn status_ahead_takes_precedence_over_the_message() {
+    async fn position_is_read_from_status_ahead_and_never_from_the_message() {
         let mut status = json!({
             "reason": "WaitingForSlots",
             "message": "limit gpu is full; 2 of 2 slots are held, 1 ahead",
         });
-        // An older controller writes only the message.
-        assert_eq!(reported_position(status.clone()).await, Some(1));
+        assert_eq!(reported_position(status.clone()).await, None);
         status["ahead"] = json!(7);
         assert_eq!(reported_position(status).await, Some(7));
         assert_eq!(reported_position(Value::Null).await, None);

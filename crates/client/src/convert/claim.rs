@@ -128,6 +128,7 @@ pub fn limit_reference(limit: &LimitKey) -> LimitReference {
         },
         namespace: limit.namespace.to_string(),
         key: limit.text(),
+        other_kind_exists: None,
     }
 }
 

@@ -1,23 +1,17 @@
 //! Separates the cause of a failed acquisition from the fix, which each interface words in terms of
 //! its own arguments.
 //!
-//! The advice follows from the error's variant and the controller's reason, with one exception. All
-//! missing limits have one reason, and no status field tells which limit is missing or whether the name
-//! belongs to the other kind. For those, this module searches the message for the fragments that it
-//! shares with the controller. A message without any is displayed in full, and has no [`Advice`].
+//! The advice follows from the error's variant, and from the reason and the fields of the claim's status.
+//! If a controller omits those fields, its message is displayed unchanged, and has no [`Advice`].
 
+use sluice_api::claim::{LimitReference, SlotClaimStatus};
+use sluice_api::granted::GrantedKind;
+use sluice_api::key::Key;
 use sluice_api::worker;
-use sluice_core::{Reason, fragments};
+use sluice_core::{LimitKey, LimitKind, Reason, does_not_exist, other_kind_exists};
 
-use super::{AcquireError, Denial, Plan};
-
-/// The start of each piece of advice that the controller appends to `LimitNotFound`.
-const IF_MISSING: [(&str, Advice); 4] = [
-    (fragments::CORRECT_THE_NAME, Advice::CreateOrIgnore),
-    (fragments::CREATE_IT, Advice::CreateOrIgnore),
-    (fragments::REQUEST_AS_LIMIT, Advice::RequestAsLimit),
-    (fragments::REQUEST_AS_LOCK, Advice::RequestAsLock),
-];
+use super::printable::printable;
+use super::{AcquireError, Denial};
 
 /// A change to a request that can make it succeed. See [`AcquireError::advice`].
 ///
@@ -67,7 +61,7 @@ impl AcquireError {
     pub fn advice(&self) -> Option<Advice> {
         match self {
             Self::Timeout { .. } => Some(Advice::WaitLonger),
-            Self::Missing { detail, .. } => split_missing(detail).map(|(_, advice)| advice),
+            Self::Missing { advice, .. } => *advice,
             Self::Denied { reason, .. } => match Reason::parse(reason) {
                 Reason::NoDecay => Some(Advice::HoldSlots),
                 Reason::WorkerUnknown => Some(Advice::NameWorker),
@@ -78,34 +72,76 @@ impl AcquireError {
         }
     }
 
-    /// Returns the message without the controller's wording of [`advice`](Self::advice), so that
+    /// Returns the message without the wording of [`advice`](Self::advice), so that
     /// you can append your own.
     pub fn problem(&self) -> String {
         match self {
-            Self::Missing { request, detail } if let Some((cause, _)) = split_missing(detail) => {
-                format!("{request}: {cause}")
-            }
+            Self::Missing {
+                request, detail, ..
+            } => format!("{request}: {}", printable(detail)),
             _ => self.to_string(),
+        }
+    }
+
+    /// Returns the error for a claim that the controller denied with this status. `request`
+    /// summarizes the claim.
+    #[doc(hidden)]
+    pub fn denied(request: &str, status: &SlotClaimStatus) -> Self {
+        if Reason::parse(&status.reason) != Reason::LimitNotFound {
+            return Self::Denied {
+                request: request.to_owned(),
+                reason: status.reason.clone(),
+                detail: status.message.clone(),
+            };
+        }
+
+        let explained = status.limit.as_ref().and_then(explain_missing);
+        let (detail, advice) = explained.unwrap_or_else(|| (status.message.clone(), None));
+        Self::Missing {
+            request: worker::with_names(request),
+            detail,
+            advice,
         }
     }
 }
 
-fn split_missing(detail: &str) -> Option<(&str, Advice)> {
-    IF_MISSING
-        .into_iter()
-        .find_map(|(start, advice)| Some((detail.split_once(start)?.0, advice)))
+/// Returns the cause and the fix for a missing limit or lock, or `None` if only the controller's
+/// message has them.
+fn explain_missing(limit: &LimitReference) -> Option<(String, Option<Advice>)> {
+    // A limit that is named like a worker cannot be created.
+    if let Some(advice) = worker::advice_without_family(&limit.key) {
+        let name = worker::with_names(&limit.key);
+        let cause = format!("limit {}/{name} does not exist: {advice}", limit.namespace);
+        return Some((cause, None));
+    }
+
+    let (kind, as_other_kind) = match limit.kind {
+        GrantedKind::ConcurrencyLimit => (LimitKind::Limit, Advice::RequestAsLock),
+        GrantedKind::Lock => (LimitKind::Lock, Advice::RequestAsLimit),
+    };
+    let name = Key::parse(&limit.key).ok()?.object_name();
+    let key = LimitKey::new(kind, limit.namespace.as_str().into(), name.into());
+    Some(if limit.other_kind_exists? {
+        let other = other_kind_exists(&key.other_kind());
+        (
+            format!("{key} does not exist; {other}"),
+            Some(as_other_kind),
+        )
+    } else {
+        (does_not_exist(&key), Some(Advice::CreateOrIgnore))
+    })
 }
 
-/// Returns the controller's message without an ending that applies only to pods.
-pub(crate) fn for_claims(reason: Reason, message: &str) -> &str {
-    let ending = match reason {
-        Reason::NoDecay => fragments::OR_USE_SLOTS,
-        Reason::WorkerUnknown => fragments::BUT_THE_LABEL,
-        _ => return message,
-    };
-    message
-        .split_once(ending)
-        .map_or(message, |(cause, _)| cause)
+/// Returns the end of the message about a missing limit or lock, in terms of the Rust SDK.
+pub(super) fn if_missing(advice: Option<Advice>) -> &'static str {
+    match advice {
+        Some(Advice::CreateOrIgnore) => {
+            "; correct the name if it is wrong; create it if it is new, or run without it (if_missing)"
+        }
+        Some(Advice::RequestAsLimit) => ": request it under slots, not under locks",
+        Some(Advice::RequestAsLock) => ": request it under locks, not under slots",
+        _ => "",
+    }
 }
 
 /// Appends the fix to the API server's message of a 404 response to a create.
@@ -117,80 +153,74 @@ pub(crate) fn not_found(message: &str) -> String {
     }
 }
 
-/// Returns the error for a request that the controller denied with this message, because a limit is
-/// missing. A limit that is named like a worker cannot be created, so it gets other advice.
-pub(crate) fn missing(plan: &Plan, detail: String) -> AcquireError {
-    let advice = plan.wanted().into_iter().find_map(|wanted| {
-        let key = wanted.key.rsplit('/').next()?;
-        let advice = worker::advice_without_family(key)?;
-        let limit = worker::with_names(&wanted.key);
-        detail
-            .contains(key)
-            .then(|| format!("limit {limit} does not exist: {advice}"))
-    });
-
-    AcquireError::Missing {
-        request: worker::with_names(&plan.summary),
-        detail: advice.unwrap_or(detail),
-    }
-}
-
 #[cfg(test)]
 mod tests {
+    use serde_json::{Value, json};
+
     use super::*;
 
-    // The messages in these tests are those of the previous release's controller, which a cluster may
-    // still run. Never update them.
+    /// A message that contains every piece of advice, to show that none is read from it.
+    const MESSAGE: &str = "any wording; correct the name; create it: request it under locks";
+
+    fn missing(limit: Value) -> AcquireError {
+        let status = json!({"reason": "LimitNotFound", "message": MESSAGE, "limit": limit});
+        AcquireError::denied("db", &serde_json::from_value(status).unwrap())
+    }
+
+    fn reference(kind: &str, key: &str, other_kind_exists: Option<bool>) -> Value {
+        json!({"kind": kind, "namespace": "ns", "key": key, "otherKindExists": other_kind_exists})
+    }
 
     #[test]
-    fn previous_release_gets_the_same_advice_for_a_missing_limit() {
-        for (detail, advice, problem) in [
+    fn advice_for_a_missing_limit_follows_from_the_fields_of_the_status() {
+        for (limit, advice, problem, fix) in [
             (
-                "limit ns/db does not exist; create it, or run without it (sluice.dev/if-missing: Ignore)",
-                Some(Advice::CreateOrIgnore),
+                reference("ConcurrencyLimit", "db", Some(false)),
+                Advice::CreateOrIgnore,
                 "db: limit ns/db does not exist",
+                "create it",
             ),
             (
-                "lock ns/db does not exist; a limit with that name exists: request it under slots, not under locks",
-                Some(Advice::RequestAsLimit),
+                reference("Lock", "db", Some(true)),
+                Advice::RequestAsLimit,
                 "db: lock ns/db does not exist; a limit with that name exists",
+                "request it under slots",
             ),
             (
-                "limit ns/db does not exist; a lock with that name exists: request it under locks, not under slots",
-                Some(Advice::RequestAsLock),
+                reference("ConcurrencyLimit", "db", Some(true)),
+                Advice::RequestAsLock,
                 "db: limit ns/db does not exist; a lock with that name exists",
-            ),
-            (
-                "limit ns/db does not exist; did you mean dbs?",
-                None,
-                "db: limit ns/db does not exist; did you mean dbs?",
+                "request it under locks",
             ),
         ] {
-            let error = AcquireError::Missing {
-                request: "db".to_owned(),
-                detail: detail.to_owned(),
-            };
-            assert_eq!(error.advice(), advice, "{detail}");
+            let error = missing(limit);
+            assert_eq!(error.advice(), Some(advice));
             assert_eq!(error.problem(), problem);
+            let message = error.to_string();
+            assert!(
+                message.starts_with(problem) && message.contains(fix),
+                "{message}"
+            );
         }
     }
 
     #[test]
-    fn previous_release_loses_its_advice_for_pods() {
-        for (reason, message, expected) in [
-            (
-                "NoDecay",
-                "limit ns/db has no spec.decay, so its slots would never refill; add spec.decay, or use sluice.dev/slots",
-                "limit ns/db has no spec.decay, so its slots would never refill; add spec.decay",
-            ),
-            (
-                "WorkerUnknown",
-                "limit ns/db has separate slots for each worker, but the pod's label team is missing",
-                "limit ns/db has separate slots for each worker",
-            ),
-        ] {
-            assert_eq!(for_claims(Reason::parse(reason), message), expected);
+    fn status_without_the_fields_is_displayed_unchanged() {
+        for limit in [Value::Null, reference("ConcurrencyLimit", "db", None)] {
+            let error = missing(limit);
+            assert_eq!(error.advice(), None);
+            assert_eq!(error.to_string(), format!("db: {MESSAGE}"));
+            assert_eq!(error.problem(), error.to_string());
         }
+    }
+
+    #[test]
+    fn limit_that_is_named_like_a_worker_gets_no_advice_to_create_it() {
+        let key = worker::with_segments("db:GPU_small");
+        let error = missing(reference("ConcurrencyLimit", &key, Some(false)));
+        assert_eq!(error.advice(), None);
+        let expected = "db: limit ns/db:GPU_small does not exist: GPU_small is valid only";
+        assert!(error.to_string().starts_with(expected), "{error}");
     }
 
     #[test]

@@ -8,7 +8,7 @@ use std::io;
 use std::time::Duration;
 
 use super::printable::printable;
-use super::{DeniedRequest, Loss};
+use super::{Advice, DeniedRequest, Loss, advice};
 
 /// The error returned by a blocking wait on a client's I/O thread, which would deadlock.
 ///
@@ -60,12 +60,14 @@ pub enum AcquireError {
         detail: String,
     },
     /// A limit or lock does not exist.
-    #[error("{request}: {detail}")]
+    #[error("{request}: {}{}", printable(.detail), advice::if_missing(*.advice))]
     Missing {
         /// A summary of the request.
         request: String,
         /// A description of the missing object.
         detail: String,
+        /// The change to the request that can make it succeed, if one is known.
+        advice: Option<Advice>,
     },
     /// The controller can never grant this request.
     #[error("{request} was denied ({reason}): {}", printable(.detail))]

@@ -4,12 +4,14 @@ use std::sync::Arc;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
-use crate::convert::{claim_grant, claim_view, timestamp};
+use crate::convert::{claim_grant, claim_view, limit_reference, timestamp};
 use crate::store::{ClaimVersion, Holder};
-use sluice_api::claim::{ClaimPhase as ApiPhase, LAST_ATTEMPT, SlotClaimSpec, SlotClaimStatus};
+use sluice_api::claim::{
+    ClaimPhase as ApiPhase, LAST_ATTEMPT, LimitReference, SlotClaimSpec, SlotClaimStatus,
+};
 use sluice_core::{
-    Attempt, ClaimAction, ClaimPhase, ClaimView, GrantedLease, LimitKey, Micros, Name,
-    ParsedRequest, RequestView, Span, Uid, server,
+    Attempt, ClaimAction, ClaimPhase, ClaimView, GrantedLease, Micros, Name, ParsedRequest,
+    RequestView, Span, Uid, server,
 };
 
 /// A claim, with the state that an API server would store.
@@ -22,7 +24,7 @@ pub(super) struct StoredClaim {
     /// The queue position that the ledger reported together with `message`.
     pub(super) ahead: Option<u32>,
     /// The limit or lock that `message` blames.
-    pub(super) limit: Option<LimitKey>,
+    limit: Option<LimitReference>,
     granted_at: Option<Micros>,
     /// Number of fencing tokens in the grant.
     uses: u32,
@@ -97,7 +99,18 @@ impl StoredClaim {
             _ => None,
         };
         let blocked = match &action {
-            ClaimAction::Refuse { ahead, limit, .. } => Some((*ahead, limit.clone())),
+            ClaimAction::Refuse {
+                ahead,
+                limit,
+                other_kind_exists,
+                ..
+            } => {
+                let reference = |limit| LimitReference {
+                    other_kind_exists: *other_kind_exists,
+                    ..limit_reference(limit)
+                };
+                Some((*ahead, limit.as_ref().map(reference)))
+            }
             _ => None,
         };
 
@@ -161,7 +174,7 @@ impl StoredClaim {
             reason: self.reason.clone(),
             message: self.message.clone(),
             ahead: self.ahead,
-            limit: None,
+            limit: self.limit.clone(),
             grants: self
                 .leases()
                 .iter()

@@ -53,6 +53,7 @@ fn outcome(label: &str, response: Result<(), StoreError>) -> Result<(), AcquireE
         Err(StoreError::NotFound(why)) => Err(AcquireError::Missing {
             request: format!("lock {label}"),
             detail: advice::not_found(&why),
+            advice: None,
         }),
         Err(error) => Err(AcquireError::Unavailable(failed(&error.to_string()))),
     }

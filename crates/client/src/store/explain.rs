@@ -16,7 +16,7 @@ use super::{
 };
 use crate::data::{Found, Health, HeldBy, LimitStatus, Lookup, Obstacles, Wanted};
 use sluice_api::claim::ClaimPhase;
-use sluice_core::{Reason, ahead_in, fragments, unread};
+use sluice_core::{Reason, unread};
 
 /// Maximum number of holders listed in a message.
 const HOLDERS_LISTED_MAX: usize = 5;
@@ -260,23 +260,11 @@ async fn status_message(store: &dyn Store, claim: Option<&str>) -> Option<Status
     }
 
     let reason = claim.status.reason;
-    let message = claim.status.message;
     (!reason.is_empty()).then(|| StatusMessage {
         reason: Reason::parse(&reason),
-        message: without_timeout_prefix(&message).to_owned(),
-        // Older controllers and CRDs have no `status.ahead`.
-        ahead: claim.status.ahead.or_else(|| ahead_in(&message)),
+        message: claim.status.message,
+        ahead: claim.status.ahead,
     })
-}
-
-/// Strips "not granted within 5 s (spec.timeoutSeconds); " from the controller's message, because
-/// the SDK's error already reports the timeout.
-///
-/// This is for display only. A message that is worded differently is shown in full.
-fn without_timeout_prefix(message: &str) -> &str {
-    message
-        .split_once(fragments::BEFORE_TIMEOUT_CAUSE)
-        .map_or(message, |(_, cause)| cause)
 }
 
 /// Checks that the server responds by reading `claim`, which need not exist. `has_responded` is set
@@ -730,12 +718,6 @@ mod tests {
             detail(SHORT_WAIT, &state.displayed(), None),
             "limit api: held by claim hold-1 (demo until 1970-01-01T00:00:00Z)"
         );
-    }
-
-    #[test]
-    fn timeout_prefix_of_the_previous_release_is_removed() {
-        let message = "not granted within 5 s (spec.timeoutSeconds); limit ns/db is full";
-        assert_eq!(without_timeout_prefix(message), "limit ns/db is full");
     }
 
     /// `sluice why` uses the same message for a claim.

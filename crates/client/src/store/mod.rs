@@ -132,6 +132,7 @@ impl StoreError {
             Self::NotFound(why) => AcquireError::Missing {
                 request: request.to_owned(),
                 detail: advice::not_found(&why),
+                advice: None,
             },
             Self::Exists(_)
             | Self::Unknown(_)

@@ -244,6 +244,9 @@ pub enum ClaimAction {
         ahead: Option<u32>,
         /// The limit or lock that the message refers to.
         limit: Option<LimitKey>,
+        /// If it is missing, whether the other kind has its key. `None` if the message suggests a
+        /// different key.
+        other_kind_exists: Option<bool>,
     },
     /// Tests the `Granted` phase, then asks the client to release slots once their current
     /// acquisitions finish.
@@ -273,6 +276,9 @@ pub enum ClaimAction {
         ahead: Option<u32>,
         /// The limit or lock that the message refers to.
         limit: Option<LimitKey>,
+        /// If it is missing, whether the other kind has its key. `None` if the message suggests a
+        /// different key.
+        other_kind_exists: Option<bool>,
     },
     /// Tests the `Granted` phase and the latest observed renewal, then writes `Revoked`.
     Revoke {

@@ -425,9 +425,8 @@ impl Ledger {
     pub fn ahead(&self, uid: &Uid) -> Option<u32> {
         let request = self.requests.get(uid)?;
         let state = request.queue_state();
-        let namespace = &request.view().namespace;
         let cause = self.context.wait_cause(state)?;
-        self.context.explain(state, namespace, &cause).ahead
+        self.context.explain(state, request.view(), &cause).ahead
     }
 
     /// Describes the request whose reservation blocks this one. Requests in other namespaces are

@@ -225,9 +225,9 @@ impl Ledger {
         let holders = self.context.holders(&cause, &view.namespace);
         let reserver = self.reserver(request, &cause);
         let ahead = self.context.ahead_of(state, &cause);
-        let message =
-            self.context
-                .explain_among(state, &view.namespace, &cause, &holders, ahead, reserver);
+        let message = self
+            .context
+            .explain_among(state, view, &cause, &holders, ahead, reserver);
 
         let notice = self.workload_notice(&view.uid);
         WaitEvent {

@@ -3,10 +3,9 @@
 use std::sync::Arc;
 
 use super::Reason;
-use super::fragments::{BUT_THE_LABEL, CORRECT_THE_NAME, CREATE_IT, OR_USE_SLOTS};
 use super::named_slots::{NAMES_MISSING, UNNAMED_HOLDERS};
 use crate::data::bounds::REQUEST_NAMES_MAX;
-use crate::data::{LimitKey, LimitKind, Name};
+use crate::data::{HolderKind, LimitKey, LimitKind, Name};
 
 /// Advice for an oversized request. Raising the limit comes second, because the limit protects a
 /// resource and applies to every request.
@@ -195,6 +194,17 @@ impl Cause {
         }
     }
 
+    /// Like [`Cause::sentence`], but words it for a claim, which has no annotations or labels, if
+    /// `kind` is one.
+    pub(crate) fn sentence_for(&self, kind: HolderKind) -> String {
+        match (kind, self) {
+            (HolderKind::Claim, Self::NotFound(limit)) => not_found(limit, "spec.ifMissing"),
+            (HolderKind::Claim, Self::NoDecay(limit)) => no_decay(limit),
+            (HolderKind::Claim, Self::WorkerUnknown(limit, ..)) => per_worker(limit),
+            (HolderKind::Claim | HolderKind::Pod | HolderKind::Job, _) => self.sentence(),
+        }
+    }
+
     /// Returns the message without usage figures, which only the queue can supply.
     pub fn sentence(&self) -> String {
         match self {
@@ -208,7 +218,7 @@ impl Cause {
             Self::Reserved(limit) => {
                 format!("capacity in {limit} is reserved for another request")
             }
-            Self::NotFound(limit) => not_found(limit),
+            Self::NotFound(limit) => not_found(limit, "sluice.dev/if-missing"),
             Self::ExceedsLimit(limit) => {
                 format!("requested more slots than {limit} has; {REQUEST_FEWER}")
             }
@@ -216,10 +226,7 @@ impl Cause {
                 "requested more slots of {limit} than one namespace may hold; request fewer, or \
                  raise spec.maxSlotsPerNamespace, which changes the share of every namespace"
             ),
-            Self::NoDecay(limit) => format!(
-                "{limit} has no spec.decay, so its slots would never refill; add \
-                 spec.decay{OR_USE_SLOTS}"
-            ),
+            Self::NoDecay(limit) => format!("{}, or use sluice.dev/slots", no_decay(limit)),
             Self::Paused(limit) => format!("{limit} is paused"),
             Self::BackingOff(limit) => {
                 format!("{limit} is suspended until a client's back-off ends")
@@ -266,7 +273,7 @@ impl Cause {
                 )
             }
             Self::WorkerUnknown(limit, label, why) => {
-                format!("{limit} has separate slots for each worker{BUT_THE_LABEL}{label} {why}")
+                format!("{}, but the pod's label {label} {why}", per_worker(limit))
             }
             Self::TooManyWorkers(limit) => {
                 format!(
@@ -312,16 +319,23 @@ impl Cause {
     }
 }
 
-/// Returns the message for a missing limit or lock.
-fn not_found(limit: &LimitKey) -> String {
+fn no_decay(limit: &LimitKey) -> String {
+    format!("{limit} has no spec.decay, so its slots would never refill; add spec.decay")
+}
+
+fn per_worker(limit: &LimitKey) -> String {
+    format!("{limit} has separate slots for each worker")
+}
+
+/// Returns the message for a missing limit or lock. `option` is the request's way to ignore it.
+fn not_found(limit: &LimitKey, option: &str) -> String {
     if let Some(meant) = limit.meant_as_slots() {
         return format!("{limit} does not exist; {meant}");
     }
 
-    // The SDKs replace everything from either fragment with their own advice.
     format!(
-        "{}{CORRECT_THE_NAME} if it is wrong{CREATE_IT} if it is new, or run without it \
-         (sluice.dev/if-missing: Ignore)",
+        "{}; correct the name if it is wrong; create it if it is new, or run without it \
+         ({option}: Ignore)",
         does_not_exist(limit)
     )
 }

@@ -7,7 +7,6 @@ mod cause;
 mod condition_names;
 mod conditions;
 mod events;
-pub mod fragments;
 mod holders;
 mod long_running;
 mod manual;
@@ -40,7 +39,7 @@ pub use reason::{Reason, RequestPhase};
 pub use request_status::{NO_PODS, RequestStatus, is_missing, unread};
 pub(crate) use retained_workers::{RetainedState, retained_workers};
 pub use stall::StallLocation;
-pub use waiting::ahead_in;
+pub use waiting::other_kind_exists;
 pub(crate) use waiting::{
     Ahead, WaitContext, WaitMessage, explain, in_namespace, misspelt, not_per_worker, other_kind,
     timed_out, too_large,

@@ -1,20 +1,13 @@
 //! Formats the message of a waiting request, with current usage figures.
-//!
-//! The SDKs search these messages for the constants in `fragments.rs`. Those that predate `status.ahead`
-//! also parse `N ahead`. The tests below pin both.
 
 use super::Cause;
 use super::cause::REQUEST_FEWER;
-use super::fragments::{BEFORE_TIMEOUT_CAUSE, REQUEST_AS_LIMIT, REQUEST_AS_LOCK};
 use super::holders::HolderTotals;
 use super::text::duration;
 use crate::data::bounds::AHEAD_COUNTED_MAX;
 use crate::data::{
     Decay, ExternalUsage, HolderKind, LimitKey, LimitKind, Micros, Name, SlotCount, Span,
 };
-
-/// The suffix that follows the queue position.
-const AHEAD: &str = " ahead";
 
 /// The requests ahead of another in a limit's queue.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -65,6 +58,9 @@ pub(crate) struct WaitMessage {
     pub(crate) ahead: Option<u32>,
     /// The limit or lock that the message blames.
     pub(crate) limit: Option<LimitKey>,
+    /// If that limit or lock is missing, whether the other kind has its key. `None` if the message
+    /// suggests a different key.
+    pub(crate) other_kind_exists: Option<bool>,
 }
 
 impl From<String> for WaitMessage {
@@ -74,6 +70,7 @@ impl From<String> for WaitMessage {
             summary: None,
             ahead: None,
             limit: None,
+            other_kind_exists: None,
         }
     }
 }
@@ -102,7 +99,7 @@ pub(crate) fn explain(cause: &Cause, context: &WaitContext) -> WaitMessage {
         } else {
             ""
         };
-        text.push_str(&format!("{separator}{requests}{more}{AHEAD}"));
+        text.push_str(&format!("{separator}{requests}{more} ahead"));
         if hold_fewer > 0 {
             text.push_str(&format!(
                 ", {hold_fewer} of them from namespaces that hold fewer slots"
@@ -124,6 +121,7 @@ pub(crate) fn explain(cause: &Cause, context: &WaitContext) -> WaitMessage {
             .ahead
             .and_then(|ahead| u32::try_from(ahead.requests).ok()),
         limit: cause.limit().cloned(),
+        other_kind_exists: None,
     }
 }
 
@@ -139,12 +137,17 @@ pub(crate) fn too_large(limit: &LimitKey, requested: SlotCount, capacity: SlotCo
 
 /// Returns the hint for a lock that was requested as a limit, or vice versa.
 pub(crate) fn other_kind(existing: &LimitKey) -> String {
-    let (advice, requested) = match existing.kind {
-        LimitKind::Limit => (REQUEST_AS_LIMIT, "locks"),
-        LimitKind::Lock => (REQUEST_AS_LOCK, "slots"),
+    let (right, wrong) = match existing.kind {
+        LimitKind::Limit => ("slots", "locks"),
+        LimitKind::Lock => ("locks", "slots"),
     };
-    let kind = existing.kind.word();
-    format!("a {kind} with that name exists{advice}, not under {requested}")
+    let fact = other_kind_exists(existing);
+    format!("{fact}: request it under {right}, not under {wrong}")
+}
+
+/// Returns the fact in that hint, without advice.
+pub fn other_kind_exists(existing: &LimitKey) -> String {
+    format!("a {} with that name exists", existing.kind.word())
 }
 
 /// Returns the hint for a name that closely resembles an existing limit or lock.
@@ -179,16 +182,6 @@ pub(crate) fn in_namespace(existing: &LimitKey, requester: &Name) -> String {
         return format!("{name}, without a namespace, is another {kind} that exists");
     }
     format!("{existing} exists and serves this namespace: write {namespace}/{name} to use it")
-}
-
-/// Parses the queue position from a controller's message, or returns `None` if it has none.
-///
-/// This is only a fallback for controllers that do not write `status.ahead`.
-pub fn ahead_in(message: &str) -> Option<u32> {
-    let mut positions = message
-        .split(['.', ',', ';'])
-        .filter_map(|part| part.strip_suffix(AHEAD));
-    positions.find_map(|number| number.split_whitespace().next()?.parse().ok())
 }
 
 /// Returns the summary of the message and the usage figures that follow it.
@@ -280,7 +273,7 @@ pub(crate) fn timed_out(
     };
     match kind {
         HolderKind::Claim => match why {
-            Some(why) => format!("not granted within {timeout} {BEFORE_TIMEOUT_CAUSE}{why}"),
+            Some(why) => format!("not granted within {timeout} (spec.timeoutSeconds); {why}"),
             None => format!("not granted within {timeout} (spec.timeoutSeconds)"),
         },
         HolderKind::Pod | HolderKind::Job => {
@@ -310,42 +303,24 @@ fn format_period(period: Span) -> String {
 mod tests {
     use super::*;
 
-    /// The parser in SDKs that predate `status.ahead`. They are deployed, so it must not change.
-    fn released_parser(message: &str) -> Option<u32> {
-        message
-            .split(['.', ',', ';'])
-            .filter_map(|part| part.strip_suffix(" ahead"))
-            .find_map(|part| part.split_whitespace().next()?.parse().ok())
-    }
-
     #[test]
-    fn messages_retain_the_fragments_that_released_sdks_match() {
+    fn message_for_a_claim_refers_to_no_pod() {
         let limit = LimitKey::new(LimitKind::Limit, "a".into(), "gpu".into());
         let no_worker = Cause::WorkerUnknown(limit.clone(), "team".into(), "is missing".into());
-        let not_found = Cause::NotFound(limit.clone()).sentence();
-        for (message, fragment) in [
-            (not_found.clone(), "; create it"),
-            (other_kind(&limit), ": request it under slots"),
-            (other_kind(&limit.other_kind()), ": request it under locks"),
-            (
-                Cause::NoDecay(limit).sentence(),
-                ", or use sluice.dev/slots",
-            ),
-            (no_worker.sentence(), ", but the pod's label "),
+        for (cause, for_pods) in [
+            (Cause::NotFound(limit.clone()), "sluice.dev/if-missing"),
+            (Cause::NoDecay(limit), "sluice.dev/slots"),
+            (no_worker, "the pod's label team"),
         ] {
-            assert!(message.contains(fragment), "{message}");
+            assert!(cause.sentence_for(HolderKind::Pod).contains(for_pods));
+            let message = cause.sentence_for(HolderKind::Claim);
+            assert!(message.starts_with("limit a/gpu "), "{message}");
+            assert!(!message.contains(for_pods), "{message}");
         }
-
-        // No status field names the missing limit, so the SDKs and `sluice why` search for it.
-        assert!(not_found.starts_with("limit a/gpu "), "{not_found}");
-
-        let cause = Some("cause".to_owned());
-        let message = timed_out(HolderKind::Claim, Span::seconds(2), true, cause);
-        assert!(message.ends_with("(spec.timeoutSeconds); cause"));
     }
 
     #[test]
-    fn queue_position_round_trips_through_the_message() {
+    fn queue_position_is_the_one_that_the_message_states() {
         let limit = crate::data::LimitKey::new(LimitKind::Limit, "a".into(), "gpu".into());
         for ahead in [None, Some(0), Some(12), Some(AHEAD_COUNTED_MAX)] {
             let context = WaitContext {
@@ -369,12 +344,15 @@ mod tests {
             let message = explain(&Cause::NoRoom(limit.clone()), &context);
             let expected = ahead.and_then(|ahead| u32::try_from(ahead).ok());
             assert_eq!(message.ahead, expected);
-            let why = message.text;
-            let late = timed_out(HolderKind::Claim, Span::seconds(2), true, Some(why.clone()));
-            for text in [why, late] {
-                assert_eq!(ahead_in(&text), expected, "{text}");
-                assert_eq!(released_parser(&text), expected, "{text}");
-            }
+            let stated = ahead.map_or(" ahead".to_owned(), |ahead| match ahead {
+                AHEAD_COUNTED_MAX => format!(" {ahead} or more ahead"),
+                _ => format!(" {ahead} ahead"),
+            });
+            assert_eq!(
+                message.text.contains(&stated),
+                ahead.is_some(),
+                "{message:?}"
+            );
         }
     }
 }

@@ -6,7 +6,9 @@
 use super::context::effective_demand;
 use super::{Context, QueueState, Shape, ShapeId};
 use crate::data::bounds::REQUEST_NAMES_MAX;
-use crate::data::{Amount, LimitKey, LimitKind, Mode, Name, SlotCount, Uid, is_misspelt};
+use crate::data::{
+    Amount, LimitKey, LimitKind, Mode, Name, RequestView, SlotCount, Uid, is_misspelt,
+};
 use crate::limit::{Limit, Standing};
 use crate::messages::{
     Ahead, Cause, Holders, WaitContext, WaitMessage, explain, how_to_resume, in_namespace,
@@ -377,9 +379,7 @@ impl Context {
         if let Some(slots) = missing.meant_as_slots() {
             return Some(slots);
         }
-        // Disclose a name only to namespaces that may use the limit.
-        let is_usable =
-            |key: &LimitKey| self.limits.requestable(key).is_some() && self.serves(key, namespace);
+        let is_usable = |key: &LimitKey| self.is_usable(key, namespace);
         let other = missing.other_kind();
         if is_usable(&other) {
             return Some(other_kind(&other));
@@ -414,12 +414,34 @@ impl Context {
             .map(|key| misspelt(key, namespace))
     }
 
-    /// Returns the message for a missing or paused limit or a full family, if other limits determine the fix.
-    fn with_hint(&self, cause: &Cause, namespace: &Name) -> Option<String> {
-        if let Cause::NotFound(key) = cause {
-            let suggestion = self.suggestion(key, namespace)?;
-            return Some(format!("{key} does not exist; {suggestion}"));
+    /// Returns whether a limit exists and serves `namespace`. Only then may a hint disclose its name.
+    fn is_usable(&self, key: &LimitKey, namespace: &Name) -> bool {
+        self.limits.requestable(key).is_some() && self.serves(key, namespace)
+    }
+
+    /// Returns the message for a limit or lock that does not exist.
+    fn explain_missing(&self, missing: &LimitKey, request: &RequestView) -> WaitMessage {
+        let (text, other_kind_exists) = match self.suggestion(missing, &request.namespace) {
+            Some(suggestion) => {
+                let is_other_kind = missing.meant_as_slots().is_none()
+                    && self.is_usable(&missing.other_kind(), &request.namespace);
+                let text = format!("{missing} does not exist; {suggestion}");
+                (text, is_other_kind.then_some(true))
+            }
+            None => {
+                let cause = Cause::NotFound(missing.clone());
+                (cause.sentence_for(request.kind()), Some(false))
+            }
+        };
+        WaitMessage {
+            limit: Some(missing.clone()),
+            other_kind_exists,
+            ..text.into()
         }
+    }
+
+    /// Returns the message for a paused limit or a full family, if other limits determine the fix.
+    fn with_hint(&self, cause: &Cause, namespace: &Name) -> Option<String> {
         if let Cause::TooManyWorkers(family) = cause {
             let unused = self.retaining_workers.range(family.worker_range());
             let retained = unused
@@ -466,12 +488,12 @@ impl Context {
     pub(crate) fn explain(
         &self,
         state: &QueueState,
-        namespace: &Name,
+        request: &RequestView,
         cause: &Cause,
     ) -> WaitMessage {
-        let holders = self.holders(cause, namespace);
+        let holders = self.holders(cause, &request.namespace);
         let ahead = self.ahead_of(state, cause);
-        self.explain_among(state, namespace, cause, &holders, ahead, None)
+        self.explain_among(state, request, cause, &holders, ahead, None)
     }
 
     /// Returns the requests ahead of one that is queued for a full or reserved limit.
@@ -489,12 +511,17 @@ impl Context {
     pub(crate) fn explain_among(
         &self,
         state: &QueueState,
-        namespace: &Name,
+        request: &RequestView,
         cause: &Cause,
         holders: &Holders<'_>,
         ahead: Option<Ahead>,
         reserver: Option<String>,
     ) -> WaitMessage {
+        if let Cause::NotFound(missing) = cause {
+            return self.explain_missing(missing, request);
+        }
+
+        let namespace = &request.namespace;
         let blame = |text: String| WaitMessage {
             limit: cause.limit().cloned(),
             ..text.into()
@@ -528,7 +555,7 @@ impl Context {
         | Cause::ExceedsLimit(key)
         | Cause::NamesPaused(key)) = cause
         else {
-            return blame(cause.sentence());
+            return blame(cause.sentence_for(request.kind()));
         };
 
         let Some(limit) = self.limits.get(key) else {

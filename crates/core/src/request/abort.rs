@@ -115,9 +115,11 @@ impl Request {
         // Build the message now, because the original cause is no longer available once the abort
         // has started. It is written only to a claim that reaches the final attempt.
         let message = if let AbortReason::Denied(cause) = &reason {
-            context.explain(&self.queue_state, &self.view.namespace, cause)
+            context.explain(&self.queue_state, &self.view, cause)
         } else if self.is_claim() && to == Attempt::TimedOut {
-            self.explain_timeout(context)
+            // The phase reports the timeout, and clients state their own, so the cause is enough.
+            self.explain_wait(context)
+                .unwrap_or_else(|| self.explain_timeout(context))
         } else {
             String::new().into()
         };
@@ -309,6 +311,7 @@ impl Abort {
             message: self.message.text.as_str().into(),
             ahead: self.message.ahead,
             limit: self.message.limit.clone(),
+            other_kind_exists: self.message.other_kind_exists,
         }
     }
 }

@@ -241,6 +241,7 @@ impl Request {
                 message: message.text.as_str().into(),
                 ahead: message.ahead,
                 limit: message.limit.clone(),
+                other_kind_exists: message.other_kind_exists,
             };
             self.side_patch(RequestAction::Claim(action), context, actions);
         }

@@ -40,7 +40,7 @@ impl Request {
             }
             // A patch that fails is not repeated. The client's wait is bounded without it.
             self.claim.block_reported = self.view.attempt;
-            let message = context.explain(state, &self.view.namespace, &cause);
+            let message = context.explain(state, &self.view, &cause);
             self.explain(&cause, &message, context, actions);
         }
     }

@@ -169,9 +169,9 @@ impl Request {
         self.wait_report.timeout_cause = self.explain_wait(context).map(Box::new);
     }
 
-    fn explain_wait(&self, context: &Context) -> Option<WaitMessage> {
+    pub(super) fn explain_wait(&self, context: &Context) -> Option<WaitMessage> {
         let cause = context.wait_cause(&self.queue_state)?;
-        Some(context.explain(&self.queue_state, &self.view.namespace, &cause))
+        Some(context.explain(&self.queue_state, &self.view, &cause))
     }
 
     /// Returns how long ago the timeout of a request that keeps waiting expired, unless that has been
@@ -198,6 +198,7 @@ impl Request {
         WaitMessage {
             ahead: wait.as_ref().and_then(|wait| wait.ahead),
             limit: wait.as_ref().and_then(|wait| wait.limit.clone()),
+            other_kind_exists: wait.as_ref().and_then(|wait| wait.other_kind_exists),
             text: timed_out(
                 self.view.kind(),
                 timeout.unwrap_or_else(|| self.waited(context.now)),

@@ -326,23 +326,9 @@ impl<'a> Waiter<'a> {
     ) -> CliError {
         let summary = request.to_string();
         let is_ending = claim.is_ending();
-        let reason = claim.status.reason;
-        let detail = claim.status.message;
 
         let error = match claim.status.phase {
-            ClaimPhase::Denied if Reason::parse(&reason) == Reason::LimitNotFound => {
-                AcquireError::Missing {
-                    request: summary,
-                    detail,
-                }
-                .into()
-            }
-            ClaimPhase::Denied => AcquireError::Denied {
-                request: summary,
-                reason,
-                detail,
-            }
-            .into(),
+            ClaimPhase::Denied => AcquireError::denied(&summary, &claim.status).into(),
             phase if phase == ClaimPhase::TimedOut || !is_ending => TryAcquireError::Full {
                 request: summary,
                 detail: self

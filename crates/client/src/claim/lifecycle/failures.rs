@@ -3,13 +3,14 @@
 
 use std::time::Duration;
 
-use sluice_api::claim::ClaimPhase;
-use sluice_core::{Reason, is_missing};
+use sluice_api::claim::{ClaimPhase, SlotClaimStatus};
+use sluice_core::is_missing;
 
 use super::{ClaimLifecycle, LifecycleState, ReleaseCause};
 use crate::claim::events::{Action, EventContext, StoreCall, TaskOutcome};
 use crate::claim::releasing::{Fallback, Releasing};
-use crate::data::{AcquireError, Loss, Plan, advice};
+use crate::data::printable::printable;
+use crate::data::{AcquireError, Loss, Plan};
 use crate::holder::{ClaimLease, Intent};
 use crate::store::ClaimVersion;
 
@@ -170,19 +171,18 @@ impl ClaimLifecycle {
 
 /// Returns the error for a pending claim that was denied, revoked or released.
 fn final_error(claim: &ClaimVersion, plan: &Plan) -> AcquireError {
-    let request = plan.summary.clone();
-    let reason = claim.status.reason.clone();
-    let detail = advice::for_claims(Reason::parse(&reason), &claim.status.message).to_owned();
-    match claim.status.phase {
-        ClaimPhase::Denied if is_missing(&reason) => advice::missing(plan, detail),
-        ClaimPhase::Denied => AcquireError::Denied {
-            request,
-            reason,
-            detail,
-        },
-        phase => AcquireError::Unavailable(format!(
-            "{request}: the claim became {phase:?} ({reason}) before the slots were acquired: \
-             {detail}"
-        )),
+    let SlotClaimStatus {
+        phase,
+        reason,
+        message,
+        ..
+    } = &claim.status;
+    if *phase == ClaimPhase::Denied {
+        return AcquireError::denied(&plan.summary, &claim.status);
     }
+    AcquireError::Unavailable(format!(
+        "{}: the claim became {phase:?} ({reason}) before the slots were acquired: {}",
+        plan.summary,
+        printable(message)
+    ))
 }

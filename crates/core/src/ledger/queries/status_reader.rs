@@ -89,7 +89,7 @@ impl StatusReader<'_> {
             .entry((cause.clone(), namespace.clone()))
             .or_insert_with(|| context.holders(cause, namespace));
         let state = request.queue_state();
-        let mut message = context.explain_among(state, namespace, cause, holders, ahead, reserver);
+        let mut message = context.explain_among(state, view, cause, holders, ahead, reserver);
 
         if let Some(workloads) = self.blocking_services(&view.uid) {
             message.summary.get_or_insert_with(|| message.text.clone());
