@@ -105,9 +105,7 @@ fn problem(error: &TryAcquireError, context: &ErrorContext) -> String {
         TryAcquireError::Acquire(AcquireError::Timeout {
             request, detail, ..
         }) if context.timeout == Some(Duration::ZERO) => {
-            let request = request.clone();
-            let detail = detail.clone();
-            TryAcquireError::Full { request, detail }.to_string()
+            TryAcquireError::full(request.clone(), detail.clone()).to_string()
         }
         TryAcquireError::Acquire(error @ AcquireError::Denied { reason, .. })
             if reason == EXCEEDS_LIMIT
@@ -206,7 +204,7 @@ pub(crate) fn not_connected(py: Python<'_>, error: &ConnectError) -> PyErr {
 /// Converts a lock manager error.
 pub(crate) fn lock_error(py: Python<'_>, error: LockError, has_login_failed: bool) -> PyErr {
     match error {
-        LockError::Acquire { key, error } => {
+        LockError::Acquire { key, error, .. } => {
             let keys = vec![key];
             let context = ErrorContext {
                 keys,

@@ -231,7 +231,7 @@ pub(crate) async fn two_requests_with_one_id_share_one_claim(backend: &impl Back
         (request(&backend.client().await).occupy(2), "slots"),
     ] {
         let conflict = other.acquire().await.unwrap_err();
-        let AcquireError::IdConflict { id, detail } = &conflict else {
+        let AcquireError::IdConflict { id, detail, .. } = &conflict else {
             panic!("{conflict:?}");
         };
         assert_eq!(id, "task-7");

@@ -16,6 +16,7 @@ pub const INACTIVE: &str = "Inactive";
 
 /// The type of a condition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[non_exhaustive]
 pub enum ConditionType {
     /// The object is serving requests, or is deliberately paused or disabled.
     Ready,
@@ -58,6 +59,7 @@ macro_rules! reasons {
     ($($condition:ident, $holds:literal: { $($reason:ident: $meaning:literal,)* })*) => {
         /// The reason for a condition's status.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+        #[non_exhaustive]
         pub enum ConditionReason {
             $($(#[doc = $meaning] $reason,)*)*
         }

@@ -16,6 +16,7 @@ const MAX_DIGITS: usize = 5;
 
 /// An error from parsing a duration.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
 pub enum BadDuration {
     /// A number has no unit.
     #[error("needs a unit, as in {number}s")]

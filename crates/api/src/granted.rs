@@ -90,6 +90,7 @@ pub enum GrantedKind {
 
 /// An error from parsing a controller-owned annotation.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
 pub enum BadRecord {
     /// The attempt is neither a number nor `timed-out`.
     #[error("annotation sluice.dev/attempt is neither a whole number nor \"{TIMED_OUT}\"")]

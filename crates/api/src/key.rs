@@ -40,6 +40,7 @@ pub struct QualifiedKey {
 
 /// An error from parsing a key.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
 pub enum BadKey {
     /// A segment (or the whole key) is empty.
     #[error("a segment of the key is empty: each ':' needs a letter or digit on both sides")]

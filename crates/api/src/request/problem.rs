@@ -18,6 +18,7 @@ pub struct BadAnnotation {
 
 /// The reason why an annotation is invalid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
 pub enum Problem {
     /// The value exceeds [`MAX_ANNOTATION_BYTES`].
     #[error("has {length} bytes; at most {MAX_ANNOTATION_BYTES} bytes are allowed")]

@@ -51,6 +51,7 @@ pub struct WouldDeadlock;
 pub enum AcquireError {
     /// The request was not granted in time.
     #[error("{request} was not granted within {}: {}", seconds(*.waited), explanation(.request, .detail))]
+    #[non_exhaustive]
     Timeout {
         /// A summary of the request.
         request: String,
@@ -61,6 +62,7 @@ pub enum AcquireError {
     },
     /// A limit or lock does not exist.
     #[error("{request}: {}{}", printable(.detail), advice::if_missing(*.advice))]
+    #[non_exhaustive]
     Missing {
         /// A summary of the request.
         request: String,
@@ -71,6 +73,7 @@ pub enum AcquireError {
     },
     /// The controller can never grant this request.
     #[error("{request} was denied ({reason}): {}", printable(.detail))]
+    #[non_exhaustive]
     Denied {
         /// A summary of the request.
         request: String,
@@ -87,6 +90,7 @@ pub enum AcquireError {
         "claim {id} belongs to another request: {}; use a different id, or repeat the original request",
         printable(.detail)
     )]
+    #[non_exhaustive]
     IdConflict {
         /// The conflicting id.
         id: String,
@@ -101,6 +105,7 @@ pub enum AcquireError {
     Unavailable(String),
     /// The caller's [`CancellationToken`](crate::CancellationToken) was cancelled.
     #[error("{request}: cancelled while waiting")]
+    #[non_exhaustive]
     Cancelled {
         /// A summary of the request.
         request: String,
@@ -118,6 +123,22 @@ impl AcquireError {
     /// `Timeout` and `Unavailable`.
     pub fn is_retryable(&self) -> bool {
         matches!(self, Self::Timeout { .. } | Self::Unavailable(_))
+    }
+
+    /// Returns the timeout of a caller that writes its own claim.
+    #[doc(hidden)]
+    pub fn timeout(request: String, waited: Duration, detail: String) -> Self {
+        Self::Timeout {
+            request,
+            waited,
+            detail,
+        }
+    }
+
+    /// Returns the error of a caller that cancels its own wait.
+    #[doc(hidden)]
+    pub fn cancelled(request: String) -> Self {
+        Self::Cancelled { request }
     }
 
     /// Adds the time that the request had spent before this attempt to a timeout.
@@ -166,6 +187,7 @@ impl From<AcquireError> for io::Error {
 pub enum TryAcquireError {
     /// The slots are in use.
     #[error("{request} is not free: {}", explanation(.request, .detail))]
+    #[non_exhaustive]
     Full {
         /// A summary of the request.
         request: String,
@@ -175,6 +197,14 @@ pub enum TryAcquireError {
     /// The acquisition failed for another reason.
     #[error(transparent)]
     Acquire(#[from] AcquireError),
+}
+
+impl TryAcquireError {
+    /// Returns the error of a caller that found the slots in use.
+    #[doc(hidden)]
+    pub fn full(request: String, detail: String) -> Self {
+        Self::Full { request, detail }
+    }
 }
 
 impl From<WouldDeadlock> for TryAcquireError {
@@ -211,6 +241,7 @@ impl From<TryAcquireError> for io::Error {
 pub enum ReleaseError {
     /// The slots had already been lost, so there was nothing to release.
     #[error("claim {claim} was lost before it was released: {loss}")]
+    #[non_exhaustive]
     Lost {
         /// Name of the claim.
         claim: String,
@@ -224,6 +255,7 @@ pub enum ReleaseError {
         "the release of claim {claim} was not acknowledged: {detail}; the slots are freed when \
          its lease expires or its pod terminates"
     )]
+    #[non_exhaustive]
     Unavailable {
         /// Name of the claim.
         claim: String,

@@ -27,6 +27,7 @@ use crate::store::StoreError;
 pub enum LockError {
     /// The given holder does not hold the lock. Nothing was changed.
     #[error("lock {} is not held by {}: {detail}", printable(.key), printable(.holder))]
+    #[non_exhaustive]
     NotHolder {
         /// The key of the lock.
         key: String,
@@ -40,6 +41,7 @@ pub enum LockError {
     },
     /// The request was denied, or the server could not be reached.
     #[error("lock {}: {error}", printable(.key))]
+    #[non_exhaustive]
     Acquire {
         /// The key of the lock.
         key: String,
@@ -48,6 +50,7 @@ pub enum LockError {
     },
     /// The state of the lock could not be determined.
     #[error("failed to determine the state of lock {}: {detail}", printable(.key))]
+    #[non_exhaustive]
     Unknown {
         /// The key of the lock.
         key: String,
@@ -60,6 +63,7 @@ pub enum LockError {
          run `sluice check` for details",
         printable(.key)
     )]
+    #[non_exhaustive]
     StillHeld {
         /// The key of the lock.
         key: String,

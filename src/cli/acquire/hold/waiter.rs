@@ -329,13 +329,12 @@ impl<'a> Waiter<'a> {
 
         let error = match claim.status.phase {
             ClaimPhase::Denied => AcquireError::denied(&summary, &claim.status).into(),
-            phase if phase == ClaimPhase::TimedOut || !is_ending => TryAcquireError::Full {
-                request: summary,
-                detail: self
-                    .backend
+            phase if phase == ClaimPhase::TimedOut || !is_ending => TryAcquireError::full(
+                summary,
+                self.backend
                     .obstacles(request, Some(&self.name), Duration::ZERO, Detail::Full)
                     .await,
-            },
+            ),
             phase => {
                 let cause = match phase {
                     ClaimPhase::Revoked => "expired before this command could confirm the grant",
@@ -402,11 +401,7 @@ impl<'a> Waiter<'a> {
             .backend
             .obstacles(request, Some(&self.name), waited, Detail::Full)
             .await;
-        let error = AcquireError::Timeout {
-            request: request.to_string(),
-            waited,
-            detail,
-        };
+        let error = AcquireError::timeout(request.to_string(), waited, detail);
         to_cli_error(&claims.server, request, error.into()).await
     }
 

@@ -48,7 +48,7 @@ impl Context {
             Some(GiveUp::Drop(after)) => {
                 let dropped = timeout(after, self.send(step, None, &cancel)).await;
                 let request = String::new();
-                dropped.unwrap_or(Err(AcquireError::Cancelled { request }))
+                dropped.unwrap_or(Err(AcquireError::cancelled(request)))
             }
             _ => self.send(step, give_up, &cancel).await,
         }
@@ -223,10 +223,6 @@ fn if_missing(step: &Step) -> ClaimIfMissing {
 fn full_as_timeout(error: TryAcquireError) -> AcquireError {
     match error {
         TryAcquireError::Acquire(error) => error,
-        full => AcquireError::Timeout {
-            request: String::new(),
-            waited: Duration::ZERO,
-            detail: full.to_string(),
-        },
+        full => AcquireError::timeout(String::new(), Duration::ZERO, full.to_string()),
     }
 }

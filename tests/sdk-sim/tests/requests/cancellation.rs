@@ -92,7 +92,7 @@ async fn cancel_after(delay: Duration, call: Call, obstacle: Obstacle) -> Result
     }
     token.cancel();
     match timeout(Duration::from_millis(1), running).await {
-        Ok(Err(AcquireError::Cancelled { request })) if request.starts_with('l') => {}
+        Ok(Err(AcquireError::Cancelled { request, .. })) if request.starts_with('l') => {}
         result => return Err(format!("{call:?}, {obstacle:?}, {delay:?}: {result:?}")),
     }
 
