@@ -161,7 +161,6 @@ fn reported(snapshot: &Snapshot, uid: &Uid, statement: Statement<'_>) -> Request
     let Statement {
         reason,
         message,
-        limit,
         source,
         ..
     } = statement;
@@ -182,9 +181,7 @@ fn reported(snapshot: &Snapshot, uid: &Uid, statement: Statement<'_>) -> Request
         brief: message.to_owned(),
         message: format!("{message}{age}"),
         needs_attention: parsed.needs_attention(),
-        limit: limit
-            .cloned()
-            .or_else(|| snapshot.cause(uid)?.limit().cloned()),
+        limit: snapshot.blocking_limit(uid),
     }
 }
 
