@@ -32,7 +32,7 @@ pub(crate) struct MetaWire {
     pub(super) resource_version: String,
     pub(super) creation_timestamp: Option<Time>,
     /// Parsed only on demand, because a huge grace period can exceed the range of a timestamp.
-    pub(super) deletion_timestamp: Option<String>,
+    pub(crate) deletion_timestamp: Option<String>,
     pub(super) deletion_grace_period_seconds: Option<i64>,
     pub(crate) labels: BTreeMap<String, String>,
     pub(crate) annotations: BTreeMap<String, String>,

@@ -1,5 +1,6 @@
 //! Collects the advice about one request that needs further API requests.
 
+use super::reported_rollout::ReportedWait;
 use super::rollout::OwnWait;
 use super::{Explanation, State, deadlocks, holders, template};
 use crate::cli::args::Server;
@@ -55,10 +56,17 @@ impl Advice {
         request: &RequestInfo,
         snapshot: &Snapshot,
     ) -> Self {
-        let own_wait = OwnWait::of(request, snapshot);
+        let rollout = async {
+            if let Some(wait) = OwnWait::of(request, snapshot) {
+                return deadlocks::diagnose(&server.client, &wait, snapshot).await;
+            }
+            let wait = ReportedWait::of(request, snapshot)?;
+            let (stuck, diagnosis) = wait.diagnose(&server.client).await?;
+            Some((Some(stuck), diagnosis))
+        };
         let (outdated, rollout, blocking) = tokio::join!(
             template::outdated(server, request, snapshot),
-            async { deadlocks::diagnose(&server.client, own_wait.as_ref()?, snapshot).await },
+            rollout,
             holders::blocking(server, request, snapshot),
         );
         let status = snapshot.computed_wait(&request.view.uid);

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use kube::Client;
 
+use super::reported_rollout::ReportedWait;
 use super::rollout::{OwnWait, StuckRollout};
 use crate::cli::query::model::diagnosis::Diagnosis;
 use crate::cli::query::model::leases;
@@ -18,7 +19,7 @@ use crate::ledger::{Name, Span, Uid};
 pub(crate) const ROLLOUTS_MAX: usize = 20;
 /// The time after which a new pod is no longer expected to replace an old one. It is the default of
 /// `progressDeadlineSeconds`.
-const READY_WITHIN: Span = Span::seconds(600);
+pub(super) const READY_WITHIN: Span = Span::seconds(600);
 
 /// The diagnosis of each stuck workload, by its newest waiting pod.
 pub(crate) type Deadlocks = BTreeMap<Uid, (StuckRollout, Diagnosis)>;
@@ -29,7 +30,8 @@ type Owner<'a> = (&'a Name, &'a Option<String>);
 /// A workload that cannot continue with the slots that are free now.
 type Stuck<'a> = (OwnWait<'a>, StuckRollout, Diagnosis);
 
-/// Returns the stuck workloads among the first [`ROLLOUTS_MAX`] candidates.
+/// Returns the stuck workloads among the first [`ROLLOUTS_MAX`] candidates that the snapshot finds,
+/// and as many that events report.
 pub(crate) async fn find(client: &Client, snapshot: &Snapshot) -> Deadlocks {
     let mut found = inspect(client, snapshot).await;
     let blocked = owners(&found);
@@ -38,10 +40,23 @@ pub(crate) async fn find(client: &Client, snapshot: &Snapshot) -> Deadlocks {
         stuck.is_deadlocked
             || (wait.workload.kind == DEPLOYMENT && !expects_release(wait, &blocked, snapshot))
     });
-    found
+    let mut deadlocks: Deadlocks = found
         .into_iter()
         .map(|(wait, stuck, diagnosis)| (wait.pod.view.uid.clone(), (stuck, diagnosis)))
-        .collect()
+        .collect();
+
+    let reported: Vec<ReportedWait<'_>> = newest_waiting(snapshot)
+        .into_iter()
+        .filter_map(|pod| ReportedWait::of(pod, snapshot))
+        .take(ROLLOUTS_MAX)
+        .collect();
+    for wait in reported {
+        if let Some((stuck, mut diagnosis)) = wait.diagnose(client).await {
+            diagnosis.facts.push(wait.evidence());
+            deadlocks.insert(wait.pod.view.uid.clone(), (stuck, diagnosis));
+        }
+    }
+    deadlocks
 }
 
 /// Explains one wait. As in [`find`], a rollout that only waits for its turn is not stuck.
@@ -84,9 +99,8 @@ fn owner(pod: &RequestInfo) -> Owner<'_> {
     (&pod.view.namespace, &pod.owner)
 }
 
-/// Returns the newest pod of each workload that is waiting for its own slots. Probable standbys come
-/// last, so that they displace no rollout.
-fn candidates(snapshot: &Snapshot) -> Vec<OwnWait<'_>> {
+/// Returns the newest waiting pod of each workload that also has a running one.
+fn newest_waiting(snapshot: &Snapshot) -> Vec<&RequestInfo> {
     let running: BTreeSet<_> = snapshot
         .requests
         .values()
@@ -101,8 +115,13 @@ fn candidates(snapshot: &Snapshot) -> Vec<OwnWait<'_>> {
         .collect();
     waiting.sort_by_key(|pod| (owner(pod), Reverse(pod.view.arrival)));
     waiting.dedup_by_key(|pod| owner(pod));
+    waiting
+}
 
-    let mut candidates: Vec<OwnWait<'_>> = waiting
+/// Returns the newest pod of each workload that is waiting for its own slots. Probable standbys come
+/// last, so that they displace no rollout.
+fn candidates(snapshot: &Snapshot) -> Vec<OwnWait<'_>> {
+    let mut candidates: Vec<OwnWait<'_>> = newest_waiting(snapshot)
         .into_iter()
         .filter_map(|pod| OwnWait::of(pod, snapshot))
         .collect();

@@ -9,7 +9,9 @@ use serde_json::{Value, json};
 
 use super::*;
 use crate::cli::fixtures;
-use crate::cli::query::model::visibility::HiddenRequests;
+use crate::cli::query::model::request::ControllerEvent;
+use crate::cli::query::model::visibility::{HiddenRequests, Listing};
+use crate::ledger::{BlockingPods, LimitKey, LimitKind, Shortage, Workload};
 use crate::mock_api_server::mock_client;
 
 /// A full limit `db`, and the workloads that use it.
@@ -349,4 +351,105 @@ async fn reads_are_bounded_and_standbys_displace_no_rollout() {
         Some("the rollout of Deployment team/web is blocked"),
     );
     assert_eq!(reads, ROLLOUTS_MAX);
+}
+
+/// Returns the problem that is listed for a member who cannot read the limit of `web`. The events of
+/// its waiting pods have this `shortage`, or no field.
+async fn of_member(
+    spec: Value,
+    pods: &str,
+    shortage: Option<Shortage>,
+    is_terminating: bool,
+) -> Option<String> {
+    let cluster = Cluster {
+        request: Some(json!({"sluice.dev/slots": "closed/db"})),
+        ..Cluster::default()
+    };
+    let cluster = cluster.with("web", spec, pods);
+    let mut snapshot = fixtures::snapshot(&[], &cluster.pods);
+    let listings = [("team", Listing::Read), ("closed", Listing::Denied)];
+    fixtures::restrict(&mut snapshot, &listings);
+
+    let limit = LimitKey::new(LimitKind::Limit, "closed".into(), "db".into());
+    let event = ControllerEvent {
+        summary: ("WaitingForSlots".to_owned(), "any words".to_owned()),
+        time: Some(crate::ledger::Micros(snapshot.now.0 - 30_000_000)),
+        limit: Some(limit.clone()),
+        old_pods: shortage.map(|shortage| BlockingPods {
+            workload: Workload {
+                kind: "Deployment".into(),
+                name: "web".into(),
+            },
+            limit,
+            shortage,
+        }),
+    };
+    for uid in snapshot.requests.keys() {
+        let events = snapshot.events.entry(uid.clone()).or_default();
+        events.record(event.clone());
+    }
+
+    let mut listed = json!(cluster.pods);
+    if is_terminating {
+        listed[0]["metadata"]["deletionTimestamp"] = "2026-11-21T10:10:00Z".into();
+    }
+    let client = mock_client(move |request| {
+        if request.uri().path().ends_with("/pods") {
+            (200, json!({"metadata": {}, "items": listed}))
+        } else {
+            (200, cluster.workloads["web"].clone())
+        }
+    });
+    let (_, (_, diagnosis)) = find(&client, &snapshot).await.pop_first()?;
+    Some(diagnosis.to_string())
+}
+
+#[tokio::test]
+async fn member_gets_the_deadlock_that_an_event_reports() {
+    let problem = of_member(json!({"replicas": 2}), "oow", Some(Shortage::Own), false).await;
+    let problem = problem.unwrap();
+    for part in [
+        "the rollout of Deployment team/web is deadlocked",
+        "its old pods hold limit closed/db (from an event 30s ago)",
+        "#deployments-rolling-updates-can-deadlock",
+    ] {
+        assert!(problem.contains(part), "{problem}");
+    }
+}
+
+#[tokio::test]
+async fn member_gets_no_deadlock_that_has_ended_or_may_end_unaided() {
+    let own = Some(Shortage::Own);
+    let default = json!({"replicas": 2});
+    let corrected = json!({"replicas": 2, "strategy": {"rollingUpdate": {"maxUnavailable": 1}}});
+    for (case, spec, pods, shortage, is_terminating) in [
+        ("the strategy was corrected", &corrected, "oow", own, false),
+        ("an old pod is terminating", &default, "oow", own, true),
+        ("the pod was granted", &default, "oon", own, false),
+        ("the old pods are gone", &default, "nnw", own, false),
+        (
+            "a Job has the spare slot",
+            &default,
+            "oow",
+            Some(Shortage::Temporary),
+            false,
+        ),
+        (
+            "another rollout may have it",
+            &default,
+            "oow",
+            Some(Shortage::LongRunning),
+            false,
+        ),
+        (
+            "an earlier controller wrote the event",
+            &default,
+            "oow",
+            None,
+            false,
+        ),
+    ] {
+        let problem = of_member(spec.clone(), pods, shortage, is_terminating).await;
+        assert_eq!(problem, None, "{case}");
+    }
 }

@@ -14,7 +14,7 @@ use crate::cli::query::model::diagnosis::Diagnosis;
 use crate::cli::query::model::request::RequestInfo;
 use crate::cli::query::model::workload::{DEPLOYMENT, STATEFUL_SET, Workload};
 use crate::cli::query::read::snapshot::Snapshot;
-use crate::ledger::{Amount, Cause, LimitKey, LimitSpec, WorkloadCapacity, manual};
+use crate::ledger::{Amount, Cause, LimitKey, Shortage, WorkloadCapacity, manual};
 
 /// An update or a scale-down that is waiting for its own pod.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -44,23 +44,66 @@ impl StuckRollout {
     }
 }
 
+/// A change that continues only once the waiting pod is ready.
+#[derive(Clone, Copy)]
+pub(super) struct Blockage {
+    change: &'static str,
+    cause: &'static str,
+    /// The section of the manual.
+    section: &'static str,
+}
+
+impl Blockage {
+    pub(super) const ROLLOUT: Self = Self {
+        change: "rollout",
+        cause: "keeps its old pods until a new one is ready, because maxUnavailable lets no \
+                further pod stop",
+        section: "workloads.md#deployments-rolling-updates-can-deadlock",
+    };
+    pub(super) const UPDATE: Self = Self {
+        change: "update",
+        cause: "updates no running pod until this one is ready, because its updateStrategy lets \
+                no further pod stop",
+        section: "workloads.md#statefulsets",
+    };
+    const SCALE_DOWN: Self = Self {
+        change: "scale-down",
+        cause: "removes no pod until this one is ready, because its podManagementPolicy is \
+                OrderedReady",
+        section: "workloads.md#statefulsets",
+    };
+
+    /// Describes the change of `subject`, such as `Deployment ns/web`, which cannot get enough of `limits`.
+    pub(super) fn describe(
+        self,
+        subject: &str,
+        is_deadlocked: bool,
+        limits: Vec<LimitKey>,
+    ) -> (StuckRollout, Diagnosis) {
+        let stuck = StuckRollout {
+            is_deadlocked,
+            change: format!("the {} of {subject}", self.change),
+            limits,
+        };
+        let diagnosis = Diagnosis {
+            link: Some(manual(self.section)),
+            ..Diagnosis::of_fact(format!("{}: it {}", stuck.headline(), self.cause))
+        };
+        (stuck, diagnosis)
+    }
+}
+
 /// The effect of a workload's progress on its waiting pod.
 enum Effect {
-    /// The workload continues only once the pod is ready.
-    Stuck {
-        change: &'static str,
-        cause: &'static str,
-        section: &'static str,
-    },
+    Stuck(Blockage),
     /// The workload is up to date, so the pod is a standby.
     Standby,
     Unfinished,
 }
 
 /// A limit or lock into which the pod does not fit, even once all finite work has finished.
-struct Shortage<'a> {
+struct Exhausted {
     key: LimitKey,
-    spec: &'a LimitSpec,
     capacity: WorkloadCapacity,
 }
 
@@ -71,7 +114,7 @@ pub(super) struct OwnWait<'a> {
     snapshot: &'a Snapshot,
     /// The limit that the pod's status names.
     cause: LimitKey,
-    shortages: Vec<Shortage<'a>>,
+    shortages: Vec<Exhausted>,
 }
 
 impl<'a> OwnWait<'a> {
@@ -88,12 +131,9 @@ impl<'a> OwnWait<'a> {
 
         let shortage = |(key, _)| {
             let capacity = snapshot.workload_capacity(uid, &key)?;
-            let spec = snapshot.limits.get(&key)?.spec.read()?;
-            capacity.is_exhausted().then_some(Shortage {
-                key,
-                spec,
-                capacity,
-            })
+            capacity
+                .is_exhausted()
+                .then_some(Exhausted { key, capacity })
         };
         let demand = snapshot.demand(uid);
         let wait = Self {
@@ -175,32 +215,18 @@ impl<'a> OwnWait<'a> {
 
     /// Returns whether the pod would not fit even if its workload were the only user of its limits.
     fn is_certain(&self) -> bool {
-        self.shortages.iter().any(|shortage| {
-            let share = shortage.spec.namespace_max.unwrap_or(u64::MAX);
-            shortage.needed() > shortage.spec.capacity.min(share)
-        })
+        self.shortages
+            .iter()
+            .any(|exhausted| exhausted.capacity.shortage() == Shortage::Own)
     }
 
     fn effect(&self, progress: Progress) -> Effect {
         match progress {
-            Progress::KeepsOldPods => Effect::Stuck {
-                change: "rollout",
-                cause: "keeps its old pods until a new one is ready, because maxUnavailable lets \
-                        no further pod stop",
-                section: "workloads.md#deployments-rolling-updates-can-deadlock",
-            },
-            Progress::UpdateBlocked => Effect::Stuck {
-                change: "update",
-                cause: "updates no running pod until this one is ready, because its \
-                        updateStrategy lets no further pod stop",
-                section: "workloads.md#statefulsets",
-            },
-            Progress::KeepsSurplus { from } if self.waits_for_surplus_pod(from) => Effect::Stuck {
-                change: "scale-down",
-                cause: "removes no pod until this one is ready, because its podManagementPolicy \
-                        is OrderedReady",
-                section: "workloads.md#statefulsets",
-            },
+            Progress::KeepsOldPods => Effect::Stuck(Blockage::ROLLOUT),
+            Progress::UpdateBlocked => Effect::Stuck(Blockage::UPDATE),
+            Progress::KeepsSurplus { from } if self.waits_for_surplus_pod(from) => {
+                Effect::Stuck(Blockage::SCALE_DOWN)
+            }
             Progress::Settled => Effect::Standby,
             Progress::Unfinished | Progress::KeepsSurplus { .. } => Effect::Unfinished,
         }
@@ -217,34 +243,22 @@ impl<'a> OwnWait<'a> {
             )),
             _ => None,
         };
-        let diagnosis = |facts, section| Diagnosis {
-            facts,
-            options: Vec::new(),
-            link: Some(manual(section)),
-        };
 
         match effect {
-            Effect::Stuck {
-                change,
-                cause,
-                section,
-            } => {
+            Effect::Stuck(blockage) => {
                 let limits = self.shortages.iter().map(|shortage| shortage.key.clone());
-                let stuck = StuckRollout {
-                    is_deadlocked: self.is_certain(),
-                    change: format!("the {change} of {subject}"),
-                    limits: limits.collect(),
-                };
-                let fact = format!("{}: it {cause}", stuck.headline());
-                let facts = too_few_slots.into_iter().chain([fact]);
-                (Some(stuck), diagnosis(facts.collect(), section))
+                let (stuck, mut diagnosis) =
+                    blockage.describe(&subject, self.is_certain(), limits.collect());
+                diagnosis.facts.splice(0..0, too_few_slots);
+                (Some(stuck), diagnosis)
             }
             Effect::Standby if self.is_certain() => {
-                let facts = Vec::from_iter(too_few_slots);
-                (
-                    None,
-                    diagnosis(facts, "workloads.md#more-replicas-than-slots"),
-                )
+                let diagnosis = Diagnosis {
+                    facts: Vec::from_iter(too_few_slots),
+                    options: Vec::new(),
+                    link: Some(manual("workloads.md#more-replicas-than-slots")),
+                };
+                (None, diagnosis)
             }
             Effect::Standby => (None, Diagnosis::default()),
             Effect::Unfinished => {
@@ -290,12 +304,6 @@ impl<'a> OwnWait<'a> {
     }
 }
 
-impl Shortage<'_> {
-    fn needed(&self) -> u64 {
-        self.capacity.held.saturating_add(self.capacity.requested)
-    }
-}
-
-fn count<T>(items: impl Iterator<Item = T>) -> u64 {
+pub(super) fn count<T>(items: impl Iterator<Item = T>) -> u64 {
     u64::try_from(items.count()).unwrap_or(u64::MAX)
 }
