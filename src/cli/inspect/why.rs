@@ -1,6 +1,7 @@
 //! `sluice why`: explains why a pod, claim or Job is waiting, what it holds, how it finished, or
 //! why Sluice does not manage it.
 
+mod cron_job;
 mod limit;
 mod lookup;
 
@@ -8,6 +9,8 @@ use crate::cli::args::Scope;
 use crate::cli::args::{kind, lock_name};
 use crate::cli::error::CliError;
 use crate::cli::output::{self, Format, Output};
+use crate::cli::query::model::request::is_terminal;
+use crate::cli::query::model::workload::CRON_JOB;
 use crate::cli::query::read::controller_health::is_controller_absent;
 use crate::cli::query::read::snapshot::Snapshot;
 use crate::cli::query::read::{limits, waiting};
@@ -36,7 +39,8 @@ Examples:
   sluice why render-2whwv -o json | jq -r .reason
 
 The message names holders that have terminated, cannot start, or are on a node that is not ready, if you can read their pods.
-For a limit or lock, the JSON has only kind, namespace, name, reason, message, holds and notes.")]
+For a limit or lock, the JSON has only kind, namespace, name, reason, message, holds and notes.
+For a CronJob without Jobs, it examines the request in the template, and has only the first five.")]
 pub(crate) struct Arguments {
     /// Object to explain: NAME, pod/NAME, claim/NAME, a workload (job/NAME, deploy/NAME,
     /// deployment.apps/NAME, sts/NAME, cronjob/NAME, workflow/NAME, pipelinerun/NAME, taskrun/NAME, scaledjob/NAME), or a
@@ -71,6 +75,7 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), CliError> {
     let server = arguments.scope.open().await?;
     let (request, note) = match lookup::read(&server, &subject, arguments.max_priority).await? {
         Found::Request(request, note) => (*request, note),
+        Found::CronJob(object) => return cron_job::run(&server, &object, &arguments.output).await,
         Found::Limit(key, notes) => {
             return limit::run(&server, &key, notes, &arguments.output).await;
         }
@@ -87,6 +92,14 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), CliError> {
         explanation.notes.splice(0..0, warnings);
     }
     explanation.notes.extend(note);
+    if let lookup::WhyTarget::Workload(workload) = &subject
+        && workload.kind == CRON_JOB
+        && is_terminal(&request.phase)
+    {
+        explanation
+            .notes
+            .extend(cron_job::note(&server, &workload.name).await);
+    }
 
     let is_workload = matches!(subject, lookup::WhyTarget::Workload(_));
     Advice::read(&server, &request, explanation.state, &snapshot, is_workload)

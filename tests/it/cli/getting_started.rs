@@ -204,8 +204,8 @@ async fn why_resolves_cronjob_and_deployment_names() {
             },
         }))
         .await;
-    let stderr = fixture.assert_sluice_fails("why cronjob/report");
-    assert!(stderr.contains("CronJob report has no Jobs"), "{stderr}");
+    let before = fixture.run_sluice("why cronjob/report");
+    assert!(before.contains("/report has no Jobs\n"), "{before}");
     fixture.run_kubectl("create job report-2931 --from=cronjob/report");
     fixture.wait_for_queue_length("gpu", 1).await;
     let explanation = output_json(&fixture, "why cronjob/report");

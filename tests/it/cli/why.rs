@@ -1,7 +1,7 @@
 //! Tests what `why`, `holders`, `queue` and the page report about holds, overtaking and common mistakes.
 
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
-use serde_json::json;
+use serde_json::{Value, json};
 use sluice_testenv::Page;
 
 use super::output_json;
@@ -296,4 +296,80 @@ async fn runs_of_workflow_engines_are_explained() {
         assert_eq!(error.contains("FailedCreate"), emits_events, "{error}");
     }
     fixture.finish().await;
+}
+
+async fn apply_cron_job(fixture: &Fixture, name: &str, slots: &str, is_whole: bool) {
+    let job = if is_whole {
+        let template = fixture.pod("").ungated().template();
+        json!({"metadata": {"annotations": {"sluice.dev/slots": slots}}, "spec": {"template": template}})
+    } else {
+        json!({"spec": {"template": fixture.pod("").slots(slots).template()}})
+    };
+    let cron_job = json!({"apiVersion": "batch/v1", "kind": "CronJob", "metadata": {"name": name},
+        "spec": {"schedule": "0 3 * * *", "jobTemplate": job}});
+    fixture.apply_json(cron_job).await;
+}
+
+#[tokio::test]
+async fn mistake_in_a_cron_job_is_reported_until_it_is_corrected() {
+    let fixture = Fixture::builder("cli-cron-jobs").on_api_server().await;
+    let fixture = fixture.start().await;
+    fixture.create_ready_limit("database", 3).await;
+    fixture.create_granted_pod("holder", "database=3").await;
+    apply_cron_job(&fixture, "healthy", "database=3", false).await;
+    apply_cron_job(&fixture, "large", "database=4", true).await;
+    apply_cron_job(&fixture, "shared", "unreadable/database", false).await;
+    apply_cron_job(&fixture, "typo", "databse", false).await;
+
+    let rules = json!([{"apiGroups": ["", "batch", "sluice.dev"], "resources": ["*"], "verbs": ["get", "list"]}]);
+    let member = fixture.create_user_with_rules(rules).await;
+    let run = |line: &str| {
+        let mut command = fixture.sluice_command(&format!("{line} -o json"));
+        let output = run_to_exit(command.env("KUBECONFIG", &member));
+        serde_json::from_str::<Value>(&output.stdout).expect(&output.stderr)
+    };
+    let warnings = || -> Vec<String> {
+        let check = run("check");
+        let findings = check["items"].as_array().unwrap().iter();
+        findings
+            .filter(|finding| finding["check"] == "cronjobs")
+            .map(Value::to_string)
+            .collect()
+    };
+
+    let is_authorized = async || !warnings().is_empty();
+    fixture.wait_for("the warnings", is_authorized).await;
+    let [large, typo] = &warnings()[..] else {
+        panic!("{:#?}", warnings())
+    };
+    for (name, warning, reason, part) in [
+        ("large", large, "ExceedsLimit", "requested 4 slots"),
+        ("typo", typo, "LimitNotFound", "did you mean database?"),
+    ] {
+        assert!(
+            warning.contains(&format!("/{name} cannot start")),
+            "{warning}"
+        );
+        assert!(warning.contains(part), "{warning}");
+        let why = run(&format!("why cronjob/{name}"));
+        assert_eq!(why["reason"], reason);
+        assert!(why["message"].to_string().contains(part), "{why}");
+    }
+    for name in ["healthy", "shared"] {
+        assert_eq!(run(&format!("why cronjob/{name}"))["reason"], "NoJobs");
+    }
+
+    // An administrator can tell that the other namespace has no such limit.
+    let why = fixture.run_sluice("why cronjob/shared");
+    assert!(
+        why.contains("limit unreadable/database does not exist"),
+        "{why}"
+    );
+    let error = fixture.assert_sluice_fails("why cronjob/absent");
+    assert!(error.contains("CronJob absent does not exist"), "{error}");
+
+    apply_cron_job(&fixture, "large", "database=3", true).await;
+    apply_cron_job(&fixture, "typo", "database", false).await;
+    assert_eq!(warnings(), Vec::<String>::new());
+    fixture.run_kubectl("delete cronjobs --all");
 }

@@ -9,6 +9,7 @@ mod admission;
 mod aftermath;
 mod attention;
 mod cluster_state;
+mod cron_jobs;
 mod deployment;
 mod families;
 mod finding;
@@ -39,7 +40,8 @@ const DEFAULT_NAMESPACE: &str = "sluice-system";
 #[command(after_help = "\
 Exit code: 0 if no check failed, 1 if a check failed or the server is unreachable.
 These checks appear only if they find a problem: `paused` (a pause blocks requests), `requests` (a request cannot start, as when
-its limit does not exist), `holders` (a holder is stuck), `capacity` (holders exceed a limit that has a queue), `services` (a request
+its limit does not exist), `cronjobs` (the same for the next run of a CronJob),
+`holders` (a holder is stuck), `capacity` (holders exceed a limit that has a queue), `services` (a request
 cannot fit beside pods that do not finish), `disabled` (a limit has mode Disabled), `families` (a setting matches no pod), `memory`
 (a controller was OOM-killed), `backoff` (a workload has not retried pods that the webhook failed), `placement` (all controller
 replicas share a node) and `policies`.
@@ -134,7 +136,8 @@ async fn check_installation(context: &CheckContext, namespace: Option<&str>) -> 
 
     match snapshot {
         Ok(snapshot) => {
-            findings.extend(cluster_state::limits_and_pods(context, &server, snapshot).await)
+            findings.extend(cluster_state::limits_and_pods(context, &server, snapshot).await);
+            findings.extend(cron_jobs::check(&server).await);
         }
         Err(error) => findings.push(read_failure("limits", &error)),
     }

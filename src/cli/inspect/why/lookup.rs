@@ -17,7 +17,7 @@ use crate::cli::output::format;
 use crate::cli::output::table::printable;
 use crate::cli::query::model::request::{self, RequestInfo};
 use crate::cli::query::model::workload::{CRON_JOB, PIPELINE_RUN, SCALED_JOB, Workload};
-use crate::cli::query::read::{claims, family, jobs, limits, pods, requests};
+use crate::cli::query::read::{claims, cron_jobs, family, jobs, limits, pods, requests};
 use crate::cli::query::report::explain::holders;
 use crate::controller::translate::{ExternalController, LeftAlone, MetaOnly, MetaWire};
 use crate::ledger::{HolderKind, LimitKey, Micros, Version, manual};
@@ -42,6 +42,8 @@ impl<'a> WhyTarget<'a> {
 pub(super) enum Found {
     /// A pod, claim or Job, with a note if it was chosen to represent a workload.
     Request(Box<RequestInfo>, Option<String>),
+    /// A CronJob that has no Jobs.
+    CronJob(Box<DynamicObject>),
     /// A limit or lock, with notes about other objects of the same name.
     Limit(LimitKey, Vec<String>),
 }
@@ -54,7 +56,9 @@ pub(super) async fn read(
 ) -> Result<Found, CliError> {
     match target {
         WhyTarget::Workload(cron) if cron.kind == CRON_JOB => {
-            let job = newest_job(server, cron).await?;
+            let Some(job) = newest_job(server, cron).await? else {
+                return read_cron_job(server, cron).await;
+            };
             let (request, note) = read_workload(server, &job, priority_max).await?;
             let note = note.map_or_else(String::new, |note| format!("; {note}"));
             let of = format!("{cron}: showing its latest run, {job}{note}");
@@ -333,7 +337,7 @@ async fn read_workload(
 
 /// Finds the newest unfinished Job of a CronJob, or else its newest Job. Users rarely know the
 /// generated name.
-async fn newest_job(server: &Server, cron: &Workload) -> Result<Workload, CliError> {
+async fn newest_job(server: &Server, cron: &Workload) -> Result<Option<Workload>, CliError> {
     let mut newest: Option<((bool, Option<Timestamp>), String)> = None;
     let is_owned = |job: &MetaWire| {
         // The owner reference of a manual run is not always marked as the controller.
@@ -351,15 +355,28 @@ async fn newest_job(server: &Server, cron: &Workload) -> Result<Workload, CliErr
 
     let api = requests::api(&server.client, HolderKind::Job, Some(&server.namespace));
     list_matching(&api, "jobs", ListParams::default(), is_owned, visit).await?;
-    let (_, name) = newest.ok_or_else(|| {
+    Ok(newest.map(|(_, name)| Workload { kind: "Job", name }))
+}
+
+/// Reads a CronJob that has no Jobs.
+async fn read_cron_job(server: &Server, cron: &Workload) -> Result<Found, CliError> {
+    let namespace = &server.namespace;
+    let api = cron_jobs::api(&server.client, Some(namespace));
+    let found = apiserver::get_opt(&api, &cron.name)
+        .await
+        .map_err(|source| {
+            let what =
+                format!("{cron} has no Jobs in namespace {namespace}, and reading it failed");
+            failed(what, source)
+        })?;
+    let object = found.ok_or_else(|| {
         CliError::Missing(format!(
-            "{cron} has no Jobs in namespace {}; run `{}` to list CronJobs, \
-             or use -n to select another namespace",
-            server.namespace,
-            CommandLine::kubectl("get cronjobs").namespace(&server.namespace)
+            "{cron} does not exist in namespace {namespace}; run `{}` to list CronJobs, or use -n \
+             to select another namespace",
+            CommandLine::kubectl("get cronjobs").namespace(namespace)
         ))
     })?;
-    Ok(Workload { kind: "Job", name })
+    Ok(Found::CronJob(Box::new(object)))
 }
 
 /// Finds a workload called `name` that has pods, for when the user omitted the kind.

@@ -4,13 +4,13 @@
 //! family first.
 
 use kube::api::DynamicObject;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::limits;
 use crate::cli::args::Server;
 use crate::cli::error::CliError;
 use crate::controller::translate;
-use crate::ledger::{FamilyRef, LimitKey, LimitKind, Name};
+use crate::ledger::{FamilyRef, LimitKey, LimitKind, LimitObject, Name};
 
 /// The family of a per-worker limit.
 pub(crate) struct Family {
@@ -61,9 +61,13 @@ pub(crate) async fn find_or_derive(
     Ok(family.and_then(|family| derive(key, family.object)))
 }
 
-fn derive(key: &LimitKey, family: DynamicObject) -> Option<DynamicObject> {
-    let created = family.metadata.creation_timestamp.clone();
-    let family = translate::limit(key.kind, family);
+/// Returns the limit that a family would create for a worker.
+pub(super) fn derive_limit(key: &LimitKey, family: &LimitObject) -> Option<LimitObject> {
+    let object = serde_json::from_value(worker_manifest(key, family)?).ok()?;
+    Some(translate::limit(key.kind, object))
+}
+
+fn worker_manifest(key: &LimitKey, family: &LimitObject) -> Option<Value> {
     let (_, worker) = key.parent()?;
     let family_spec = family.spec.read()?;
     let spec = family_spec.for_worker(&worker);
@@ -75,8 +79,13 @@ fn derive(key: &LimitKey, family: DynamicObject) -> Option<DynamicObject> {
         manual_slots: None,
         is_overridden: family_spec.family.as_ref()?.overrides.contains_key(&worker),
     };
+    Some(translate::child_manifest(key, &reference, &spec))
+}
 
-    let mut manifest = translate::child_manifest(key, &reference, &spec);
+fn derive(key: &LimitKey, family: DynamicObject) -> Option<DynamicObject> {
+    let created = family.metadata.creation_timestamp.clone();
+    let family = translate::limit(key.kind, family);
+    let mut manifest = worker_manifest(key, &family)?;
     let message = format!(
         "{} creates a worker's limit when a request needs it",
         family.key

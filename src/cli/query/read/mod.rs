@@ -2,6 +2,7 @@
 //!
 //! - [`pods`], [`claims`], [`jobs`]: parse and list one kind of request, through [`requests`].
 //!   [`lookup`] reads individual requests, and [`waiting`] all that are visible.
+//! - [`cron_jobs`]: the request of a CronJob's next run.
 //! - [`events`]: the controller's events.
 //! - [`limits`], [`family`]: limits and locks, and the family of a per-worker limit.
 //!   [`loaded`]: a limit together with its workers.
@@ -18,6 +19,7 @@ pub(crate) mod basis;
 pub(crate) mod claims;
 pub(crate) mod controller_health;
 pub(crate) mod controller_rollout;
+pub(crate) mod cron_jobs;
 pub(crate) mod events;
 pub(crate) mod family;
 mod job_health;

@@ -69,6 +69,18 @@ impl Query<'_> {
         Ok(objects)
     }
 
+    /// Reads only the limits, the locks and the labels that they select.
+    pub(super) async fn read_without_requests(self) -> Result<Observed, CliError> {
+        let mut objects = Observed::default();
+        let mut denials = Denials::default();
+        self.read_limits(Reach::AllLimits, &mut objects, &mut denials)
+            .await?;
+        if objects.limits.iter().any(limits::has_namespace_selector) {
+            self.read_labels(&mut objects, &mut denials).await?;
+        }
+        Ok(objects)
+    }
+
     /// Returns the current namespace, and those of the keys.
     fn namespaces(self) -> BTreeSet<String> {
         let of_keys = self.keys.iter().map(|key| key.namespace.to_string());

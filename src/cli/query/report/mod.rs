@@ -12,6 +12,7 @@ pub(crate) mod explain;
 pub(crate) mod holds;
 pub(crate) mod mode;
 pub(crate) mod named_slots;
+pub(crate) mod next_run;
 mod overdue;
 pub(crate) mod overtaking;
 pub(crate) mod reapply;
