@@ -40,7 +40,7 @@ Examples:
 
 The message names holders that have terminated, cannot start, or are on a node that is not ready, if you can read their pods.
 For a limit or lock, the JSON has only kind, namespace, name, reason, message, holds and notes.
-For a CronJob without Jobs, it examines the request in the template, and has only the first five.")]
+For a CronJob without Jobs, the request in its template is examined, and the JSON has no holds or notes.")]
 pub(crate) struct Arguments {
     /// Object to explain: NAME, pod/NAME, claim/NAME, a workload (job/NAME, deploy/NAME,
     /// deployment.apps/NAME, sts/NAME, cronjob/NAME, workflow/NAME, pipelinerun/NAME, taskrun/NAME, scaledjob/NAME), or a

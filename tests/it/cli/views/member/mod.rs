@@ -127,9 +127,9 @@ impl<'a> User<'a> {
             ["/no-prefix", &prefix],
             ["/paused", "is paused"],
             ["/excluded", "/private"],
+            ["/checkout", "is deadlocked"],
         ];
         if self.reads_limits() {
-            problems.push(["/checkout", "is deadlocked"]);
             problems.push(["/crashing", "CrashLoopBackOff"]);
         } else {
             problems.push(["/only-timeout", "is full"]);
