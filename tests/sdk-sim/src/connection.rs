@@ -272,14 +272,14 @@ impl Connection {
         response
     }
 
-    /// Streams the initial events if they are requested, then all changes until the timeout.
+    /// Streams all changes until the timeout.
     async fn watch(self: Arc<Self>, request: Arc<ApiRequest>) -> Chunks {
         let seconds = request.parameter("timeoutSeconds").parse().unwrap_or(1_800);
         let epoch = self.watch_epoch.load(Ordering::Relaxed);
         let sent = Arc::clone(&request);
-        let (initial, position) = self
+        let position = self
             .cluster
-            .request(false, move |server| server.start_watch(&sent))
+            .request(false, move |server| server.watch_position(&sent))
             .await;
         let changes = self
             .cluster
@@ -295,8 +295,7 @@ impl Connection {
                 Bytes::from(event)
             }
         };
-        let events = stream::iter(initial).chain(changes);
-        events
+        changes
             .take_until(sleep(Duration::from_secs(seconds)))
             .then(deliver)
             .boxed()
