@@ -48,11 +48,15 @@ class Run:
     """One use at one size. Its processes stop when `stack` closes."""
 
     cluster: Cluster
-    namespace: str
+    scene: scenes.Scene
     size: int
     rust_worker: str
     stack: ExitStack
     workers: list[Worker] = field(default_factory=list)
+
+    @property
+    def namespace(self) -> str:
+        return self.scene.name
 
     def start_workers(self, library: str, count: int = 1) -> list[Worker]:
         """Starts workers and lets them connect, so that no sample includes a login."""
@@ -131,13 +135,13 @@ def embedded_cpu(library: str) -> Measure:
     return measure
 
 
-def share(library: str, key: str, processes: int = 1, rate_divisor: int = 1) -> Measure:
+def share(library: str, key: str, processes: int = 1) -> Measure:
     """Measures the share of a rate and its burst that busy processes reach, in 8 s, or in 2 s at the usual size."""
 
     def measure(run: Run) -> Figures:
-        seconds = 2 if run.size == scenes.RATES.size else 8
-        burst = run.size // 10 if rate_divisor == 1 else 1
-        allowed = burst + seconds * run.size // rate_divisor
+        seconds = 2 if run.size == run.scene.size else 8
+        limit = run.cluster.request("GET", f"{collection('ConcurrencyLimit', run.namespace)}/{key}-{run.size}")
+        allowed = json.loads(limit)["spec"]["slots"] + seconds * run.size
         workers = run.start_workers(library, processes)
 
         def sample(_: int) -> float:

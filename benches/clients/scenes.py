@@ -100,8 +100,11 @@ def grow_calls(cluster: Cluster, namespace: str, numbers: range) -> None:
 def grow_rates(cluster: Cluster, namespace: str, numbers: range) -> None:
     """Creates a separate limit for each use, so that each starts with a full bucket."""
     size = numbers.stop
-    limits = [rate(f"{name}-{size}", size // 10, size) for name in ("python", "processes", "rust")]
-    create(cluster, namespace, [*limits, rate(f"single-{size}", 1, size // 20)])
+    create(cluster, namespace, [rate(f"{name}-{size}", size // 10, size) for name in ("process", "processes")])
+
+
+def grow_single_slot(cluster: Cluster, namespace: str, numbers: range) -> None:
+    create(cluster, namespace, [rate(f"process-{numbers.stop}", 1, numbers.stop)])
 
 
 def grow_workers(cluster: Cluster, namespace: str, numbers: range) -> None:
@@ -157,6 +160,7 @@ BUSY = Scene("busy", 10, "holders", grow_busy)
 CALLS = Scene("calls", 100, "calls", grow_calls)
 EMBEDDED = Scene("embedded", 60, "workers", lambda *_: None)
 RATES = Scene("rates", 100, "per second", grow_rates)
+SINGLE_SLOT = Scene("single-slot", 5, "per second", grow_single_slot)
 WAITS = Scene("waits", 1, "s of waiting", lambda *_: None)
 WORKERS = Scene("workers", 100, "workers", grow_workers)
 WAITING_WORKERS = Scene("waiting-workers", 100, "waiting workers", grow_waiting_workers)

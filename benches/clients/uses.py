@@ -73,7 +73,7 @@ class Use(NamedTuple):
     """The requests that the protocol needs for one operation, or a function of the size."""
     baseline: str | None = "claim"
     target: tuple[str, float] | None = None
-    """A key of `Row.quantities`, and its bound."""
+    """A key of `Row.quantities`, and its bound. A share has a lower bound, which is 0 if it is only reported."""
 
 
 BASELINES = {
@@ -169,10 +169,16 @@ TABLE: dict[Scene, list[Use]] = {
     ],
     scenes.EMBEDDED: sdk("CPU time per embedded worker", embedded_cpu, baseline=None, target=LINEAR),
     scenes.RATES: [
-        Use("Python: share of a rate", share("sluice", "python"), None, None, ("share", 0.9)),
-        Use("Python: share of a rate, 4 processes", share("sluice", "processes", 4), None, None, ("share", 0.9)),
-        Use("Rust: share of a twentieth, burst 1", share("rust", "single", rate_divisor=20), CLAIM, None, ("share", 0)),
+        Use("Python: share with a burst of a tenth", share("sluice", "process"), None, None, ("share", 0.9)),
+        Use(
+            "Python: share with a burst of a tenth, 4 processes",
+            share("sluice", "processes", 4),
+            None,
+            None,
+            ("share", 0.9),
+        ),
     ],
+    scenes.SINGLE_SLOT: [Use("Rust: share with a burst of 1", share("rust", "process"), CLAIM, None, ("share", 0))],
     scenes.WAITS: [Use("lock manager: wait_for_lock", wait_for_lock, 3 + 2, target=("ratio", 2))],
     scenes.WORKERS: [
         HANDOVER_CPU,
@@ -233,7 +239,7 @@ class Row:
         return quantities
 
     def bounds(self) -> Iterator[tuple[float, str]]:
-        """Yields each bound's description, after the factor by which the row exceeds it."""
+        """Yields the factor by which the row exceeds each bound, and a description."""
         quantities = self.quantities
         bounds = [self.use.target, ("growth", 10), ("requests", 2 * self.necessary) if self.necessary else None]
         for name, bound in filter(None, bounds):
@@ -242,8 +248,9 @@ class Row:
             elif name != "share" and name in quantities:
                 yield quantities[name] / bound, f"{name} {quantities[name]:.2f} <= {bound:g}"
 
-    def excess(self) -> float:
-        return max((factor for factor, _ in self.bounds()), default=0)
+    def badness(self) -> tuple[float, float]:
+        """Returns the sort key: the largest factor by which the row misses a bound, and then its ratio."""
+        return max([1, *(factor for factor, _ in self.bounds())]), self.quantities.get("ratio", 0)
 
     def __str__(self) -> str:
         quantities = self.quantities
@@ -289,7 +296,7 @@ def measure_scene(cluster: Cluster, scene: Scene, uses: list[Use], rust_worker: 
     def run(name: str, measure: Measure, size: int) -> Figures | None:
         figures = None
         with attempt(f"{scene.name}: {name}, {size} {scene.unit}", USE_SECONDS, failures), ExitStack() as stack:
-            figures = measure(Run(cluster, scene.name, size, rust_worker, stack))
+            figures = measure(Run(cluster, scene, size, rust_worker, stack))
             requests = ", ".join(f"{count:.3g} {kind}" for kind, count in figures.requests.items())
             progress = f"{scene.name}: {name}, {size}: {figures.value:.3g}; {requests}"
             print(time.strftime("%T"), progress, file=sys.stderr)
@@ -342,7 +349,7 @@ def main(rust_worker: str, pattern: str = "") -> int:
                 rows += measure_scene(cluster, scene, uses, rust_worker, failures)
 
     print(FORMAT.format("use", "size", "mean", "ratio baseline", "growth", "requests", "necessary", "kB", "bounds"))
-    print(*failures, *sorted(rows, key=Row.excess, reverse=True), sep="\n")
+    print(*failures, *sorted(rows, key=Row.badness, reverse=True), sep="\n")
     print(
         f"{os.cpu_count()} cores, load average at the end {os.getloadavg()[0]:.1f}, {time.monotonic() - started:.0f} s"
     )
