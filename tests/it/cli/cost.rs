@@ -63,6 +63,7 @@ async fn many_claims_are_read_with_one_list_and_few_individually() {
         individual.iter().all(|path| path.contains("/claim-7")),
         "{paths:#?}"
     );
+    fixture.run_sluice("release gpu --holder claim/claim-7 --force --reason deleted");
     fixture.finish().await;
 }
 
