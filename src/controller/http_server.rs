@@ -10,7 +10,6 @@
 //! `tests/it/faults/hung.rs`.
 
 use std::net::SocketAddr;
-use std::time::Duration;
 
 use futures::FutureExt as _;
 use http::request::Parts;
@@ -327,6 +326,7 @@ fn plain(status: StatusCode, text: &str) -> Reply {
 mod tests {
     use std::io::{Read as _, Write as _};
     use std::net::TcpStream;
+    use std::time::Duration;
 
     use super::*;
     use crate::listener::{BUFFER_BYTES_MAX, CONNECTIONS_MAX};
