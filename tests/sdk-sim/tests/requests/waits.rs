@@ -256,7 +256,8 @@ fn waits_share_eight_watches_that_end_with_them() {
             for key in &keys {
                 assert_eq!(holder.acquire(key, "a", None, None).await, Ok(true));
             }
-            for key in keys.iter().cycle().take(200).cloned() {
+            for key in keys.iter().cycle().take(200) {
+                let key = key.clone();
                 let locks = client.lock_manager();
                 waits.spawn(async move { locks.wait_for(&key, Some(10 * SECOND)).await });
             }
