@@ -64,7 +64,7 @@ impl RenewalQueue {
 
 /// The current version of a request's latest event.
 enum Renewal {
-    Wait(WaitEvent),
+    Wait(Box<WaitEvent>),
     /// The API server's message, which remains the latest event until the grant is cancelled.
     RejectedAbort(String),
 }
@@ -147,7 +147,7 @@ impl Ledger {
         if !is_same_wait(request.reported_cause()?, &cause) {
             return None;
         }
-        Some(Renewal::Wait(self.wait_event(request, cause)))
+        Some(Renewal::Wait(Box::new(self.wait_event(request, cause))))
     }
 
     /// Renews the most urgent event, if the rate limit allows it.
@@ -176,7 +176,7 @@ impl Ledger {
 
             self.enqueue_event(about, renewal.event_message());
             if let Renewal::Wait(event) = renewal {
-                self.record_wait_event(&uid, event);
+                self.record_wait_event(&uid, *event);
             }
             return;
         }
