@@ -241,7 +241,7 @@ impl<'a> Limit<'a> {
         Some(decay["slots"].as_f64()? / decay["perSeconds"].as_f64()?)
     }
 
-    /// "Only the first `slots` names are in service" (named-slots.md).
+    /// "Only the first `slots` names are in service" (workers.md).
     pub(crate) fn names_in_service(self) -> impl Iterator<Item = &'a str> {
         let names = self.spec["slotNames"].as_array().into_iter().flatten();
         let slots = usize::try_from(self.slots).unwrap_or(usize::MAX);

@@ -22,6 +22,12 @@
 //! number of pods.
 //!
 //! A recount needs one limit and all requests, so it belongs in neither `limit` nor `request`.
+//!
+//! In a namespace that the limit does not admit, only the requests in the previous incarnation's
+//! last status are raised, so that other tenants cannot delay the recount. A limit that leaves
+//! `Disabled` with leases retains its token floor, because the CRD would reject a new one while
+//! usage exceeds the slots. The server cannot filter finished pods out of the list, because a phase
+//! alone proves nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -3,6 +3,11 @@
 //!
 //! `ledger/family.rs` decides which workers have a limit, and this module reconciles each one. In
 //! every other respect a worker limit is an ordinary limit.
+//!
+//! The patch that reverts an edit tests the UID and the generations, but not the version, so that
+//! status writes cannot stall it. A worker is not deleted while that would lose a manual size, a
+//! quarantine, an unrefilled rate or a usage report. Its overrides and pauses are stored in the
+//! family, so they survive the deletion.
 
 use std::sync::Arc;
 
