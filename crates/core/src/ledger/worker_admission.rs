@@ -7,7 +7,7 @@
 //! |---|---|
 //! | registered | its family's status has an entry for it |
 //! | busy | a holder is running on it |
-//! | needed | it is busy, or a request that no pause blocks is waiting for it and it does not yield (`worker_demand.rs`) |
+//! | needed | it is busy, or a request that needs no paused worker is waiting for it and it does not yield (`worker_demand.rs`) |
 //! | idle | it is not needed, and deleting its limit would lose no state |
 //! | disowned | its limit belongs to a previous incarnation of the family |
 //! | exempt | its limit only records the forced release of a running holder, so `maxWorkers` omits it |

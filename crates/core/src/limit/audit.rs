@@ -93,7 +93,7 @@ impl Limit {
             let count = holders.len();
             violations.push((
                 0,
-                format!("{key} has {usage:?}, expected {total} units and {count} holders"),
+                format!("{key} has {usage:?}, expected {total} slots and {count} holders"),
             ));
         }
 
@@ -170,7 +170,7 @@ impl Limit {
             let key = &self.key;
             violations.push((
                 1,
-                format!("{key} is granting {written} units with a capacity of {capacity}"),
+                format!("{key} is granting {written} slots with a capacity of {capacity}"),
             ));
         }
     }
