@@ -93,7 +93,8 @@ fn statement_about_a_missing_limit_is_matched_by_its_field_instead_of_its_messag
             named.map(|key| json!({"kind": "ConcurrencyLimit", "namespace": "team", "key": key}));
         let status = json!({"phase": "Pending", "attempt": 0, "reason": "LimitNotFound",
             "message": "reworded", "limit": limit});
-        let claim = fixtures::claim("script", 1, json!({"slots": [{"limit": "typo"}]}), status);
+        let spec = json!({"slots": [{"limit": "typo"}], "ifMissing": "Wait"});
+        let claim = fixtures::claim("script", 1, spec, status);
         let (reason, message) = explain_last(&[claim], None);
         assert_eq!(reason, "LimitNotFound");
         assert_eq!(message == "reworded", is_repeated, "{named:?}: {message}");

@@ -7,7 +7,7 @@ use super::*;
 use crate::cli::fixtures::{self, limit, snapshot, waiting};
 use crate::cli::query::model::visibility::{HiddenRequests, Listing};
 use crate::cli::query::read::claims;
-use crate::ledger::RequestPhase;
+use crate::ledger::{LimitKind, RequestPhase};
 
 impl Explanation {
     /// Asserts the state and the reason, and that the message contains `part`.
@@ -339,8 +339,13 @@ fn report_about_another_missing_limit_is_ignored() {
     );
     for (name, is_used) in [("gpu", true), ("gpus", false)] {
         let message = format!("limit team/{name} does not exist; a hint");
-        let event = ("LimitNotFound".to_owned(), message.clone());
-        found.events.insert("uid-pod".into(), event.into());
+        let events = found.events.entry("uid-pod".into()).or_default();
+        events.record(request::ControllerEvent {
+            summary: ("LimitNotFound".to_owned(), message.clone()),
+            time: None,
+            limit: Some(LimitKey::new(LimitKind::Limit, "team".into(), name.into())),
+            old_pods: None,
+        });
         let explanation = explain(&fixtures::pod(&pod), &found);
         assert_eq!(explanation.message == message, is_used, "{name}");
     }
