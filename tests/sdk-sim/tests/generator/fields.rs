@@ -52,6 +52,10 @@ const EXCLUDED: &[&str] = &[
     "ConcurrencyLimit.allowedNamespaces.selector Lock.allowedNamespaces.selector",
     // It reaches clients as the `slots` of the worker's limit.
     "ConcurrencyLimit.perWorker.overrides",
+    // A claim waits with the same reason as for `mode: Paused`, which is generated.
+    "ConcurrencyLimit.pausedWorkers",
+    // It changes only messages.
+    "ConcurrencyLimit.pauseReason Lock.pauseReason",
     // The ledger applies it as for a limit, where it is generated.
     "Lock.lockDelaySeconds",
     // It supersedes requests, so two runs would do different work.
