@@ -183,7 +183,7 @@ impl Screen {
             .map(|warning| lines(warning, width))
             .sum();
         let problems = match &self.view {
-            Some(View::Limit(limit)) => name_lines(limit),
+            Some(View::Limit(limit)) => limit_lines(limit, width),
             _ => self.problems(width),
         };
 
@@ -368,8 +368,8 @@ fn omitted_problems(listed: usize) -> Option<String> {
     })
 }
 
-/// Returns the lines that describe the paused workers and the slot names of a limit.
-fn name_lines(limit: &Limit) -> Vec<Text<'static>> {
+/// Returns the lines above a limit's table: its message, its paused workers and its slot names.
+fn limit_lines(limit: &Limit, width: u16) -> Vec<Text<'static>> {
     let workers = limit.paused_workers.iter().map(|paused| paused.describe());
     let names = limit.paused_names.iter().map(|paused| paused.describe());
     let paused: Vec<String> = workers.chain(names).collect();
@@ -397,7 +397,11 @@ fn name_lines(limit: &Limit) -> Vec<Text<'static>> {
     let notable = notable
         .iter()
         .map(|line| Text::styled(printable(line), Color::Yellow));
-    names.chain(notable).collect()
+    let message = limit
+        .message
+        .iter()
+        .map(|message| Text::styled(truncate(message, usize::from(width)), Color::Yellow));
+    message.chain(names).chain(notable).collect()
 }
 
 /// Returns an upper bound on the number of lines of `text` when wrapped at `width`.

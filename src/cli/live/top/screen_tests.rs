@@ -194,6 +194,17 @@ fn narrow_screen_truncates_bars_and_messages_before_names() {
         ["team", name, "0", "3", "1", "9m", "Paused"]
     );
     press(&mut screen, &snapshot, KeyCode::Enter);
+    let lines = render_at(&screen, 80);
+    assert!(lines[1].starts_with("this limit is paused"), "{lines:#?}");
+
+    // A request that is too large has a message in its row.
+    let small = fixtures::limit(name, json!({"slots": 3}), &[]);
+    let large = fixtures::waiting(pod, 1, json!({"sluice.dev/slots": format!("{name}=9")}));
+    press(
+        &mut screen,
+        &fixtures::live_snapshot(&[small], &[large]),
+        KeyCode::Null,
+    );
     let row = &render_at(&screen, 80)[2];
     assert!(row.contains(pod) && row.ends_with('…'), "{row}");
 }
