@@ -119,7 +119,7 @@ enum Subcommands {
     Create(create::Arguments),
     /// Update a limit.
     Set(set::Arguments),
-    /// Stop granting on a limit, lock, worker or slot name; holders keep their slots.
+    /// Pause a limit, lock, worker or slot name; holders keep running.
     Pause(pause::PauseArgs),
     /// Resume granting after a pause.
     Resume(pause::ResumeArgs),
