@@ -11,6 +11,7 @@ use crate::cli::output::format;
 use crate::cli::output::table::{Columns, Tone, printable, styled};
 use crate::cli::output::{self, Format, Output};
 use crate::cli::query::model::lock_names::LockNames;
+use crate::cli::query::read::controller_health::read_warnings;
 use crate::cli::query::read::loaded::LoadedLimit;
 use crate::cli::query::report::mode::{self, Inactive};
 use crate::cli::query::report::named_slots;
@@ -94,7 +95,7 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), CliError> {
     let details = details(&loaded, inactive.as_ref());
 
     if arguments.output.format == Format::Table {
-        output::print_notes(&server.warnings([target.namespace.as_str()]).await);
+        output::print_notes(&read_warnings(&server, [target.namespace.as_str()]).await);
         output::print_notes(&details.name_notes);
     }
     arguments.output.one(&details, || text(&details, &target))

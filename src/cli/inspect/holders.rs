@@ -10,6 +10,7 @@ use crate::cli::output;
 use crate::cli::output::list::ListOutput;
 use crate::cli::query::model::leases;
 use crate::cli::query::model::request::{self, HolderInfo};
+use crate::cli::query::read::controller_health::read_warnings;
 use crate::cli::query::read::loaded::LoadedLimit;
 use crate::cli::query::read::lookup::{self, ReadFailure};
 use crate::cli::query::read::{released, unhealthy};
@@ -69,7 +70,7 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), CliError> {
         )
     };
     let mut holder_info = HolderInfo::new();
-    let mut notes = server.warnings([target.namespace.as_str()]).await;
+    let mut notes = read_warnings(&server, [target.namespace.as_str()]).await;
     for kind in [HolderKind::Pod, HolderKind::Claim, HolderKind::Job] {
         let keys = holders(kind);
         let (known, failure) = lookup::by_uid_with_failure(&server.client, kind, &keys).await;

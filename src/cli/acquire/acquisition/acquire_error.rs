@@ -11,6 +11,7 @@ use crate::api::worker;
 use crate::cli::args::{Server, kind};
 use crate::cli::error::{CliError, with_exit_code};
 use crate::cli::exit;
+use crate::cli::query::read::controller_health::read_warnings;
 use crate::cli::query::read::family;
 use crate::cli::query::read::limits::{self, Absence};
 use crate::client::{AcquireError, Advice, TryAcquireError};
@@ -120,7 +121,7 @@ pub(super) async fn controller_warning(
         .iter()
         .filter_map(|mention| mention.namespace.as_deref())
         .chain([server.namespace.as_str()]);
-    server.warnings(namespaces).await.into_iter().next()
+    read_warnings(server, namespaces).await.into_iter().next()
 }
 
 /// Returns the options for a name that exists in no namespace.

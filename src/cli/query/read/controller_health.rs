@@ -125,16 +125,14 @@ impl Controllers {
     }
 }
 
-impl Server {
-    /// Reads the controllers' health and returns the reasons why nothing is being granted in these
-    /// namespaces.
-    pub(crate) async fn warnings<'a>(
-        &self,
-        namespaces: impl IntoIterator<Item = &'a str>,
-    ) -> Vec<String> {
-        let controllers = Controllers::read(&self.client, &self.clock).await;
-        controllers.warnings(namespaces)
-    }
+/// Reads the controllers' health and returns the reasons why nothing is being granted in these
+/// namespaces.
+pub(crate) async fn read_warnings<'a>(
+    server: &Server,
+    namespaces: impl IntoIterator<Item = &'a str>,
+) -> Vec<String> {
+    let controllers = Controllers::read(&server.client, &server.clock).await;
+    controllers.warnings(namespaces)
 }
 
 /// Returns whether a value of `controller.namespaces` covers a namespace. Empty means all.
