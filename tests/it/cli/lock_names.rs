@@ -49,7 +49,10 @@ async fn views_accept_and_display_the_name() {
         .patch(&name, &options, &Patch::Merge(forged))
         .await
         .unwrap();
-    check(&fixture, &[(&format!("{S} ls"), 0, &key, "production")]);
+    check(
+        &fixture,
+        &[(&format!("{S} ls -o wide"), 0, &key, "production")],
+    );
     fixture.finish().await;
 }
 
