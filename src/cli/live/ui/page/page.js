@@ -273,9 +273,9 @@ function limit(it) {
   const omitted = [more(it.moreHolders, "holders"), more(it.moreWaiting, "waiting requests")];
   const shared = isShared(it.namespace, [...it.holders, ...it.queue]);
   // A limit that is missing or was not read has no history.
-  if (it.past.length === 0) return [title, head, waiters(it.queue, shared), omitted];
+  if (it.past.length === 0) return [title, ...head, waiters(it.queue, shared), omitted];
   const body = it.perWorker ? family(it, shared) : [past(it), slotNames(it), h("div.columns", { "data-key": "columns" }, holders("Holding", it.holders, shared), waiters(it.queue, shared))];
-  return [title, head,
+  return [title, ...head,
     it.rate && h("p.rate", {}, `Rate limit: refills ${it.rate}${it.perWorker ? " for each worker" : ""}`), body, omitted,
     h("details", { "data-key": "changes" }, h("summary", {}, `Change this ${it.kind}`), h("dl", {}, it.changes.map(([what, how]) => [h("dt", {}, what), h("dd", {}, command(how))])))];
 }
