@@ -158,7 +158,7 @@ async fn tenant_output_respects_its_permissions() {
     assert!(out.contains(&denied), "{out}");
     assert!(
         stderr.contains(&format!(
-            "you do not have permission to read limits, locks, pods, claims and Jobs in namespace {}",
+            "you do not have permission to read limits, pods, claims and Jobs in namespace {}",
             other.namespace()
         )),
         "{stderr}"
