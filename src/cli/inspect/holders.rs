@@ -179,7 +179,7 @@ async fn problems(
     report.unhealthy.retain(|holder| holder.stall().is_some());
     let mut notes = unhealthy::messages(&report.unhealthy);
 
-    match released::running(&server.client, limits, Some(&server.namespace)).await {
+    match released::running(&server.client, limits, &server.namespace).await {
         Ok(running) => notes.extend(
             running
                 .iter()

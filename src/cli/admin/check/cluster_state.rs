@@ -123,12 +123,13 @@ pub(super) async fn limits_and_pods(
     };
     let unguarded = found.iter().filter(is_served).find_map(unguarded);
     let of_pods = pods(context, &snapshot, &found, only).await;
+    let released = super::holders::released(&snapshot, &found);
 
     let mut findings = vec![limits(&found, only)];
     findings.extend(super::aftermath::disabled(&found));
     findings.extend(super::families::unmatched_settings(&found));
     findings.extend(super::attention::check(context, snapshot, only).await);
-    findings.extend(super::holders::released(context, &found).await);
+    findings.extend(released);
     findings.extend(of_pods);
     findings.extend(unguarded);
     findings

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use super::finding::read_failure;
 use super::{CheckContext, Finding};
 use crate::cli::output::format;
 use crate::cli::query::read::released;
@@ -43,12 +42,14 @@ pub(super) async fn inspect(
 }
 
 /// Returns a warning for each holder that is running after a forced release.
-pub(super) async fn released(context: &CheckContext, limits: &[LimitObject]) -> Vec<Finding> {
-    match released::running(&context.client, &Vec::from_iter(limits), None).await {
-        Ok(running) => running
-            .into_iter()
-            .map(|(problem, fix)| Finding::warning(CHECK, problem, fix))
-            .collect(),
-        Err(error) => vec![read_failure(CHECK, &error)],
+pub(super) fn released(snapshot: &Snapshot, limits: &[LimitObject]) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    for limit in limits {
+        let running = limit
+            .released
+            .iter()
+            .filter_map(|uid| released::describe(limit, &snapshot.requests.get(uid)?.view));
+        findings.extend(running.map(|(problem, fix)| Finding::warning(CHECK, problem, fix)));
     }
+    findings
 }

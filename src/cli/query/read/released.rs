@@ -20,7 +20,7 @@ pub(crate) fn can_run(holder: &RequestView) -> bool {
 pub(crate) async fn running(
     client: &Client,
     limits: &[&LimitObject],
-    namespace: Option<&str>,
+    namespace: &str,
 ) -> Result<Vec<(String, String)>, CliError> {
     let limits: Vec<_> = limits
         .iter()
@@ -51,14 +51,15 @@ pub(crate) async fn running(
             };
 
         match list(None).await {
-            Err(error) if error.is_forbidden() && namespace.is_some() => list(namespace).await?,
+            Err(error) if error.is_forbidden() => list(Some(namespace)).await?,
             listed => listed?,
         }
     }
     Ok(found)
 }
 
-fn describe(limit: &LimitObject, holder: &RequestView) -> Option<(String, String)> {
+/// Returns the problem and the fix, if a holder that was released from this limit can still run.
+pub(crate) fn describe(limit: &LimitObject, holder: &RequestView) -> Option<(String, String)> {
     let kind = holder.kind().word();
     let namespace = &holder.namespace;
     let name = &holder.name;
