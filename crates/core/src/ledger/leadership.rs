@@ -101,6 +101,11 @@ impl Ledger {
             .on_term_start(self.context.now);
         self.work_queue.clear_timers();
         let all: Vec<Uid> = self.requests.keys().cloned().collect();
+        for uid in &all {
+            if let Some(request) = self.requests.get_mut(uid) {
+                request.record_wait_for_leader();
+            }
+        }
         self.schedule_all_wait_events();
         self.emit_quarantines();
         self.work_queue.enqueue_requests(all);

@@ -53,8 +53,8 @@ pub(super) struct ClaimObservations {
     pub(super) confirmed: BTreeSet<LimitKey>,
     /// Whether a scheduling pass has considered the claim.
     pub(super) tried: bool,
-    /// Whether the claim has waited for the list of a recount.
-    pub(super) waited_for_list: bool,
+    /// Whether the claim has waited for the list of a recount or, with a short timeout, for a leader.
+    pub(super) has_extended_grace: bool,
     /// The number of copies requested, once decided.
     pub(super) copies: Option<u32>,
     /// For a reusable claim, the UID and generation of each limit when this process queued its

@@ -8,7 +8,7 @@
 
 use super::{Action, Actions, Request};
 use crate::data::bounds::{
-    CLAIM_TIMEOUT_GRACE, CLOCK_SETTLES_AFTER, RECOUNT_TIMEOUT_GRACE, SLOW_WRITE,
+    CLAIM_TIMEOUT_GRACE, CLOCK_SETTLES_AFTER, RECOUNT_TIMEOUT_GRACE, SHORT_TIMEOUT_MAX, SLOW_WRITE,
     TIMEOUT_GRACE_POLL_INTERVAL, TRY_ONCE_RECALL_TIMEOUT,
 };
 use crate::data::{Attempt, LimitKey, Now, ParsedRequest, RequestAction, Span};
@@ -88,7 +88,7 @@ impl Request {
     }
 
     fn timeout_grace(&self) -> Span {
-        if self.claim.waited_for_list {
+        if self.claim.has_extended_grace {
             return RECOUNT_TIMEOUT_GRACE;
         }
         CLAIM_TIMEOUT_GRACE
@@ -102,12 +102,22 @@ impl Request {
                 .referenced
                 .iter()
                 .filter_map(|key| context.limits.get(key));
-            self.claim.waited_for_list |= limits.any(|limit| {
+            self.claim.has_extended_grace |= limits.any(|limit| {
                 matches!(
                     limit.recount(),
                     RecountPhase::ListWanted | RecountPhase::Listing(_)
                 )
             });
+        }
+    }
+
+    /// Records that the request was waiting when this process became the leader. The client of a claim
+    /// with a short timeout waits for a decision, and would take an untried timeout for a full limit.
+    pub(crate) fn record_wait_for_leader(&mut self) {
+        let timeout = self.parsed().and_then(|parsed| parsed.timeout);
+        let is_short = timeout.is_some_and(|timeout| timeout < SHORT_TIMEOUT_MAX);
+        if is_short && self.is_claim() && self.is_waiting() {
+            self.claim.has_extended_grace = true;
         }
     }
 
