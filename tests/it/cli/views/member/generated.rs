@@ -292,13 +292,23 @@ impl Cluster<'_> {
         }
     }
 
-    async fn compare(&self, sessions: &[Session<'_>], found: &Differences) {
+    /// Retries each pod separately, because a page loads its advice only once it is open.
+    async fn compare_pods(&self, sessions: &[Session<'_>], found: &Differences) {
+        for pod in self.team.list_pods().await {
+            let name = pod.name_any();
+            let comparisons = sessions.iter().map(async |session| {
+                found
+                    .eventually(async |found| session.compare_pod(&name, found).await)
+                    .await;
+            });
+            join_all(comparisons).await;
+        }
+    }
+
+    async fn compare_overviews(&self, sessions: &[Session<'_>], found: &Differences) {
         let pods = self.team.list_pods().await;
         let gated = pods.iter().filter(|pod| pod.is_gated()).count();
         let overviews = sessions.iter().map(async |session| {
-            for pod in &pods {
-                session.compare_pod(&pod.name_any(), found).await;
-            }
             let mut blocked = session.compare_overview(gated, found).await;
             blocked.retain(|_, count| *count > 0);
             blocked
@@ -342,8 +352,9 @@ async fn page_agrees_with_the_commands_in_generated_clusters() {
             }
             cluster.search_and_delete(&sessions, round, &found).await;
             found
-                .eventually(async |found| cluster.compare(&sessions, found).await)
+                .eventually(async |found| cluster.compare_overviews(&sessions, found).await)
                 .await;
+            cluster.compare_pods(&sessions, &found).await;
 
             let found = found.0.into_inner().unwrap();
             assert!(
