@@ -87,7 +87,7 @@ struct CompletedList {
     /// Limits that may have granted since the list started and have since been deleted or changed.
     changed: BTreeSet<LimitKey>,
     /// For each family whose workers have reused the list, the older requests that are still waiting.
-    older: BTreeMap<LimitKey, Vec<Uid>>,
+    older: BTreeMap<LimitKey, BTreeSet<Uid>>,
 }
 
 impl Recounts {
@@ -111,6 +111,18 @@ impl Recounts {
         self.last_list = None;
         self.changed = None;
         self.deleted_claims.clear();
+    }
+
+    /// Forgets a finished request, which has referenced these limits.
+    pub(super) fn forget(&mut self, uid: &Uid, referenced: &BTreeSet<LimitKey>) {
+        let Some(list) = &mut self.last_list else {
+            return;
+        };
+        for key in referenced {
+            if let Some(older) = list.older.get_mut(key) {
+                older.remove(uid);
+            }
+        }
     }
 
     /// Records that the watch delivered the deletion of a waiting claim.
@@ -222,9 +234,9 @@ impl Ledger {
     ///
     /// A family is unchanged since any list that its worker reuses, so only requests that are older
     /// than that list can have used another label.
-    fn family_requests(&mut self, key: &LimitKey, listed_at: Option<Tick>) -> Vec<Uid> {
+    fn family_requests(&mut self, key: &LimitKey, listed_at: Option<Tick>) -> BTreeSet<Uid> {
         let Some((family, _)) = key.parent() else {
-            return Vec::new();
+            return BTreeSet::new();
         };
         let limit = self.context.limits.get(&family);
         let all = || {
@@ -268,7 +280,7 @@ impl Ledger {
     fn attempts_to_raise(
         &self,
         key: &LimitKey,
-        in_family: &[Uid],
+        in_family: &BTreeSet<Uid>,
         listed_at: Option<Tick>,
     ) -> BTreeMap<Uid, Attempt> {
         let tombstone = self.context.limits.get(key).and_then(Limit::tombstone);
