@@ -162,7 +162,10 @@ impl Bucket {
             old.status.entry(&entry.uid).is_none()
                 && holder.is_some_and(|holder| !holder.is_granted())
         };
-        let grants = new.status.entries().any(is_ungranted);
+        // A restore can roll a running holder back to waiting. Its adoption is not a grant.
+        let adopted = new.status.adopted.iter();
+        let adopted = adopted.filter(|entry| !cluster.exempt_holders.contains(&entry.uid));
+        let grants = new.status.leases.iter().chain(adopted).any(is_ungranted);
         let held = i128::from(new.status.held());
         let used = self.slots();
         let over = held.saturating_add(used) > i128::from(new.slots);
