@@ -298,6 +298,9 @@ fn allotment_size_depends_on_the_limit() {
     assert_eq!(allotment_size(50_000, decay(900_000, 60), 700), Some(1_167));
     // An allotment of one slot would refill 1 per second instead of 1.5.
     assert_eq!(allotment_size(100, decay(150, 1), 1), Some(2));
+    // A quarter of this limit refills 20 slots in two seconds.
+    assert_eq!(allotment_size(120, decay(40, 1), 20), Some(20));
+    assert_eq!(allotment_size(120, decay(40, 1), 21), None);
     // The limit is too slow, or has too few slots.
     assert_eq!(allotment_size(10, decay(2, 1), 1), None);
     assert_eq!(allotment_size(3, decay(1_000, 1), 1), None);

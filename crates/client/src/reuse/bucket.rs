@@ -61,12 +61,19 @@ pub(super) fn allotment_size(limit_slots: u32, decay: Decay, take: u32) -> Optio
         .saturating_mul(slots * seconds)
         .div_ceil(refill * REFILLS_TAKE_WITHIN_SECONDS);
     let timed = u32::try_from(timed).unwrap_or(u32::MAX);
+    let largest = limit_slots / MIN_ALLOTMENTS;
+    // The limit serves fewer than two such takes per second, so a claim for each is cheap. Through
+    // an allotment, they would wait for its share of the refill while other shares are idle.
+    if timed > largest {
+        return None;
+    }
+
     let minimum = (limit_slots / ALLOTMENTS_PER_LIMIT)
         .max(timed.min(limit_slots / MIN_TIMED_ALLOTMENTS))
         .max(take)
         .max(1);
 
-    (minimum..=limit_slots / MIN_ALLOTMENTS).find(|size| {
+    (minimum..=largest).find(|size| {
         let exact = u64::from(*size) * refill;
         exact % slots * ROUNDING_LOSS_MAX <= exact
     })
