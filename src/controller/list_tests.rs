@@ -52,7 +52,12 @@ impl Request {
     }
 
     fn respond_with_page(self, items: &[Value], token: &str) {
-        self.respond(200, &page(items, token));
+        let metadata = json!({"resourceVersion": "9", "continue": token});
+        self.respond(200, &json!({"metadata": metadata, "items": items}));
+    }
+
+    fn respond_with_stream(self, items: &[Value]) {
+        finish_stream(&self.start(200), items);
     }
 }
 
@@ -61,12 +66,13 @@ fn send_event(body: &UnboundedSender<String>, kind: &str, object: &Value) {
     body.unbounded_send(line).unwrap();
 }
 
-fn finish_list(body: UnboundedSender<String>, items: &[Value]) {
-    body.unbounded_send(page(items, "").to_string()).unwrap();
-}
-
-fn page(items: &[Value], token: &str) -> Value {
-    json!({"metadata": {"resourceVersion": "9", "continue": token}, "items": items})
+fn finish_stream(body: &UnboundedSender<String>, items: &[Value]) {
+    for item in items {
+        send_event(body, "ADDED", item);
+    }
+    let mut mark = object("mark", 9);
+    mark["metadata"]["annotations"] = json!({"k8s.io/initial-events-end": "true"});
+    send_event(body, "BOOKMARK", &mark);
 }
 
 /// Returns an object that parses as a running pod with a request, and as a limit.
@@ -99,7 +105,7 @@ impl Cluster {
                 uri: request.uri().to_string(),
                 response,
             };
-            if request.uri.contains("watch=true") {
+            if request.uri.contains("watch=true") && !request.uri.contains("sendInitialEvents") {
                 let previous = latest_watch.lock().unwrap().replace(request.start(200));
                 // Closing another kind's watch would make it reconnect in a loop.
                 std::mem::forget(previous);
@@ -148,8 +154,8 @@ impl Cluster {
             Scope::default(),
             listed,
         ));
-        let list = self.request(MINUTE, "/api").await;
-        list.respond_with_page(items, "");
+        let list = self.request(MINUTE, "sendInitialEvents").await;
+        list.respond_with_stream(items);
         timeout(MINUTE, listed_rx).await.unwrap().unwrap();
         while self.messages.try_recv().is_ok() {}
     }
@@ -204,7 +210,7 @@ async fn relist_neither_stops_the_watch_nor_undoes_its_events() {
     cluster.emit("ADDED", &object("new", 11));
     assert!(matches!(cluster.command().await, Command::RequestSeen(_)));
 
-    finish_list(relist, &[object("deleted", 1), object("missed", 3)]);
+    finish_stream(&relist, &[object("deleted", 1), object("missed", 3)]);
     let command = cluster.command().await;
     assert!(matches!(&command, Command::RequestRelisted(it) if it.name.as_str() == "missed"));
     let Command::RequestsAudited { present, .. } = cluster.command().await else {
@@ -228,7 +234,7 @@ async fn only_the_leader_relists_and_within_the_budget() {
     // Together, the two lists use the budget of 30 minutes.
     let mut large = object("large", 1);
     large["padding"] = "x".repeat(10_000_000).into();
-    relist.respond_with_page(&[large], "");
+    relist.respond_with_stream(&[large]);
     let budget = &cluster.context.budget;
     budget.record(BudgetedList::Sweep, 90_000_000);
     cluster.assert_no_request(30 * MINUTE).await;
@@ -257,13 +263,13 @@ async fn audit_restarts_other_watches_only_after_a_rollback() {
         .await
         .respond_with_page(&[object("db", 6)], "");
     let restart = cluster.request(MINUTE, "/concurrencylimits").await;
-    restart.respond_with_page(&[object("db", 6)], "");
+    restart.respond_with_stream(&[object("db", 6)]);
 
     audit(&mut cluster)
         .await
         .respond_with_page(&[object("db", 4)], "");
-    let first = cluster.request(MINUTE, "/api").await;
-    let second = cluster.request(MINUTE, "/api").await;
+    let first = cluster.request(MINUTE, "sendInitialEvents").await;
+    let second = cluster.request(MINUTE, "sendInitialEvents").await;
     assert_ne!(first.uri.contains("/pods"), second.uri.contains("/pods"));
 }
 

@@ -29,11 +29,12 @@ async fn every_rule_on_the_newest_version() {
     check_all_cases(ControlPlane::shared().await).await;
 }
 
-/// Returns a shared server of the oldest version. It stops when this process exits.
+/// Returns a shared server of the oldest version, with streaming lists disabled. It stops when this process exits.
 pub(crate) async fn oldest() -> &'static ControlPlane {
     static PLANE: OnceCell<ControlPlane> = OnceCell::const_new();
     let start = async || {
         let options = Options::default().emulated_version(OLDEST);
+        let options = options.apiserver_argument("--feature-gates=WatchList=false");
         let bare = options.without_scheduler().without_controller_manager();
         ControlPlane::start(bare).await.unwrap()
     };

@@ -1,4 +1,5 @@
-//! Tests listing many objects, on the newest and the oldest server.
+//! Tests listing many objects: streamed, and with an ordinary list when the
+//! server has streaming lists disabled.
 //!
 //! `src/controller/lists/tests.rs` tests the order of the fallbacks, and pagination.
 
@@ -18,12 +19,12 @@ const CLAIMS: usize = 120;
 const CONCURRENCY: usize = 16;
 
 #[tokio::test]
-async fn newest_server_lists_all_objects() {
+async fn streaming_list_returns_all_objects() {
     assert_lists_all(ControlPlane::shared().await).await;
 }
 
 #[tokio::test]
-async fn oldest_server_lists_all_objects() {
+async fn unpaged_list_returns_all_objects() {
     assert_lists_all(crds::oldest().await).await;
 }
 

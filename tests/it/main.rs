@@ -15,7 +15,7 @@
 //! | [`election`] | leader election and failover |
 //! | [`faults`] | the controller under fault injection |
 //! | [`metrics`] | alerts and the dashboard, against a real controller's metrics |
-//! | [`listing`] | large lists |
+//! | [`listing`] | large lists, with and without streaming |
 //! | [`recovery`] | runbook procedures: restores, deleted limits and CRDs, quarantine |
 //!
 //! `scenarios`, `election`, `faults` and `recovery` run the real `sluice controller` as a process,

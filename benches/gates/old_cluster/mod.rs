@@ -174,10 +174,10 @@ async fn measure(
     let proxy = start_proxy(cluster, size, unrelated).await?;
     let leader = start_replica(cluster, &proxy, &format!("leader-{finished}-{waiting}")).await?;
     let started = Instant::now();
-    // The first list started the watch.
+    // The first streaming list started the watch.
     eventually("the new leader's list and sweep", async || {
         let counters = proxy.counters();
-        Ok(counters.unpaged_lists >= 2 && counters.paginated_lists > 0)
+        Ok(counters.streamed_lists >= 2 && counters.paginated_lists > 0)
     })
     .await?;
     report.note(
@@ -195,10 +195,10 @@ async fn measure(
         "ms",
     );
 
-    let lists = proxy.counters().unpaged_lists;
+    let lists = proxy.counters().streamed_lists;
     proxy.expire_pod_watches();
     eventually("the relists", async || {
-        Ok(proxy.counters().unpaged_lists >= lists + 2)
+        Ok(proxy.counters().streamed_lists >= lists + 2)
     })
     .await?;
 
@@ -286,7 +286,7 @@ async fn measure_failover(
     let before = *proxy.counters();
     leader.kill();
     eventually("the next leader's list", async || {
-        Ok(proxy.counters().unpaged_lists > before.unpaged_lists)
+        Ok(proxy.counters().streamed_lists > before.streamed_lists)
     })
     .await?;
     let metrics = standby.metrics().await?;

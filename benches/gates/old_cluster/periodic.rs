@@ -69,17 +69,17 @@ impl Measurement<'_> {
     async fn measure_relist(&self, report: &mut About<'_>) -> Result<()> {
         let cluster = self.cluster;
         create_limit(cluster, LIMIT).await?;
-        let lists = self.proxy.counters().unpaged_lists;
+        let lists = self.proxy.counters().streamed_lists;
         let has_started = || async { (self.proxy.counters().relists.requests > 0.0).then_some(()) };
         sluice_testenv::eventually("the relist", TIMERS_MAX, POLL, has_started).await?;
 
         let started = Instant::now();
         let mut handovers = Vec::new();
         // The last handover may outlast the relist, as every one would if the watch were stopped.
-        while self.proxy.counters().unpaged_lists == lists {
+        while self.proxy.counters().streamed_lists == lists {
             create(cluster, HOME, pods::requesting("first", LIMIT)).await?;
             wait_for_grant(cluster, HOME, "first").await?;
-            if self.proxy.counters().unpaged_lists == lists {
+            if self.proxy.counters().streamed_lists == lists {
                 handovers.push(measure_handover(cluster, LIMIT).await?);
             }
         }

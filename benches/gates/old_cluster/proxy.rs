@@ -70,8 +70,8 @@ pub(super) struct Counters {
     /// Cluster-wide lists of unlabelled pods.
     pub(super) sweeps: Traffic,
     pub(super) other_reads: Traffic,
-    /// Complete unpaged lists of pods, which start a watch, audit it or recount.
-    pub(super) unpaged_lists: usize,
+    /// Complete streaming lists of pods.
+    pub(super) streamed_lists: usize,
     /// Complete paginated lists of pods, such as sweeps.
     pub(super) paginated_lists: usize,
 }
@@ -140,7 +140,8 @@ impl Proxy {
         let (mut head, body) = request.into_parts();
         let uri = head.uri.clone();
         let query = uri.query().unwrap_or_default();
-        let is_watch = query.contains("watch=true");
+        let is_streamed = query.contains("sendInitialEvents=true");
+        let is_watch = query.contains("watch=true") && !is_streamed;
         let class: fn(&mut Counters) -> &mut Traffic = if is_watch || head.method != "GET" {
             |it| &mut it.continuous
         } else if uri.path().contains("admissionpolic") {
@@ -166,16 +167,34 @@ impl Proxy {
 
         let chunks = if !lists_pods || !head.status.is_success() {
             body.into_data_stream().map_err(Error::from).boxed()
+        } else if is_streamed {
+            Arc::clone(&self).streamed_list(body)
         } else if is_watch {
             self.expirable_watch(body)
         } else {
-            Arc::clone(&self).page(&body.collect_bytes().await?, query)?
+            self.page(&body.collect_bytes().await?, query)?
         };
         let frames = chunks.map_ok(move |chunk| {
             class(&mut self.counters()).bytes += chunk.len() as f64;
             Frame::data(chunk)
         });
         Ok(Response::from_parts(head, StreamBody::new(frames.boxed())))
+    }
+
+    fn streamed_list(self: Arc<Self>, body: Body) -> Chunks {
+        let events =
+            lines(body).and_then(|line| async move { Ok(serde_json::from_str::<Value>(&line)?) });
+        let copies = events.map_ok(move |event| {
+            if event["type"] == "BOOKMARK" {
+                self.counters().streamed_lists += 1;
+            }
+            let template = self.template(&event["object"]);
+            let kind = event["type"].to_string();
+            stream::iter(0..template.count).map(move |index| {
+                Ok(format!("{{\"type\":{kind},\"object\":{}}}\n", template.copy(index)).into())
+            })
+        });
+        copies.try_flatten().boxed()
     }
 
     fn expirable_watch(&self, body: Body) -> Chunks {
@@ -191,7 +210,7 @@ impl Proxy {
     }
 
     /// Returns one page of a complete list. The continue token is an offset.
-    fn page(self: Arc<Self>, list: &[u8], query: &str) -> Result<Chunks> {
+    fn page(&self, list: &[u8], query: &str) -> Result<Chunks> {
         let number = |key: &str| {
             query
                 .split('&')
@@ -203,42 +222,24 @@ impl Proxy {
         let pods = list["items"].as_array().into_iter().flatten();
         let templates: Vec<Template> = pods.map(|pod| self.template(pod)).collect();
 
-        let mut on_page = Vec::new();
-        let mut end = offset;
+        let mut items = Vec::new();
         let mut total = 0;
-        for template in templates {
-            let indexes =
-                (offset.saturating_sub(total)..template.count).take(limit - (end - offset));
-            end += indexes.len();
+        for template in &templates {
+            let indexes = (offset.saturating_sub(total)..template.count).take(limit - items.len());
+            items.extend(indexes.map(|index| template.copy(index)));
             total += template.count;
-            on_page.push(indexes.map(move |index| template.copy(index)));
         }
-        let is_last = end >= total;
-        if !is_last {
-            list["metadata"]["continue"] = end.to_string().into();
+        if offset + items.len() < total {
+            list["metadata"]["continue"] = (offset + items.len()).to_string().into();
+        } else {
+            self.counters().paginated_lists += 1;
         }
-
-        // An unpaged list can exceed a gigabyte, so the copies are made as they are sent.
-        let items =
-            on_page
-                .into_iter()
-                .flatten()
-                .enumerate()
-                .map(|(position, item)| match position {
-                    0 => item,
-                    _ => format!(",{item}"),
-                });
-        let head = format!("{{\"metadata\":{},\"items\":[", list["metadata"]);
-        let tail = std::iter::once_with(move || {
-            if limit == usize::MAX {
-                self.counters().unpaged_lists += 1;
-            } else if is_last {
-                self.counters().paginated_lists += 1;
-            }
-            "]}".to_owned()
-        });
-        let chunks = [head].into_iter().chain(items).chain(tail);
-        Ok(stream::iter(chunks).map(|chunk| Ok(chunk.into())).boxed())
+        let page = format!(
+            "{{\"metadata\":{},\"items\":[{}]}}",
+            list["metadata"],
+            items.join(",")
+        );
+        Ok(stream::iter([Ok(page.into())]).boxed())
     }
 
     fn template(&self, pod: &Value) -> Template {

@@ -19,7 +19,7 @@ use tracing::{debug, warn};
 
 use super::listing::skip_invalid;
 use super::{KubeTransport, managed_selector};
-use crate::controller::lists;
+use crate::controller::lists::{self, Method};
 use crate::controller::translate::{self, JobWire, ParseGuard, PodWire};
 use crate::controller::transport::{ByteCount, Failure, Kind, Object, ObjectStream, Watched};
 use crate::controller::wire::watched;
@@ -75,7 +75,7 @@ impl KubeTransport {
     pub(super) fn list_jobs(&self, namespace: Option<&Name>, bytes: ByteCount) -> ObjectStream<'_> {
         let api = self.api(Kind::Job, namespace);
         let managed = Config::default().labels(&managed_selector());
-        let listed = lists::list(&api, managed, bytes);
+        let listed = lists::list(&api, managed, Method::Streamed, bytes);
         let jobs = skip_invalid(listed)
             .enumerate()
             .filter_map(move |(index, listed)| async move {
@@ -105,6 +105,7 @@ impl KubeTransport {
         let mut live = BTreeSet::new();
         let mut removed = previous.live.clone();
         let mut versions = Vec::new();
+        // A streaming list would make the server visit every pod in the cluster.
         let version = lists::visit(&api, of_job.clone(), |pod| {
             // A pod that fails to parse may still be running, so fail the whole list.
             let view = self.pod(pod.read().map_err(Failure::Unknown)?);

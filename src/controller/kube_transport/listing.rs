@@ -5,7 +5,7 @@ use kube::runtime::watcher::Config;
 use tracing::warn;
 
 use super::{KubeTransport, managed_selector};
-use crate::controller::lists;
+use crate::controller::lists::{self, Method};
 use crate::controller::translate::{self, ParseGuard, Wire};
 use crate::controller::transport::{ByteCount, Failure, Kind, Object, ObjectStream};
 use crate::controller::wire::{self, limit_kind};
@@ -34,23 +34,23 @@ impl KubeTransport {
         match kind {
             Kind::Pod => {
                 let api = self.api(kind, namespace);
-                let pods = lists::list(&api, pod_selector(phases), bytes);
+                let pods = lists::list(&api, pod_selector(phases), Method::Streamed, bytes);
                 skip_invalid(pods)
                     .map_ok(move |wire| request(self.pod(wire)))
                     .boxed()
             }
             Kind::Job => self.list_jobs(namespace, bytes),
-            Kind::Claim => lists::list(&self.api(kind, namespace), all, bytes)
+            Kind::Claim => lists::list(&self.api(kind, namespace), all, Method::Streamed, bytes)
                 .map_ok(move |claim| request(translate::claim(claim, self.priority_max)))
                 .boxed(),
             Kind::Limit | Kind::Lock => {
-                let limits = lists::list(&self.api(kind, namespace), all, bytes);
+                let limits = lists::list(&self.api(kind, namespace), all, Method::Unpaged, bytes);
                 skip_invalid(limits)
                     .map_ok(move |wire| translate::limit_of(limit_kind(kind), wire))
                     .map_ok(|limit| Object::Limit(Box::new(limit)))
                     .boxed()
             }
-            Kind::Namespace => lists::list(&self.api(kind, None), all, bytes)
+            Kind::Namespace => lists::list(&self.api(kind, None), all, Method::Unpaged, bytes)
                 .map_ok(wire::namespace)
                 .boxed(),
             Kind::Node | Kind::Policy | Kind::Lease => {

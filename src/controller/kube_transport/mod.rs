@@ -298,7 +298,7 @@ impl Transport for KubeTransport {
             Kind::Claim => self.watch_claims(self.api(kind, namespace)),
             Kind::Limit | Kind::Lock => self.watch_limits(kind, self.api(kind, namespace)),
             Kind::Namespace => {
-                let events = lists::watch(
+                let events = lists::watch_newest(
                     self.api(kind, None),
                     Config::default(),
                     self.watch_seconds(),
@@ -484,7 +484,7 @@ impl Transport for KubeTransport {
         let api: Api<DynamicObject> = self.api(Kind::Lease, at.namespace.as_ref());
         // The controller's role only grants access to this one Lease.
         let config = Config::default().fields(&format!("metadata.name={}", at.name));
-        lease_events(lists::watch(api, config, WatchSeconds::shortest()))
+        lease_events(lists::watch_newest(api, config, WatchSeconds::shortest()))
     }
 
     fn server_micros(&self) -> u64 {

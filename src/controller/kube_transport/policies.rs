@@ -43,7 +43,7 @@ pub(super) fn changes(client: &Client) -> BoxStream<'static, ()> {
 fn changes_of(client: &Client, kind: &str) -> BoxStream<'static, ()> {
     let api: Api<ParseGuard<MetaOnly>> = api(client, kind);
     let seconds = WatchSeconds::fixed(IDLE_WATCH_SECONDS);
-    lists::watch(api.clone(), Config::default(), seconds)
+    lists::watch_newest(api.clone(), Config::default(), seconds)
         .filter(|event| future::ready(!matches!(event, Ok(Event::Init | Event::InitApply(_)))))
         .then(move |event| is_served(api.clone(), event))
         .take_while(|is_served| future::ready(*is_served))

@@ -5,8 +5,7 @@
 //! `lister` chooses the requests. Tested by `tests/it/listing.rs`.
 //!
 //! kube's watcher buffers whole pages, so one tenant's large pods could exhaust the controller's
-//! memory. Its list also has no timeout, and a restored etcd causes no relist. A streaming list
-//! (`sendInitialEvents`) would cost the API server twice the CPU time of an ordinary one.
+//! memory. Its list also has no timeout, and a restored etcd causes no relist.
 
 mod lister;
 pub(super) mod metadata;
@@ -25,11 +24,20 @@ pub(crate) use super::wire::Listable;
 use super::wire::after_retry_delay;
 use super::wire::short_watch::{self, OnStart, WatchSeconds};
 use super::wire::watch_backoff::with_backoff;
-pub(super) use lister::LIST_TIMEOUT;
-use lister::{Listed, Lister, Method};
+pub(super) use lister::{LIST_TIMEOUT, Method};
+use lister::{Listed, Lister};
 
 /// Lists all objects, then watches for changes. Only the selectors of the `Config` apply.
 pub(super) fn watch<K: Listable>(
+    api: Api<K>,
+    selector: Config,
+    seconds: WatchSeconds,
+) -> BoxStream<'static, watcher::Result<Event<K>>> {
+    list_and_watch(api, selector, seconds, Method::Streamed, None)
+}
+
+/// Like [`watch`], but starts with an ordinary list, which is faster for few objects.
+pub(super) fn watch_newest<K: Listable>(
     api: Api<K>,
     selector: Config,
     seconds: WatchSeconds,
@@ -38,6 +46,9 @@ pub(super) fn watch<K: Listable>(
 }
 
 /// Like [`watch`], but starts with a paginated list, and reports each accepted watch request.
+///
+/// This is faster than a streaming list, which costs the API server twice the CPU time and finishes
+/// up to a second late.
 #[cfg(feature = "cli")]
 pub(crate) fn watch_pages<K: Listable>(
     api: Api<K>,
@@ -63,7 +74,7 @@ fn list_and_watch<K: Listable>(
     on_start: Option<OnStart>,
 ) -> BoxStream<'static, watcher::Result<Event<K>>> {
     let watched = api.clone();
-    let params = watch_params(&selector);
+    let params = watch_params(&selector, WatchParams::default());
     let lists = stream::repeat_with(move || {
         Lister::new(&api, selector.clone(), method, ByteCount::default()).into_stream()
     });
@@ -89,15 +100,15 @@ fn list_and_watch<K: Listable>(
     with_backoff(events.boxed()).boxed()
 }
 
-fn watch_params(selector: &Config) -> WatchParams {
+fn watch_params(selector: &Config, params: WatchParams) -> WatchParams {
     WatchParams {
         label_selector: selector.label_selector.clone(),
         field_selector: selector.field_selector.clone(),
-        ..WatchParams::default()
+        ..params
     }
 }
 
-/// Passes each object of a list to `visit`, and returns the list's version. Objects of an
+/// Passes each object of an ordinary list to `visit`, and returns the list's version. Objects of an
 /// interrupted attempt may precede the complete list.
 pub(super) async fn visit<K: Listable>(
     api: &Api<K>,
@@ -121,7 +132,7 @@ pub(super) fn changes_since<K: Listable>(
     selector: &Config,
     version: String,
 ) -> BoxStream<'static, watcher::Result<Event<K>>> {
-    let params = watch_params(selector);
+    let params = watch_params(selector, WatchParams::default());
     let changes = short_watch::changes(api, params, version, WatchSeconds::shortest(), None);
     with_backoff(changes.boxed()).boxed()
 }
@@ -129,10 +140,15 @@ pub(super) fn changes_since<K: Listable>(
 /// The objects of a list, which is complete if the stream ends without an error.
 pub(super) type Objects<K> = BoxStream<'static, Result<K, Failure>>;
 
-/// Lists all objects, and adds the size of the responses to `bytes`.
+/// Lists all objects, starting with `method`, and adds the size of the responses to `bytes`.
 /// Objects of an interrupted attempt may precede the complete list.
-pub(super) fn list<K: Listable>(api: &Api<K>, selector: Config, bytes: ByteCount) -> Objects<K> {
-    let lister = Lister::new(api, selector, Method::Unpaged, bytes);
+pub(super) fn list<K: Listable>(
+    api: &Api<K>,
+    selector: Config,
+    method: Method,
+    bytes: ByteCount,
+) -> Objects<K> {
+    let lister = Lister::new(api, selector, method, bytes);
     let objects = stream::try_unfold(lister, |mut lister| async move {
         loop {
             return match lister.next().await {

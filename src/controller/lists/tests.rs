@@ -17,7 +17,7 @@ use crate::mock_api_server::slow_mock_client;
 /// The request that the server expects, and its response.
 #[derive(Clone)]
 struct Exchange {
-    /// `unpaged`, or `page` followed by the continue token.
+    /// `stream`, `unpaged`, or `page` followed by the continue token.
     request: &'static str,
     code: u16,
     body: String,
@@ -49,9 +49,17 @@ fn claim(name: char) -> Value {
         "metadata": {"name": name, "resourceVersion": "5"}})
 }
 
-/// Returns a list of claims with one-letter names.
-fn unpaged(names: &str) -> Exchange {
-    page("unpaged", names, "")
+/// Returns a stream of claims with one-letter names, without its closing bookmark.
+fn added(names: &str) -> String {
+    let event = |name| format!("{{\"type\":\"ADDED\",\"object\":{}}}\n", claim(name));
+    names.chars().map(event).collect()
+}
+
+fn stream(names: &str) -> Exchange {
+    let mut mark = claim('-');
+    mark["metadata"]["annotations"] = json!({"k8s.io/initial-events-end": "true"});
+    let end = format!("{{\"type\":\"BOOKMARK\",\"object\":{mark}}}\n");
+    ok("stream", added(names) + &end)
 }
 
 fn page(request: &'static str, names: &str, next: &str) -> Exchange {
@@ -70,6 +78,9 @@ fn truncated(mut exchange: Exchange) -> Exchange {
 fn describe(query: &str) -> String {
     let value = |key| query.split('&').find_map(|it| it.strip_prefix(key));
     assert!(value("resourceVersion=").is_none_or(str::is_empty));
+    if value("sendInitialEvents=").is_some() {
+        return "stream".to_owned();
+    }
     let Some(limit) = value("limit=") else {
         return "unpaged".to_owned();
     };
@@ -111,31 +122,43 @@ async fn watched(exchanges: &[Exchange]) -> String {
 
 async fn listed(exchanges: &[Exchange], bytes: ByteCount) -> Result<String, Failure> {
     let api = server(exchanges);
-    let claims = list(&api, Config::default(), bytes);
+    let claims = list(&api, Config::default(), Method::Streamed, bytes);
     let names = claims.map_ok(|claim| claim.metadata.name.unwrap());
     names.try_collect().await
 }
 
 #[tokio::test(start_paused = true)]
-async fn broken_or_silent_list_falls_back_to_pages() {
-    assert_eq!(watched(&[unpaged("ab")]).await, "[ab]");
-    let broken = truncated(unpaged("xy"));
-    assert_eq!(watched(&[broken, page("page", "ab", "")]).await, "[x[ab]");
-
-    let silent = Exchange {
-        delay: Duration::from_secs(3_600),
-        ..unpaged("x")
-    };
-    for first in [ok("unpaged", "<html>".to_owned()), silent] {
-        assert_eq!(watched(&[first, page("page", "ab", "")]).await, "[ab]");
+async fn broken_stream_is_repeated_before_an_unpaged_list() {
+    assert_eq!(watched(&[stream("ab")]).await, "[ab]");
+    for broken in [ok("stream", added("x")), truncated(stream("x"))] {
+        assert_eq!(watched(&[broken.clone(), stream("ab")]).await, "[x[ab]");
+        let twice = [broken.clone(), broken, page("unpaged", "ab", "")];
+        assert_eq!(watched(&twice).await, "[x[x[ab]");
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn list_outlasts_the_servers_queue() {
+async fn server_that_cannot_stream_gets_one_unpaged_list() {
+    let error = json!({"type": "ERROR", "object": {"kind": "Status", "code": 500}});
+    let silent = Exchange {
+        delay: Duration::from_secs(3_600),
+        ..stream("x")
+    };
+    for first in [
+        failed("stream", 422),
+        ok("stream", format!("{error}\n")),
+        ok("stream", "<html>".to_owned()),
+        silent,
+    ] {
+        assert_eq!(watched(&[first, page("unpaged", "ab", "")]).await, "[ab]");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn stream_outlasts_the_servers_queue() {
     let queued = Exchange {
         delay: Duration::from_secs(15),
-        ..unpaged("ab")
+        ..stream("ab")
     };
     assert_eq!(watched(&[queued]).await, "[ab]");
 }
@@ -144,6 +167,7 @@ async fn list_outlasts_the_servers_queue() {
 async fn failed_page_is_repeated_with_its_token() {
     let started = Instant::now();
     let exchanges = [
+        failed("stream", 422),
         truncated(page("unpaged", "xy", "")),
         truncated(page("page", "xy", "2")),
         page("page", "a", "2"),
@@ -160,20 +184,25 @@ async fn failed_page_is_repeated_with_its_token() {
 
 #[tokio::test(start_paused = true)]
 async fn outage_is_reported_and_does_not_leave_the_list_with_pages() {
-    let outage = ["unpaged", "page"].map(|request| failed(request, 503));
-    let exchanges = [outage.to_vec(), vec![failed("unpaged", 404), unpaged("ab")]];
+    let outage = ["stream", "unpaged", "page"].map(|request| failed(request, 503));
+    let exchanges = [outage.to_vec(), vec![failed("stream", 404), stream("ab")]];
     assert_eq!(watched(&exchanges.concat()).await, "[![![ab]");
 }
 
 #[tokio::test(start_paused = true)]
 async fn list_is_complete_or_an_error() {
     let bytes = ByteCount::default();
-    let exchanges = [truncated(unpaged("xyz")), page("page", "ab", "")];
+    let exchanges = [
+        ok("stream", added("x")),
+        ok("stream", added("y")),
+        page("unpaged", "ab", ""),
+    ];
     assert_eq!(listed(&exchanges, bytes.clone()).await.unwrap(), "xyab");
     let sent: usize = exchanges.iter().map(|it| it.body.len()).sum();
     assert_eq!(bytes.get(), sent as u64);
 
     let expired = [
+        failed("stream", 422),
         failed("unpaged", 504),
         page("page", "a", "2"),
         failed("page2", 410),

@@ -23,12 +23,14 @@ pub(super) const SERVED: [&str; 10] = [
     "batch/jobs get list watch patch",
     "events.k8s.io/events create",
 ];
-/// Permissions that the controller rarely needs: to re-read an object when a response was lost or arrived before the watch event.
-pub(super) const RARELY_USED: [&str; 4] = [
-    "sluice.dev/concurrencylimits get",
-    "sluice.dev/locks get",
-    "sluice.dev/slotclaims get",
-    "batch/jobs get",
+/// Permissions that the controller rarely needs: to re-read an object when a response was lost or arrived before the watch event,
+/// and on servers without streaming lists.
+pub(super) const RARELY_USED: [&str; 5] = [
+    "sluice.dev/concurrencylimits get list",
+    "sluice.dev/locks get list",
+    "sluice.dev/slotclaims get list",
+    "batch/jobs get list",
+    "/namespaces list",
 ];
 /// Additional permissions when the controller serves the whole cluster.
 pub(super) const CLUSTER_WIDE: [&str; 1] = ["/namespaces list watch"];

@@ -272,14 +272,14 @@ impl Connection {
         response
     }
 
-    /// Streams all changes until the timeout.
+    /// Streams the initial events if they are requested, then all changes until the timeout.
     async fn watch(self: Arc<Self>, request: Arc<ApiRequest>) -> Chunks {
         let seconds = request.parameter("timeoutSeconds").parse().unwrap_or(1_800);
         let epoch = self.watch_epoch.load(Ordering::Relaxed);
         let sent = Arc::clone(&request);
-        let position = self
+        let (initial, position) = self
             .cluster
-            .request(false, move |server| server.watch_position(&sent))
+            .request(false, move |server| server.start_watch(&sent))
             .await;
         let changes = self
             .cluster
@@ -295,7 +295,8 @@ impl Connection {
                 Bytes::from(event)
             }
         };
-        changes
+        let events = stream::iter(initial).chain(changes);
+        events
             .take_until(sleep(Duration::from_secs(seconds)))
             .then(deliver)
             .boxed()

@@ -94,7 +94,10 @@ impl Fault {
     pub fn all(requests: &[RequestId], failures: &[Failure], extents: &[Extent]) -> Vec<Self> {
         let mut faults = Vec::new();
         for request in requests {
-            let is_watch = request.operation.starts_with("WATCH ");
+            let is_watch = matches!(
+                request.operation.split_once(' '),
+                Some(("STREAM" | "WATCH", _))
+            );
             for &failure in failures {
                 if is_watch || failure != Failure::EndsEarly {
                     faults.extend(extents.iter().map(|&extent| Self {

@@ -108,8 +108,8 @@ fn sweep(faults: &[Fault]) {
 fn scenario_sends_every_type_of_request() {
     let requests = check(None).unwrap();
     let sent: BTreeSet<String> = requests.into_iter().map(|it| it.operation).collect();
-    let expected = "WATCH pods, LIST pods, GET pods, PATCH pods, LIST jobs, GET jobs, \
-        PATCH jobs, LIST slotclaims, PATCH slotclaims, DELETE slotclaims, \
+    let expected = "STREAM pods, WATCH pods, LIST pods, GET pods, PATCH pods, STREAM jobs, GET jobs, \
+        PATCH jobs, STREAM slotclaims, PATCH slotclaims, DELETE slotclaims, \
         PUT concurrencylimits, POST concurrencylimits, PUT locks, GET nodes, POST events, \
         GET leases, POST leases, PUT leases, LIST validatingadmissionpolicies";
     for request in expected.split(", ") {

@@ -11,13 +11,27 @@ use super::ApiRequest;
 use crate::server::{Change, Entry, SeenClaim, Server};
 
 impl Server {
-    /// Returns the position in the log at which a watch starts.
-    pub fn watch_position(&self, request: &ApiRequest) -> usize {
-        let after = request
-            .parameter("resourceVersion")
-            .parse()
-            .unwrap_or(u128::MAX);
-        self.log.partition_point(|entry| entry.version <= after)
+    /// Starts a watch. Returns its initial events, and the position in the log at which it continues.
+    pub fn start_watch(&self, request: &ApiRequest) -> (Vec<String>, usize) {
+        if request.verb() == "WATCH" {
+            let after = request
+                .parameter("resourceVersion")
+                .parse()
+                .unwrap_or(u128::MAX);
+            return (
+                Vec::new(),
+                self.log.partition_point(|entry| entry.version <= after),
+            );
+        }
+
+        let bookmark = json!({"apiVersion": "v1", "kind": "Bookmark", "metadata": {
+            "resourceVersion": self.version().to_string(), "annotations": {"k8s.io/initial-events-end": "true"}}});
+        let objects = self.manifests(request);
+        let added = objects.iter().map(|object| event("ADDED", object));
+        (
+            added.chain([event("BOOKMARK", &bookmark)]).collect(),
+            self.log.len(),
+        )
     }
 
     /// Like [`Self::manifest`], but serialised.

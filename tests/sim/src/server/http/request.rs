@@ -50,6 +50,8 @@ impl ApiRequest {
     pub fn verb(&self) -> &str {
         if self.method != Method::GET || self.plural.is_empty() || !self.name.is_empty() {
             self.method.as_str()
+        } else if self.parameter("sendInitialEvents") == "true" {
+            "STREAM"
         } else if self.parameter("watch") == "true" {
             "WATCH"
         } else {
@@ -65,7 +67,7 @@ impl ApiRequest {
 
     /// Returns whether the response is a stream of events.
     pub fn is_watch(&self) -> bool {
-        self.verb() == "WATCH"
+        matches!(self.verb(), "STREAM" | "WATCH")
     }
 
     pub(super) fn selects(&self, object: &Value) -> bool {
