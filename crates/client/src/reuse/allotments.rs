@@ -98,8 +98,8 @@ struct AllotmentPool<U> {
     last_used: Stamp,
     /// When the pool last stopped requesting allotments.
     suspended_at: Option<Stamp>,
-    /// Takes of this size or more need an ordinary claim, because an allotment would cover too much
-    /// of the limit.
+    /// Takes of this size or more need an ordinary claim unless the pool has enough free slots,
+    /// because an allotment for them would cover too much of the limit.
     too_large: Option<u32>,
     /// Whether an enlarged allotment was not granted promptly, so that no other is requested.
     has_stopped_growing: bool,
@@ -185,21 +185,26 @@ impl<U> Allotments<U> {
     ) -> TakeOutcome {
         let mut debits = Vec::new();
         let mut shortages = Vec::new();
+        let mut is_too_large = false;
         for (index, (limit, slots)) in take.slots.iter().enumerate() {
             let Some(pool) = self.pools.get_mut(limit) else {
                 return TakeOutcome::NeedsClaim;
             };
+            is_too_large |= pool.too_large.is_some_and(|least| *slots >= least);
             match pool.select(*slots, now, &usable) {
                 Ok(selected) => debits.push(selected),
                 Err(_) if pool.is_suspended(now) => return TakeOutcome::NeedsClaim,
-                Err(None) if pool.too_large.is_some_and(|least| *slots >= least) => {
-                    return TakeOutcome::NeedsClaim;
-                }
                 Err(wait) => shortages.push(Shortage { index, wait }),
             }
         }
         if !shortages.is_empty() {
-            return TakeOutcome::Wait(shortages);
+            // No allotment is requested for such a take, so it would wait for the pool's share of
+            // the refill while the rest of the limit is idle.
+            return if is_too_large {
+                TakeOutcome::NeedsClaim
+            } else {
+                TakeOutcome::Wait(shortages)
+            };
         }
 
         for ((limit, slots), selected) in take.slots.iter().zip(debits) {

@@ -190,6 +190,18 @@ fn only_oversized_takes_use_dedicated_claims() {
 }
 
 #[test]
+fn oversized_take_does_not_wait_for_a_pool_that_cannot_grow() {
+    let mut allotments = allotments(&[1, 2]);
+    add(&mut allotments, "tokens", &[3]);
+    allotments.mark_too_large("api", 8);
+    assert_eq!(try_take(&mut allotments, 8, at(0)), TakeOutcome::Done);
+
+    let mut take = |slots| allotments.try_take(&of(slots), at(0), |_| true);
+    assert_eq!(take(&[("api", 13)]), TakeOutcome::NeedsClaim);
+    assert_eq!(take(&[("api", 8), ("tokens", 11)]), TakeOutcome::NeedsClaim);
+}
+
+#[test]
 fn take_is_split_across_allotments() {
     let mut allotments = allotments(&[1, 2, 3]);
     assert_eq!(try_take(&mut allotments, 25, at(0)), TakeOutcome::Done);
