@@ -9,7 +9,7 @@
 //! 3. Sleep until [`Ledger::poll_deadline`] or the next event.
 //!
 //! Methods that take `&self` are queries. Of the others, `enable_*` turns on the history or the
-//! timings, `take_*` drains those and the statistics, and [`Ledger::revoke_initial_credit`] prepares
+//! timings, `take_*` drains the history or the statistics, and [`Ledger::revoke_initial_credit`] prepares
 //! a ledger that only explains another leader's decisions.
 //!
 //! # Layers

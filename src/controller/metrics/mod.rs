@@ -290,9 +290,9 @@ impl Metrics {
 
     /// Adds the ledger's statistics accumulated since the previous call.
     pub(super) fn record_stats(&self, ledger: &mut Ledger) {
-        let stats = ledger.take_stats();
+        let mut stats = ledger.take_stats();
         let inner = &self.0;
-        inner.timings.observe(ledger.take_timings());
+        inner.timings.observe(std::mem::take(&mut stats.timings));
         let mut last = inner.last.lock().unwrap_or_else(PoisonError::into_inner);
         let add = |counter: &Counter, read: ReadStat| {
             counter.inc_by(read(&stats).saturating_sub(read(&last)));

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use super::time::Span;
+use super::timing::Timing;
 
 /// Counters since the ledger was created. The shell exports them as metrics.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
@@ -59,4 +60,6 @@ pub struct Stats {
     pub suspended: Vec<Arc<str>>,
     /// The wait time of each request granted since the stats were last taken.
     pub wait_times: Vec<Span>,
+    /// The wait and hold times per limit since the stats were last taken, if timings are enabled.
+    pub timings: Vec<Timing>,
 }

@@ -6,7 +6,7 @@ use super::time::Span;
 
 /// The limits or locks whose timings are reported together. Short-lived objects are grouped, so
 /// that the number of groups does not grow with their number.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum LimitGroup {
     /// One limit or lock, or a family with all its workers.
     Limit(LimitKey),
@@ -15,7 +15,7 @@ pub enum LimitGroup {
 }
 
 /// The interval that a [`Timing`] measures.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum TimingKind {
     /// From the arrival of a request until its grant.
     Wait,
@@ -24,7 +24,7 @@ pub enum TimingKind {
 }
 
 /// The time for which one request waited for, or held, one limit or lock.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Timing {
     /// The group of the limit or lock.
     pub group: LimitGroup,

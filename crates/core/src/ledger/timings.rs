@@ -4,7 +4,7 @@
 
 use super::Ledger;
 use crate::data::bounds::TIMINGS_MAX;
-use crate::data::{LimitGroup, LimitKey, LimitKind, Span, Tick, Timing, TimingKind, Uid};
+use crate::data::{LimitGroup, LimitKey, LimitKind, Span, Stats, Tick, Timing, TimingKind, Uid};
 use crate::limit::Limits;
 
 /// The API server stores the grant time of a lease in whole seconds.
@@ -13,17 +13,15 @@ const GRANT_TIME_PRECISION: Span = Span::seconds(1);
 /// The state of enabled timings.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) struct Timings {
-    /// The samples that the caller has not taken yet.
-    samples: Vec<Timing>,
     /// The holder that was released last, and when its hold started. A request forgets that time
     /// with its first release, which the releases of its other leases follow immediately.
     last_holder: Option<(Uid, Tick)>,
 }
 
-impl Timings {
-    fn push(&mut self, group: LimitGroup, kind: TimingKind, duration: Span) {
-        if self.samples.len() < TIMINGS_MAX {
-            self.samples.push(Timing {
+impl Stats {
+    fn record(&mut self, group: LimitGroup, kind: TimingKind, duration: Span) {
+        if self.timings.len() < TIMINGS_MAX {
+            self.timings.push(Timing {
                 group,
                 kind,
                 duration,
@@ -33,17 +31,9 @@ impl Timings {
 }
 
 impl Ledger {
-    /// Starts recording timings. Call [`take_timings`](Self::take_timings) after each pass.
+    /// Starts recording timings. Call [`take_stats`](Self::take_stats) after each pass.
     pub fn enable_timings(&mut self) {
         self.timings.get_or_insert_default();
-    }
-
-    /// Returns the timings recorded since the last call.
-    pub fn take_timings(&mut self) -> Vec<Timing> {
-        match &mut self.timings {
-            Some(timings) => std::mem::take(&mut timings.samples),
-            None => Vec::new(),
-        }
     }
 
     /// Returns the group under which the timings of a limit or lock are reported.
@@ -53,16 +43,16 @@ impl Ledger {
 
     /// Records the wait of a request that was just granted, once for each of its leases.
     pub(super) fn record_wait_time(&mut self, uid: &Uid, waited: Span) {
-        let Some(timings) = &mut self.timings else {
+        if self.timings.is_none() {
             return;
-        };
+        }
         let Some(request) = self.requests.get(uid) else {
             return;
         };
 
         for key in request.held() {
             let group = group_of(&self.context.limits, key);
-            timings.push(group, TimingKind::Wait, waited);
+            self.stats.record(group, TimingKind::Wait, waited);
         }
     }
 
@@ -96,7 +86,8 @@ impl Ledger {
         // before a failover.
         let granted_by = lease.granted_at.after(GRANT_TIME_PRECISION);
         let held = observed.max(now.server.since(granted_by));
-        timings.push(group_of(limits, key), TimingKind::Hold, held);
+        self.stats
+            .record(group_of(limits, key), TimingKind::Hold, held);
     }
 }
 

@@ -148,7 +148,7 @@ impl<'a> Holders<'a> {
         // One pointer is enough, and the length of an event is limited.
         let remedy = match (details.and_then(|details| details.notice), limit) {
             (Some(HolderNotice::Stuck(stall)), Some(limit)) => {
-                format!("; {} is stuck: {}", first.name, stall.remedy(limit, first))
+                format!("; {} is stuck: {}", first.name, stall.remedy(limit))
             }
             _ => String::new(),
         };

@@ -35,7 +35,7 @@ impl Stall {
     }
 
     /// Returns the command that explains how to free the slots of a stuck holder.
-    pub fn command(self, limit: &LimitKey, _lease: &Lease) -> String {
+    pub fn command(self, limit: &LimitKey) -> String {
         let prefix = match limit.kind {
             LimitKind::Limit => "climit/",
             LimitKind::Lock => "",
@@ -48,8 +48,8 @@ impl Stall {
     }
 
     /// Formats [`Self::command`] as an instruction.
-    pub fn remedy(self, limit: &LimitKey, lease: &Lease) -> String {
-        format!("for the fix, run `{}`", self.command(limit, lease))
+    pub fn remedy(self, limit: &LimitKey) -> String {
+        format!("for the fix, run `{}`", self.command(limit))
     }
 }
 

@@ -187,7 +187,11 @@ fn pause_without_a_leader_gets_its_event_from_the_next_one() {
 
 /// Returns the group and whole seconds of the timings of one kind, and discards the others.
 fn take_seconds(harness: &mut Harness, kind: TimingKind) -> Vec<(LimitGroup, u64)> {
-    let timings = harness.controllers[0].ledger.take_timings().into_iter();
+    let timings = harness.controllers[0]
+        .ledger
+        .take_stats()
+        .timings
+        .into_iter();
     let of_kind = timings.filter(|it| it.kind == kind);
     of_kind.map(|it| (it.group, it.duration.0 / 1000)).collect()
 }
