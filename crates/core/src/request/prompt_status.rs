@@ -10,7 +10,7 @@ use crate::messages::Cause;
 use crate::queue::{Context, QueueState};
 
 /// `timeoutSeconds` is rounded up, so the client's own timeout can expire this much earlier.
-const TIMEOUT_RESOLUTION: Span = Span::seconds(1);
+pub(super) const TIMEOUT_RESOLUTION: Span = Span::seconds(1);
 /// How long a claim on several limits waits before its status names the one that blocks it. Until
 /// then, its client counts it against its pending claims on all of them. Shorter waits save the write.
 const BLOCKING_LIMIT_DELAY: Span = Span(250);

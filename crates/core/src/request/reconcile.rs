@@ -94,6 +94,7 @@ impl Request {
             }
             Situation::NoLease(state) => {
                 self.report_promptly(&state, context, actions);
+                self.wake_once_queued(&state, context, actions);
                 actions.push(Action::SetQueueState(state));
                 self.check_deadlines(context, actions);
             }

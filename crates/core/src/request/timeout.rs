@@ -6,6 +6,7 @@
 //! server's clock can be wrong, and at startup there may be no other responses yet. A request may
 //! therefore time out late, but never early. Tested in `ledger/tests/fault_isolation.rs`.
 
+use super::prompt_status::TIMEOUT_RESOLUTION;
 use super::{Action, Actions, Request};
 use crate::data::bounds::{
     CLAIM_TIMEOUT_GRACE, CLOCK_SETTLES_AFTER, RECOUNT_TIMEOUT_GRACE, SHORT_TIMEOUT_MAX, SLOW_WRITE,
@@ -14,7 +15,7 @@ use crate::data::bounds::{
 use crate::data::{Attempt, LimitKey, Now, ParsedRequest, RequestAction, Span};
 use crate::limit::RecountPhase;
 use crate::messages::{Cause, EventMessage, WaitMessage, timed_out};
-use crate::queue::{Context, RecallRequester};
+use crate::queue::{Context, QueueState, RecallRequester};
 
 /// Kubernetes timestamps are truncated to whole seconds.
 const TIMESTAMP_RESOLUTION: Span = Span::seconds(1);
@@ -118,6 +119,23 @@ impl Request {
         let is_short = timeout.is_some_and(|timeout| timeout < SHORT_TIMEOUT_MAX);
         if is_short && self.is_claim() && self.is_waiting() {
             self.claim.has_extended_grace = true;
+        }
+    }
+
+    /// Schedules a wakeup for a request whose timeout is due, if it is about to enter the queue in
+    /// `state`. Only then is its cause known, and a pass wakes only the head of each queue.
+    pub(super) fn wake_once_queued(
+        &self,
+        state: &QueueState,
+        context: &Context,
+        actions: &mut Actions,
+    ) {
+        let is_entering = matches!(state, QueueState::Queued(..)) && *state != self.queue_state;
+        let timeout = self.parsed().and_then(|parsed| parsed.timeout);
+        let is_due = timeout
+            .is_some_and(|timeout| self.waited(context.now).plus(TIMEOUT_RESOLUTION) >= timeout);
+        if is_entering && is_due && self.fails_on_timeout() {
+            actions.push(Action::WakeAt(context.now.tick.after(Span(1))));
         }
     }
 

@@ -224,6 +224,22 @@ fn zero_timeout_request_is_tried_once() {
     assert_eq!(phase(&harness, &two), Some(ClaimPhase::TimedOut));
 }
 
+#[test]
+fn short_timeout_behind_a_queue_is_decided_without_polling() {
+    let mut harness = harness(&[("gpu", 1)]);
+    create(&mut harness, claim_with_timeout("holder", 60));
+    create(&mut harness, claim_with_timeout("head", 60));
+    harness.settle_seconds(1);
+    let once = create(&mut harness, claim_with_timeout("once", 0));
+    let short = create(&mut harness, claim_with_timeout("short", 1));
+    harness.drain();
+    harness.advance_ms(1);
+    harness.drain();
+    assert_eq!(phase(&harness, &once), Some(ClaimPhase::TimedOut));
+    let short = harness.server.pods[&short].claim.as_ref().unwrap();
+    assert_eq!((short.phase, short.explained), (ClaimPhase::Pending, true));
+}
+
 /// The first claim is withdrawn at each step of its grant, and the seeds vary the order of responses.
 #[test]
 fn zero_timeout_request_outlasts_the_rollback_of_a_withdrawn_claim() {
