@@ -130,7 +130,8 @@ def embedded_cpu(library: str) -> Measure:
             worker.duration("embedded", "tile", run.size)
             return (cpu_seconds(worker.process) - before) / run.size
 
-        return run.repeat(3, sample)
+        # One sample at the usual size takes only 7 ms.
+        return run.repeat(6000 // run.size, sample)
 
     return measure
 

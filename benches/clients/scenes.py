@@ -165,6 +165,7 @@ WAITS = Scene("waits", 1, "s of waiting", lambda *_: None)
 WORKERS = Scene("workers", 100, "workers", grow_workers)
 WAITING_WORKERS = Scene("waiting-workers", 100, "waiting workers", grow_waiting_workers)
 HOLDS = Scene("holds", 100, "holds", grow_holds)
-LOCKS = Scene("locks", 200, "other locks", grow_locks)
+# The controller is still writing the statuses of the waiting claims of earlier scenes.
+LOCKS = Scene("locks", 200, "other locks", grow_locks, needs_new_cluster=True)
 # `sluice check` reads the whole cluster.
 QUEUE = Scene("queue", 300, "waiting pods", grow_queue, needs_new_cluster=True)

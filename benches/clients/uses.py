@@ -50,10 +50,14 @@ POD = 6
 """The requests for a pod: its creation, the lease, its gate, its deletion, the read that proves it, and the release."""
 DENIAL = 5
 """The requests for a claim that times out: its creation, live reads of it and its limit, its status and deletion."""
+BLOCKER = 2
+"""The reads for the error of a timeout, which names what blocked it: the limit, and its holder."""
 LOGIN = 2
 """The further requests of a new process that acquires slots: its user name and its watch."""
 NEW_LOCK = 2
 """The further writes for a new lock or worker: its creation, and the status that fences it."""
+WAIT = 3
+"""The requests of a wait for a lock: a read, a watch, and the read that confirms the release."""
 HEALTH = 2
 """The reads that show whether a controller is running: its Deployment and its Lease."""
 SNAPSHOT = 5 + HEALTH
@@ -126,7 +130,7 @@ TABLE: dict[Scene, list[Use]] = {
         *call("named slot", "cycle named own", CLAIM),
         *call("new worker", "cycle tile:{new} own", CLAIM + NEW_LOCK),
         *call("id", "cycle db id", CLAIM),
-        *call("try once on a full limit", "try full", DENIAL),
+        *call("try once on a full limit", "try full", DENIAL + BLOCKER),
         *call("look, with five holders' descriptions", "look db", 1 + 5),
         *sdk("handover", lambda library: handover(library, "one"), 2 * CLAIM),
         # The bindings only forward these calls, so one SDK covers both.
@@ -145,7 +149,7 @@ TABLE: dict[Scene, list[Use]] = {
             target=("ratio", 3),
         ),
         cli("sluice run --slots db -- true", CLAIM + LOGIN),
-        cli("sluice run --slots full --timeout 0s -- true", DENIAL + LOGIN, ("ratio", 2), codes=(124,)),
+        cli("sluice run --slots full --timeout 0s -- true", DENIAL + BLOCKER + LOGIN, ("ratio", 2), codes=(124,)),
         cli("sluice lock --create branch-{new} -- true", CLAIM + NEW_LOCK + LOGIN),
         cli("sluice rate-limit api", CLAIM + LOGIN),
         cli("sluice hold spare --for 1h --id {new}; sluice release claim/{new}", CLAIM + 1 + 2 * LOGIN, ("ratio", 2)),
@@ -179,7 +183,7 @@ TABLE: dict[Scene, list[Use]] = {
         ),
     ],
     scenes.SINGLE_SLOT: [Use("Rust: share with a burst of 1", share("rust", "process"), CLAIM, None, ("share", 0))],
-    scenes.WAITS: [Use("lock manager: wait_for_lock", wait_for_lock, 3 + 2, target=("ratio", 2))],
+    scenes.WAITS: [Use("lock manager: wait_for_lock", wait_for_lock, WAIT + CLAIM // 2, target=("ratio", 2))],
     scenes.WORKERS: [
         HANDOVER_CPU,
         cli("sluice get tile", pages(2 + HEALTH), samples=2),
@@ -203,7 +207,7 @@ TABLE: dict[Scene, list[Use]] = {
         Use("sluice check", commands("sluice check", 1, (0, 1)), None, "queue", ("ratio of bytes", 1.2)),
         cli("sluice why pod-299", pages(SNAPSHOT + 2), samples=2),
         Use("sluice ui: first view", ui, None, "kubectl"),
-        Use("Python: try once", calls("sluice", "try full"), DENIAL),
+        Use("Python: try once", calls("sluice", "try full"), DENIAL + BLOCKER),
         Use("pod: another limit", gate({"slots": BASELINE_KEY}), POD),
     ],
 }
