@@ -201,11 +201,17 @@ mod long {
         tokio::io::AsyncReadExt::read_u8(started).await.unwrap();
         let role = "get clusterrole sluice-claimer -o jsonpath={.metadata.uid}";
         let role_before = fixture.run_kubectl(role);
+        // Without a controller, the claim of the next command remains too.
+        let claim = fixture.run_kubectl("get slotclaims -o name");
+        let sequence = format!("get {} -o jsonpath={{.spec.renew.seq}}", claim.trim());
 
         release.uninstall(true).await;
         let renewals = || {
-            let line = "get slotclaims -o jsonpath={.items[0].spec.renew.seq}";
-            release.fixture.run_kubectl(line).parse().unwrap_or(0_u32)
+            release
+                .fixture
+                .run_kubectl(&sequence)
+                .parse()
+                .unwrap_or(0_u32)
         };
         let before = renewals();
         let proceed = "lock schema --if-unavailable proceed --timeout 1s -- true";

@@ -186,8 +186,14 @@ mod long {
 
     #[tokio::test]
     async fn applying_an_example_again_changes_nothing() {
-        let mut objects = example_objects();
         let is_ours = |object: &Value| object["apiVersion"] == "sluice.dev/v1alpha1";
+        let mut objects = example_objects();
+        // The control plane lacks the CRDs of other products.
+        objects.retain(|object| {
+            let version = object["apiVersion"].as_str().unwrap();
+            let is_built_in = !version.contains('.') || version.contains(".k8s.io/");
+            is_built_in || is_ours(object)
+        });
         objects.extend(documented_objects().into_iter().filter(is_ours));
         assert!(objects.len() >= 25, "only {} objects", objects.len());
 

@@ -165,7 +165,9 @@ impl History {
             Action::EditWorker(key, mode) => self.set(key, "/spec/mode", &json!(mode)).await,
             Action::Release(key, name) => self.release(key, name).await,
             Action::Report(key, slots) => {
-                let report = slots.map(|slots| format!("{slots} 2026-01-01T00:00:00Z"));
+                // The generator expects a report to retain its worker, which a stale one of 0 does not.
+                let now = jiff::Timestamp::now();
+                let report = slots.map(|slots| format!("{slots} {now:.0}"));
                 let patch = json!({"metadata": {"annotations": {(names::OUTSIDE): report}}});
                 self.fixture.patch_limit(&self.locate(key).1, patch).await;
             }
