@@ -58,11 +58,14 @@ async fn paste(fixture: &Fixture, index: usize, guide: Vec<(String, String)>) {
     let mut session = format!("set -e; cd; NAMESPACE={}\n", team.namespace());
 
     for (command, expected) in guide {
+        // A background command that is still waiting at the end would otherwise never exit.
         let script = format!(
             "{session}{}",
             command
                 .strip_suffix('&')
-                .map_or(command.clone(), |it| format!("{it} >/dev/null 2>&1 &"))
+                .map_or(command.clone(), |it| format!(
+                    "timeout 600 {it} >/dev/null 2>&1 &"
+                ))
         );
         let is_query = [" get ", " holders ", " can-i "]
             .iter()
