@@ -16,6 +16,7 @@ from __future__ import annotations
 import importlib
 import sys
 
+from . import _bytecode as _bytecode
 from . import _interrupt as _interrupt
 from . import _shutdown as _shutdown
 from ._client import (

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-import dis
 import functools
+import sys
 from collections.abc import Callable
 from types import CodeType
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 thread_ident: Callable[[], int | None]
 """Returns the key of this thread in `sys._current_frames()`, which gevent cannot patch, or `None` without `ctypes`."""
@@ -22,8 +22,8 @@ try:
 except (ImportError, AttributeError):
     thread_ident = type(None)
 
-BODIES_MAX = 1024
-"""The number of `with` statements whose bodies are cached."""
+TOOLS = (4, 3)
+"""The IDs of `sys.monitoring` that are not meant for a debugger, a profiler, an optimizer or coverage."""
 
 
 class BlockInterrupted(BaseException):
@@ -39,37 +39,21 @@ def raise_async_exceptions() -> None:
     """Does nothing, which lets the interpreter raise an exception that another thread has injected into this one."""
 
 
-class Body(NamedTuple):
-    """The bytecode inside a `with` statement."""
+class Monitor(NamedTuple):
+    """What `python/src/stop_on_loss/landing.rs` needs of `sys.monitoring`."""
 
-    ranges: list[tuple[int, int]]
-    """The offsets at which an exception reaches the statement's `__exit__`. Each end is exclusive."""
-    suspends: bool
-    """Whether it contains a `yield` or an `await`."""
+    set_events: Callable[[CodeType, int], None]
+    """Selects the events of one function. Runs no bytecode."""
+    instruction: int
 
 
-@functools.lru_cache(BODIES_MAX)
-def body_of(code: CodeType, entered_at: int) -> Body | None:
-    """Returns the body of the `with` statement that calls `__enter__` at this offset, or `None` for a direct call."""
-    bytecode: Any = dis.Bytecode(code)
-    operations = {instruction.offset: instruction.opname for instruction in bytecode}
-    entries = bytecode.exception_entries
-
-    def following(offset: int) -> int:
-        return min((later for later in operations if later > offset), default=offset)
-
-    def handlers(offset: int) -> list[int]:
-        """Returns the handlers that an exception at this offset passes through, innermost first."""
-        found: list[int] = []
-        while entry := next((it for it in entries if it.start <= offset < it.end and it.target not in found), None):
-            offset = entry.target
-            found.append(offset)
-        return found
-
-    own = next(iter(handlers(following(entered_at))), None)
-    if own is None or own in handlers(entered_at) or operations[following(own)] != "WITH_EXCEPT_START":
-        return None
-
-    ranges = [(entry.start, entry.end) for entry in entries if own in handlers(entry.start)]
-    yields = (offset for offset, operation in operations.items() if operation == "YIELD_VALUE")
-    return Body(ranges, any(start <= offset < end for offset in yields for start, end in ranges))
+def monitor(callback: Callable[[CodeType, int], None]) -> Monitor | None:
+    """Registers a callback for instructions. Returns `None` before Python 3.13, or if other tools have the IDs."""
+    if sys.version_info >= (3, 13):
+        monitoring = sys.monitoring
+        for tool in TOOLS:
+            if monitoring.get_tool(tool) is None:
+                monitoring.use_tool_id(tool, "sluice")
+                monitoring.register_callback(tool, monitoring.events.INSTRUCTION, callback)
+                return Monitor(functools.partial(monitoring.set_local_events, tool), monitoring.events.INSTRUCTION)
+    return None

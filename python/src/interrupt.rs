@@ -32,13 +32,16 @@ pub(crate) fn new_class(py: Python<'_>) -> PyResult<Bound<'_, PyAny>> {
     py.import(MODULE)?.call_method0("new_class")
 }
 
+/// Returns `sluice._interrupt.set_async_exc`. The first call releases the GIL.
+pub(crate) fn set_async_exc(py: Python<'_>) -> PyResult<&Bound<'_, PyAny>> {
+    static SET: PyOnceLock<Py<PyAny>> = PyOnceLock::new();
+    SET.import(py, MODULE, "set_async_exc")
+}
+
 /// Makes `class` the pending exception of a thread. `None` clears that exception.
 pub(crate) fn raise_in(py: Python<'_>, thread: u64, class: Option<&Py<PyAny>>) -> PyResult<()> {
-    static SET: PyOnceLock<Py<PyAny>> = PyOnceLock::new();
     let address = class.map(|class| class.as_ptr().addr());
-    SET.import(py, MODULE, "set_async_exc")?
-        .call1((thread, address))
-        .map(drop)
+    set_async_exc(py)?.call1((thread, address)).map(drop)
 }
 
 /// Raises an exception that is pending in this thread. Python does so only while a Python function is running.

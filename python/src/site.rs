@@ -28,9 +28,9 @@ pub(crate) fn frame(py: Python<'_>) -> Option<Bound<'_, PyAny>> {
     FRAME.import(py, "sys", "_getframe").ok()?.call0().ok()
 }
 
-/// Returns the frame that called `frame`.
+/// Returns the frame that called `frame`. Keeps the GIL, which the first use of an `intern!` would release.
 pub(crate) fn caller_of<'py>(frame: &Bound<'py, PyAny>) -> Option<Bound<'py, PyAny>> {
-    let caller = frame.getattr(intern!(frame.py(), "f_back")).ok()?;
+    let caller = frame.getattr("f_back").ok()?;
     (!caller.is_none()).then_some(caller)
 }
 
@@ -48,6 +48,12 @@ pub(crate) fn line_of(frame: &Bound<'_, PyAny>) -> Option<i32> {
         .ok()
 }
 
+/// Returns the name of the module whose code the frame runs. Keeps the GIL.
+pub(crate) fn module_of<'py>(frame: &Bound<'py, PyAny>) -> PyResult<Bound<'py, PyString>> {
+    let globals = frame.getattr("f_globals")?;
+    Ok(globals.get_item("__name__")?.cast_into()?)
+}
+
 /// Returns whether the frame runs code of `contextlib`.
 pub(crate) fn is_in_contextlib(frame: &Bound<'_, PyAny>) -> bool {
     is_in_any(frame, &["contextlib"]).unwrap_or(false)
@@ -55,11 +61,8 @@ pub(crate) fn is_in_contextlib(frame: &Bound<'_, PyAny>) -> bool {
 
 /// Returns whether the frame runs code of one of these packages.
 pub(crate) fn is_in_any(frame: &Bound<'_, PyAny>, packages: &[&str]) -> PyResult<bool> {
-    let py = frame.py();
-    let module = frame
-        .getattr(intern!(py, "f_globals"))?
-        .get_item(intern!(py, "__name__"))?;
-    let package = module.cast::<PyString>()?.to_str()?.split('.').next();
+    let module = module_of(frame)?;
+    let package = module.to_str()?.split('.').next();
     Ok(package.is_some_and(|package| packages.contains(&package)))
 }
 

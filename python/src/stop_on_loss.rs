@@ -10,9 +10,14 @@
 //! checks that the frame is in the body and raises without releasing the GIL, and [`Block::end`] takes
 //! an exception that is still pending before any other bytecode runs. Tested by `tests/test_loss.py`.
 //!
+//! The exception leaves none of Python's own locks held: `hazards` has the places to avoid, and `landing`
+//! makes the thread raise at the place that was checked.
+//!
 //! The loss wakes a separate thread, so that the I/O thread never takes the GIL. Each block has a
 //! separate exception class, so an inner block cannot convert that of an outer one.
 
+mod hazards;
+mod landing;
 mod statement;
 mod target;
 mod thread;
@@ -98,7 +103,7 @@ impl Drop for Block {
     fn drop(&mut self) {
         let stop = locked(&STOPS).remove(&self.0);
         if let Some(Stop::Interrupt(target)) = stop {
-            target.end();
+            Python::try_attach(|py| target.end(py).map(drop));
         }
     }
 }
@@ -109,7 +114,7 @@ fn end_interruptible<T>(
     release: impl FnOnce() -> PyResult<T>,
 ) -> PyResult<T> {
     let py = error.py();
-    let Some(interruption) = target.end() else {
+    let Some(interruption) = target.end(py) else {
         return release();
     };
 

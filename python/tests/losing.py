@@ -5,16 +5,64 @@ from __future__ import annotations
 import asyncio
 import threading
 import time
-from collections.abc import Callable, Mapping
-from concurrent.futures import ThreadPoolExecutor
-from contextlib import suppress
+import uuid
+from collections.abc import Callable, Iterator, Mapping
+from concurrent.futures import Future, ThreadPoolExecutor
+from contextlib import contextmanager, suppress
 from typing import Any, NamedTuple
+
+import pytest
 
 import sluice
 from conftest import TIMEOUT
 
 LEASE = 15
 STEP = 0.02
+SETTLE = 0.3
+"""How long a test waits for an exception that must not come, in seconds. Sluice retries several times in it."""
+
+
+class Losable:
+    """A request whose slots are lost on demand, to a second holder that takes over its ID."""
+
+    def __init__(self, client: sluice.Client, threads: ThreadPoolExecutor) -> None:
+        self.request = client.concurrency("gpu", id=uuid.uuid4().hex, timeout=TIMEOUT)
+        self._threads = threads
+
+    def lose(self) -> Future[None]:
+        return self._threads.submit(self._take_over)
+
+    def _take_over(self) -> None:
+        self.request.acquire().release()
+
+    def lose_now(self, slots: sluice.Slots) -> None:
+        self.lose()
+        spin_until(lambda: slots.state == "lost")
+
+
+NewLosable = Callable[[], Losable]
+
+
+@contextmanager
+def losables() -> Iterator[NewLosable]:
+    """Yields a factory of requests on an embedded limit."""
+    with sluice.embedded({"gpu": 100}) as client, ThreadPoolExecutor(8) as threads:
+        yield lambda: Losable(client, threads)
+
+
+def spin_until(is_done: Callable[[], bool] = lambda: False) -> None:
+    """Runs bytecode, and swallows every `Exception`."""
+    deadline = time.monotonic() + TIMEOUT
+    while not is_done():
+        if time.monotonic() > deadline:
+            pytest.fail("timed out")
+        with suppress(Exception):
+            time.sleep(0.001)
+
+
+def spin_for(seconds: float) -> None:
+    end = time.monotonic() + seconds
+    spin_until(lambda: time.monotonic() > end)
 
 
 class _Nap:

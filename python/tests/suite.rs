@@ -97,7 +97,7 @@ fn embedded() {
 fn check_blocks_on(version: &str) {
     show(&run(pytest_in(&minimal_environment(version))
         .args(["tests/test_blocks.py", "tests/test_collection.py"])
-        .arg("tests/test_loss.py")
+        .args(["tests/test_loss.py", "tests/test_loss_and_locks.py"])
         .args(["-k", "not cluster"])));
 }
 

@@ -5,14 +5,14 @@ from __future__ import annotations
 import asyncio
 import logging
 import random
+import socket
 import subprocess
 import sys
 import threading
 import time
-import uuid
 from collections import Counter
 from collections.abc import Callable, Coroutine, Iterator
-from concurrent.futures import Future, ThreadPoolExecutor
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from typing import Any
 
@@ -21,52 +21,13 @@ import uvloop
 
 import sluice
 from conftest import TIMEOUT
-from losing import NAP, STEP
-
-SETTLE = 0.3
-"""How long a test waits for an exception that must not come, in seconds. Sluice retries several times in it."""
-
-
-class Losable:
-    """A request whose slots are lost on demand, to a second holder that takes over its ID."""
-
-    def __init__(self, client: sluice.Client, threads: ThreadPoolExecutor) -> None:
-        self.request = client.concurrency("gpu", id=uuid.uuid4().hex, timeout=TIMEOUT)
-        self._threads = threads
-
-    def lose(self) -> Future[None]:
-        return self._threads.submit(self._take_over)
-
-    def _take_over(self) -> None:
-        self.request.acquire().release()
-
-    def lose_now(self, slots: sluice.Slots) -> None:
-        self.lose()
-        spin_until(lambda: slots.state == "lost")
-
-
-NewLosable = Callable[[], Losable]
+from losing import NAP, SETTLE, STEP, NewLosable, losables, spin_for, spin_until
 
 
 @pytest.fixture
 def new() -> Iterator[NewLosable]:
-    with sluice.embedded({"gpu": 100}) as client, ThreadPoolExecutor(8) as threads:
-        yield lambda: Losable(client, threads)
-
-
-def spin_until(is_done: Callable[[], bool] = lambda: False) -> None:
-    """Runs bytecode, and swallows every `Exception`."""
-    deadline = time.monotonic() + TIMEOUT
-    while not is_done():
-        if time.monotonic() > deadline:
-            pytest.fail("timed out")
-        with suppress(Exception):
-            time.sleep(0.001)
-
-
-def spin_for(seconds: float) -> None:
-    end = time.monotonic() + seconds
-    spin_until(lambda: time.monotonic() > end)
+    with losables() as new:
+        yield new
 
 
 @pytest.mark.parametrize("form", ["request", "slots", "decorator", "coroutine", "generator"])
@@ -108,13 +69,30 @@ def test_block_is_interrupted_once(new: NewLosable, form: str, where: str) -> No
     assert type(raised.value.__cause__).__name__ == "BlockInterrupted"
 
 
-def test_loop_without_calls_is_interrupted(new: NewLosable) -> None:
-    first, count = new(), 0
-    with pytest.raises(sluice.SlotsLost), first.request:
-        first.lose()
-        for count in range(10**9):  # noqa: B007
-            pass
-    assert count < 10**9 - 1
+@pytest.mark.parametrize(
+    "loop",
+    [
+        "for count in range(END): pass",
+        "for count in range(END):\n  if count < 0: pass",
+        "while count < END: count += 1",
+        pytest.param("for count in range(END):\n" + "  if count < 0: pass\n" * 100, id="long for"),
+        pytest.param("while count < END:\n" + "  count += 1\n" * 100, id="long while"),
+        "while count < END: count += 1; sum(range(10**4)); count += 10**3",
+        "while count < END:\n  try: count += 1\n  finally: pass",
+        "while True:\n  count += 1\n  if count > END: break",
+        "while count < END:\n  count += 10**5\n  _ = 0.001 in NAP",
+        "while count < END:\n  count += 10**5\n  try: silent.recv(1)\n  except TimeoutError: pass",
+    ],
+)
+def test_loop_is_interrupted(new: NewLosable, loop: str) -> None:
+    # CPython leaves the jumps of some of these loops out of the `with` statement's range.
+    program = "with first.request:\n first.lose()\n " + loop.replace("\n", "\n ")
+    silent, peer = socket.socketpair()
+    silent.settimeout(0.001)
+    names: dict[str, Any] = {"first": new(), "count": 0, "END": 10**9, "NAP": NAP, "silent": silent}
+    with silent, peer, pytest.raises(sluice.SlotsLost):
+        exec(program, names)
+    assert names["count"] < names["END"] - 1
 
 
 def test_error_of_the_clean_up_propagates(new: NewLosable) -> None:

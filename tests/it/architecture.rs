@@ -52,6 +52,14 @@ fn ledger_forbids_clocks_randomness_and_hash_maps() {
     }
 }
 
+/// The first use of an `intern!` releases the GIL, so a thread would run on between its inspection and its interruption.
+#[test]
+fn interruption_of_python_blocks_interns_no_names() {
+    for (file, code) in module(&repository().join("python/src"), "stop_on_loss") {
+        assert!(!code.contains("intern!("), "{file} uses intern!");
+    }
+}
+
 /// Source folders, each with its modules from the lowest layer to the highest. A module may use only
 /// earlier ones. Unlisted modules form the top layer.
 const LAYERS: [(&str, &str); 10] = [

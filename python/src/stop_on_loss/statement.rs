@@ -1,12 +1,12 @@
 //! A `with` statement in one frame, and whether a stack is running its body.
 
-use pyo3::intern;
 use pyo3::prelude::*;
 use pyo3::sync::PyOnceLock;
 
-use crate::interrupt::MODULE;
 use crate::site::{ASYNC_GENERATOR, caller_of, is_in_any};
 
+/// The Python module that reads bytecode.
+pub(super) const BYTECODE: &str = "sluice._bytecode";
 /// `inspect.CO_COROUTINE`.
 const COROUTINE: u32 = 0x80;
 /// Packages that run an event loop. An exception would reach the loop or an arbitrary task, and leave the others running.
@@ -23,7 +23,7 @@ pub(super) struct Statement {
     entered_at: i32,
 }
 
-/// The fields of `sluice._interrupt.Body`.
+/// The fields of `sluice._bytecode.Body`.
 #[derive(FromPyObject)]
 pub(super) struct Body {
     ranges: Vec<(i32, i32)>,
@@ -44,7 +44,7 @@ impl Statement {
     pub(super) fn body(&self, py: Python<'_>) -> PyResult<Option<Body>> {
         static BODY_OF: PyOnceLock<Py<PyAny>> = PyOnceLock::new();
         BODY_OF
-            .import(py, MODULE, "body_of")?
+            .import(py, BYTECODE, "body_of")?
             .call1((&self.code, self.entered_at))?
             .extract()
     }
@@ -79,26 +79,30 @@ impl Statement {
     }
 }
 
-fn may_run_uvloop(code: &Bound<'_, PyAny>) -> PyResult<bool> {
+/// Returns `sys.modules`. The first call releases the GIL.
+pub(super) fn modules(py: Python<'_>) -> PyResult<&Bound<'_, PyAny>> {
     static MODULES: PyOnceLock<Py<PyAny>> = PyOnceLock::new();
-    let py = code.py();
-    if !MODULES.import(py, "sys", "modules")?.contains("uvloop")? {
+    MODULES.import(py, "sys", "modules")
+}
+
+fn may_run_uvloop(code: &Bound<'_, PyAny>) -> PyResult<bool> {
+    if !modules(code.py())?.contains("uvloop")? {
         return Ok(false);
     }
 
-    let names = code.getattr(intern!(py, "co_names"))?;
+    let names = code.getattr("co_names")?;
     let [first, second] = UVLOOP_METHODS;
     Ok(names.contains(first)? || names.contains(second)?)
 }
 
-fn code<'py>(frame: &Bound<'py, PyAny>) -> PyResult<Bound<'py, PyAny>> {
-    frame.getattr(intern!(frame.py(), "f_code"))
+pub(super) fn code<'py>(frame: &Bound<'py, PyAny>) -> PyResult<Bound<'py, PyAny>> {
+    frame.getattr("f_code")
 }
 
-fn offset(frame: &Bound<'_, PyAny>) -> PyResult<i32> {
-    frame.getattr(intern!(frame.py(), "f_lasti"))?.extract()
+pub(super) fn offset(frame: &Bound<'_, PyAny>) -> PyResult<i32> {
+    frame.getattr("f_lasti")?.extract()
 }
 
 fn flags(code: &Bound<'_, PyAny>) -> PyResult<u32> {
-    code.getattr(intern!(code.py(), "co_flags"))?.extract()
+    code.getattr("co_flags")?.extract()
 }

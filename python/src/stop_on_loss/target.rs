@@ -6,6 +6,8 @@ use std::task::{Context, Wake, Waker};
 use pyo3::prelude::*;
 use sluice_client as client;
 
+use super::hazards::Hazards;
+use super::landing;
 use super::statement::{Body, Statement};
 use super::thread::{self, Queue};
 use crate::cancel_on_loss::LossFuture;
@@ -14,6 +16,7 @@ use crate::gevent::current_greenlet;
 use crate::held::Held;
 use crate::interrupt;
 use crate::util::locked;
+use crate::wait::is_waiting;
 
 /// An open block, and the thread or greenlet that runs it.
 pub(super) struct Target {
@@ -95,14 +98,16 @@ impl Target {
     }
 
     /// Marks the block as ended. Returns its interruption if that was raised.
-    pub(super) fn end(&self) -> Option<&Interruption> {
+    pub(super) fn end(&self, py: Python<'_>) -> Option<&Interruption> {
         let phase = std::mem::replace(&mut *locked(&self.phase), Phase::Ended);
         if !matches!(phase, Phase::Interrupted) {
             return None;
         }
 
         locked(&thread::queue().unwinding).remove(&self.runner());
-        self.interruption.get()
+        let interruption = self.interruption.get()?;
+        landing::stop(py, &interruption.class);
+        Some(interruption)
     }
 
     /// Identifies the greenlet, or else the thread.
@@ -158,7 +163,11 @@ impl Target {
     }
 
     /// Interrupts the block if its thread is running it. `stacks` is the result of `sys._current_frames()`.
-    pub(super) fn interrupt_thread(&self, stacks: &Bound<'_, PyAny>) -> PyResult<()> {
+    pub(super) fn interrupt_thread(
+        &self,
+        stacks: &Bound<'_, PyAny>,
+        hazards: &Hazards,
+    ) -> PyResult<()> {
         let py = stacks.py();
         let Some(thread) = self.thread else {
             return Ok(());
@@ -166,14 +175,20 @@ impl Target {
         let Ok(innermost) = stacks.get_item(thread) else {
             return Ok(());
         };
-        let Some(class) = self.begin_interruption(innermost)? else {
+        // Sluice's own `__enter__` raises while it waits, before it holds anything.
+        if hazards.contain(&innermost)? && !is_waiting(thread) {
+            return Ok(());
+        }
+        let Some(class) = self.begin_interruption(innermost.clone())? else {
             return Ok(());
         };
 
+        landing::start(class, thread, &innermost)?;
         interrupt::raise_in(py, thread, Some(class))?;
         // An audit hook of that call is bytecode, during which the block can end.
         if matches!(*locked(&self.phase), Phase::Ended) {
             interrupt::raise_in(py, thread, None)?;
+            landing::stop(py, class);
         }
         Ok(())
     }

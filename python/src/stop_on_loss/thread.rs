@@ -7,13 +7,16 @@ use std::time::Duration;
 
 use pyo3::prelude::*;
 
+use super::hazards::Hazards;
 use super::target::Target;
+use super::{landing, statement};
 use crate::fork_local::ForkLocal;
+use crate::interrupt;
 use crate::util::locked;
 use crate::wait::is_exiting;
 
-/// The interval between attempts for a block whose body is not running, or is running an event loop.
-const RETRY_INTERVAL: Duration = Duration::from_millis(50);
+/// The interval between attempts for a block whose body is not running, is running an event loop, or is at a hazard.
+const RETRY_INTERVAL: Duration = Duration::from_millis(10);
 /// How long process exit waits for the thread.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -119,6 +122,11 @@ fn interrupt_all(py: Python<'_>, due: &[Weak<Target>]) -> Vec<Weak<Target>> {
 
 /// Interrupts the blocks that a thread is running, without releasing the GIL.
 fn interrupt_threads(py: Python<'_>, targets: &[Arc<Target>]) -> PyResult<()> {
+    // The first use of a `PyOnceLock` or an `intern!` releases the GIL, so none may follow the reading of the stacks.
+    interrupt::set_async_exc(py)?;
+    statement::modules(py)?;
+    landing::prepare(py)?;
+    let hazards = Hazards::find(py)?;
     let (gc, sys) = (py.import("gc")?, py.import("sys")?);
     // In Python 3.11, any allocation can run finalizers, and so let other threads run.
     let was_enabled = gc.call_method0("isenabled")?.is_truthy()?;
@@ -127,7 +135,7 @@ fn interrupt_threads(py: Python<'_>, targets: &[Arc<Target>]) -> PyResult<()> {
     let interrupted = sys.call_method0("_current_frames").and_then(|stacks| {
         targets
             .iter()
-            .try_for_each(|target| target.interrupt_thread(&stacks))
+            .try_for_each(|target| target.interrupt_thread(&stacks, &hazards))
     });
 
     if was_enabled {
