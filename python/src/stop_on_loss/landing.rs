@@ -73,11 +73,11 @@ pub(super) fn start(class: &Py<PyAny>, thread: u64, frame: &Bound<'_, PyAny>) ->
 /// Stops following the function in which `class` was to be raised, if there is one.
 pub(super) fn stop(py: Python<'_>, class: &Py<PyAny>) {
     let mut landings = locked(&LANDINGS);
-    let Some(index) = landings.iter().position(|it| it.class.is(class)) else {
+    let Some(index) = landings.iter().position(|landing| landing.class.is(class)) else {
         return;
     };
     let stopped = landings.remove(index);
-    let is_shared = landings.iter().any(|it| it.code.is(&stopped.code));
+    let is_shared = landings.iter().any(|other| other.code.is(&stopped.code));
     drop(landings);
 
     if !is_shared
@@ -93,7 +93,7 @@ pub(super) fn stop(py: Python<'_>, class: &Py<PyAny>) {
 fn before_instruction(code: &Bound<'_, PyAny>, offset: i32) -> PyResult<()> {
     let py = code.py();
     let thread = interrupt::thread_ident(py)?;
-    let is_here = |it: &&Arc<Landing>| Some(it.thread) == thread && it.code.is(code);
+    let is_here = |landing: &&Arc<Landing>| Some(landing.thread) == thread && landing.code.is(code);
     let here: Vec<_> = locked(&LANDINGS).iter().filter(is_here).cloned().collect();
     here.iter().try_for_each(|landing| landing.step(py, offset))
 }
@@ -106,7 +106,8 @@ impl Landing {
         }
 
         let is_due = self.place.get().is_some_and(|place| {
-            place.offsets.contains(&offset) && site::frame(py).is_some_and(|it| it.is(&place.frame))
+            let is_its_frame = |frame: Bound<'_, PyAny>| frame.is(&place.frame);
+            place.offsets.contains(&offset) && site::frame(py).is_some_and(is_its_frame)
         });
         if !is_due {
             return Ok(());
@@ -128,11 +129,12 @@ impl Landing {
 
         let landings = py.import(BYTECODE)?.getattr("landings")?;
         let offsets: Vec<i32> = landings.call1((&self.code, offset))?.extract()?;
-        let Some(frame) = site::frame(py).filter(|_| !offsets.is_empty()) else {
-            return interrupt::postpone(py, pending);
-        };
-        let frame = frame.unbind();
-        self.place.get_or_init(|| Place { frame, offsets });
-        Ok(())
+        match site::frame(py).map(Bound::unbind) {
+            Some(frame) if !offsets.is_empty() => {
+                self.place.get_or_init(|| Place { frame, offsets });
+                Ok(())
+            }
+            _ => interrupt::postpone(py, pending),
+        }
     }
 }
