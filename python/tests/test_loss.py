@@ -10,6 +10,7 @@ import subprocess
 import sys
 import threading
 import time
+import weakref
 from collections import Counter
 from collections.abc import Callable, Coroutine, Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -93,6 +94,28 @@ def test_loop_is_interrupted(new: NewLosable, loop: str) -> None:
     with silent, peer, pytest.raises(sluice.SlotsLost):
         exec(program, names)
     assert names["count"] < names["END"] - 1
+
+
+@pytest.mark.parametrize("finalizer", ["__del__", "weakref"])
+def test_loss_during_a_finalizer_stops_the_block(new: NewLosable, finalizer: str) -> None:
+    first = new()
+
+    def finalize() -> None:
+        first.lose_now(slots)
+        spin_for(SETTLE)
+
+    class Resource:
+        def __del__(self) -> None:
+            if finalizer == "__del__":
+                finalize()
+
+    resource = Resource()
+    if finalizer == "weakref":
+        weakref.finalize(resource, finalize)
+    with pytest.raises(sluice.SlotsLost) as raised, first.request as slots:
+        del resource
+        spin_until()
+    assert type(raised.value.__cause__).__name__ == "BlockInterrupted"
 
 
 def test_error_of_the_clean_up_propagates(new: NewLosable) -> None:

@@ -55,7 +55,7 @@ impl Statement {
         Ok(is_in_coroutine && self.body(py)?.is_some_and(|body| body.suspends))
     }
 
-    /// Returns whether the stack that ends in `innermost` is in the body, with no event loop inside it.
+    /// Returns whether the stack that ends in `innermost` is in the body, with no event loop or finalizer inside it.
     /// Runs no bytecode.
     pub(super) fn is_running(&self, body: &Body, innermost: Bound<'_, PyAny>) -> PyResult<bool> {
         for frame in std::iter::successors(Some(innermost), caller_of) {
@@ -71,12 +71,19 @@ impl Statement {
             }
 
             let is_task = flags(&code)? & (COROUTINE | ASYNC_GENERATOR) != 0;
-            if is_task || is_in_any(&frame, &EVENT_LOOPS).unwrap_or(false) {
+            let is_event_loop = is_task || is_in_any(&frame, &EVENT_LOOPS).unwrap_or(false);
+            if is_event_loop || is_finalizer(&frame)? {
                 return Ok(false);
             }
         }
         Ok(false)
     }
+}
+
+/// Returns whether Python would report an exception that leaves this frame, and continue.
+fn is_finalizer(frame: &Bound<'_, PyAny>) -> PyResult<bool> {
+    let is_destructor = code(frame)?.getattr("co_name")?.eq("__del__")?;
+    Ok(is_destructor || is_in_any(frame, &["weakref"]).unwrap_or(false))
 }
 
 /// Returns `sys.modules`. The first call releases the GIL.
