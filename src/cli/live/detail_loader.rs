@@ -213,7 +213,8 @@ impl Live {
 
     /// Inspects the rollouts that are waiting for slots, unless another view has just done so.
     async fn load_deadlocks(&self, snapshot: &LiveSnapshot) {
-        {
+        // An inspection that sends no request must not postpone one that finds a deadlock.
+        if deadlocks::may_need_requests(&snapshot.cluster) {
             let mut cache = self.cache.lock();
             let inspected_at = &mut cache.details.rollouts_inspected_at;
             if inspected_at.is_some_and(|at| at.elapsed() < ROLLOUT_INTERVAL) {

@@ -59,6 +59,11 @@ pub(crate) async fn find(client: &Client, snapshot: &Snapshot) -> Deadlocks {
     deadlocks
 }
 
+/// Returns whether [`find`] has any workload to inspect.
+pub(crate) fn may_need_requests(snapshot: &Snapshot) -> bool {
+    !newest_waiting(snapshot).is_empty()
+}
+
 /// Explains one wait. As in [`find`], a rollout that only waits for its turn is not stuck.
 pub(super) async fn diagnose(
     client: &Client,
