@@ -11,13 +11,13 @@ use crate::component::Component;
 pub enum Error {
     /// No source of control plane binaries is available.
     #[error(
-        "no control plane: allow the download with curl and tar, install micromamba or Go 1.26 or newer, or point \
+        "no control plane: allow the download with curl and tar, install micromamba or Go 1.27 or newer, or point \
          KUBEBUILDER_ASSETS at a directory with etcd, kube-apiserver and kubectl"
     )]
     NoAssets,
     /// The pinned version cannot be built, and `KUBEBUILDER_ASSETS` does not provide it.
     #[error(
-        "no control plane of the pinned version: install Go 1.26 or newer (it is then built once, which takes minutes), or point \
+        "no control plane of the pinned version: install Go 1.27 or newer (it is then built once, which takes minutes), or point \
          KUBEBUILDER_ASSETS at a directory with etcd and kube-apiserver {wanted}{}",
         found.as_ref().map(|it| format!("; it has {it}")).unwrap_or_default()
     )]
@@ -28,11 +28,11 @@ pub enum Error {
         found: Option<String>,
     },
     /// A tool is missing, and neither micromamba nor Go could install it.
-    #[error("{0} is missing: fix any error above, or install micromamba, or Go 1.26 or newer")]
+    #[error("{0} is missing: fix any error above, or install micromamba, or Go 1.27 or newer")]
     NoTool(String),
     /// A requested binary is missing from the prebuilt binaries.
     #[error(
-        "{program} is not among the programs in {}: install Go 1.26 or newer, so that the whole control plane is built, or \
+        "{program} is not among the programs in {}: install Go 1.27 or newer, so that the whole control plane is built, or \
          start without it", directory.display()
     )]
     NotInAssets {

@@ -185,7 +185,7 @@ mod tests {
         let message = pinned(Some(older.path().into())).unwrap_err().to_string();
         assert!(message.contains(&wanted) && message.contains("it has v1.34.0"));
         let message = pinned(None).unwrap_err().to_string();
-        assert!(message.contains("Go 1.26") && message.contains("KUBEBUILDER_ASSETS"));
+        assert!(message.contains("Go 1.27") && message.contains("KUBEBUILDER_ASSETS"));
     }
 
     #[test]
