@@ -4,7 +4,7 @@
 #   docker build -t sluice --build-arg PROFILE=source .     # for a trial: a faster build of a slower controller
 #   docker build -t sluice --build-arg PROFILE=shipped .    # with link-time optimisation, as released; a slower build
 
-FROM rust:1.95-alpine AS build
+FROM rust:1.100-alpine AS build
 # ring, the TLS provider, compiles a little C.
 RUN apk add --no-cache build-base
 WORKDIR /sluice

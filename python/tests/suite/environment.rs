@@ -1,5 +1,6 @@
 //! Python virtual environments under `target/`, using the freshly built package without maturin.
 
+use std::env::consts::{DLL_PREFIX, DLL_SUFFIX};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
@@ -51,17 +52,25 @@ pub(crate) static SITE: LazyLock<PathBuf> = LazyLock::new(|| {
     let site = FOLDER.0.join("site");
     let _ = fs::remove_dir_all(&site);
     copy(&Path::new(PACKAGE).join("sluice"), &site.join("sluice"));
-    // `cargo test` puts the library only next to the test binaries.
-    let tests = std::env::current_exe().unwrap();
-    let built = tests.with_file_name(format!(
-        "{}_sluice{}",
-        std::env::consts::DLL_PREFIX,
-        std::env::consts::DLL_SUFFIX
-    ));
-    fs::copy(&built, site.join("sluice/_sluice.abi3.so"))
-        .unwrap_or_else(|error| panic!("{}: {error}", built.display()));
+    fs::copy(built_library(), site.join("sluice/_sluice.abi3.so")).unwrap();
     site
 });
+
+/// Returns the native library. `cargo test` leaves it in `build/sluice-python/HASH/out`, and does not tell a test the hash.
+fn built_library() -> PathBuf {
+    let tests = std::env::current_exe().unwrap();
+    let package = tests.ancestors().nth(3).unwrap();
+    let file = format!("out/{DLL_PREFIX}_sluice{DLL_SUFFIX}");
+    let libraries = fs::read_dir(package).unwrap().filter_map(|build| {
+        let library = build.unwrap().path().join(&file);
+        Some((library.metadata().ok()?.modified().unwrap(), library))
+    });
+    // Cargo has just brought one of them up to date, so none that is newer has older sources.
+    let (_, newest) = libraries
+        .max()
+        .unwrap_or_else(|| panic!("no build in {} has {file}", package.display()));
+    newest
+}
 
 fn copy(from: &Path, to: &Path) {
     fs::create_dir_all(to).unwrap();

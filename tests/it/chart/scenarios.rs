@@ -209,7 +209,7 @@ async fn constantly_edited_limit_still_grants(ns: &TestNamespace, audit: &Audit)
         ["concurrencylimits", "locks"].map(|kind| format!("sluice.dev/{kind}/status patch"));
     let locks = ns.locks();
     let touch = async || {
-        for count in 0_u64.. {
+        for count in 0..=u64::MAX {
             let label = json!({"metadata": {"labels": {"count": count.to_string()}}});
             let (params, patch) = (PatchParams::default(), Patch::Merge(&label));
             let (_, lock) = tokio::join!(
@@ -220,7 +220,7 @@ async fn constantly_edited_limit_still_grants(ns: &TestNamespace, audit: &Audit)
         }
     };
     let run_pods = async || {
-        for count in 0_u64.. {
+        for count in 0..=u64::MAX {
             let name = format!("pod-{count}");
             let pod = ns.pod(&name).ungated().slots("gpu").locks("door");
             pod.run_for("0s").create().await;

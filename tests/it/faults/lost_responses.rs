@@ -44,7 +44,7 @@ async fn completes_under(prefix: &str, faults: &[Fault]) {
 async fn continuously_relabelled_limit_still_grants() {
     let fixture = Fixture::with_limit("labeller", "gpu", 2).await;
     let label = async || {
-        for count in 0_u64.. {
+        for count in 0..=u64::MAX {
             let label = json!({"metadata": {"labels": {"count": count.to_string()}}});
             fixture.patch_limit("gpu", label).await;
         }

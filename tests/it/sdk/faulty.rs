@@ -182,7 +182,7 @@ impl Store for FaultyStore {
         let lost = |left: u32| left.checked_sub(1);
         let lost = self
             .creates_lost
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, lost);
+            .try_update(Ordering::Relaxed, Ordering::Relaxed, lost);
         match lost {
             Ok(_) => Err(StoreError::Unknown("the response was lost".to_owned())),
             Err(_) => response,

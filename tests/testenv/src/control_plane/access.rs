@@ -44,10 +44,6 @@ impl ControlPlane {
     /// # Panics
     /// Outside a tokio runtime.
     #[must_use]
-    #[expect(
-        clippy::expect_used,
-        reason = "control plane startup has already created a client from this configuration"
-    )]
     pub fn client(&self) -> Client {
         Client::try_from(self.admin.clone()).expect("a client with the admin's certificate")
     }

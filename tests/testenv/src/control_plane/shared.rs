@@ -51,10 +51,6 @@ async fn nodes(plane: &ControlPlane) -> Result<FakeNodes> {
     FakeNodes::start(plane, &names, NodeOptions::default()).await
 }
 
-#[expect(
-    clippy::panic,
-    reason = "a test cannot run without its control plane, so every caller would have to unwrap"
-)]
 fn or_fail<T>(started: &'static Result<T, String>) -> &'static T {
     match started {
         Ok(value) => value,
