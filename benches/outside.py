@@ -11,8 +11,6 @@ It needs PostgreSQL and pgbench, `kubectl` and `sluice` in the path, and the KUB
 Sluice installed there and a controller running.
 """
 
-from __future__ import annotations
-
 import contextlib
 import http.client
 import json

@@ -9,8 +9,6 @@ Rounds of all kinds are interleaved, so that other processes on the machine slow
 CPU time, because nothing here waits, and the ratio of medians.
 """
 
-from __future__ import annotations
-
 import asyncio
 import atexit
 import os

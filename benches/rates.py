@@ -13,8 +13,6 @@ responses take half as long.
 The output shows rejections per 1,000 calls and, in parentheses, the time relative to a fully utilized account.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import csv
@@ -140,7 +138,7 @@ class Provider:
                 fields = f"content-type: application/json\r\ncontent-length: {len(body)}"
                 writer.write(f"HTTP/1.1 {status}\r\n{fields}\r\n\r\n".encode() + body)
                 await writer.drain()
-        except (asyncio.IncompleteReadError, ConnectionError):
+        except asyncio.IncompleteReadError, ConnectionError:
             writer.close()
 
     async def run(self, pipe: Connection) -> None:

@@ -22,8 +22,7 @@ import tempfile
 from dataclasses import dataclass, field
 from pathlib import Path
 
-AXE = "axe-playwright-python==0.1.8"
-PYTHON = f"python{sys.version_info.major}.{sys.version_info.minor}"
+AXE = "axe-playwright-python==0.1.10"
 PROBE_TIMEOUT_SECONDS = 60
 
 
@@ -96,7 +95,7 @@ def succeeds(*command: str, **environment: str) -> bool:
             capture_output=True,
             timeout=PROBE_TIMEOUT_SECONDS,
         )
-    except (OSError, subprocess.TimeoutExpired):
+    except OSError, subprocess.TimeoutExpired:
         return False
     return result.returncode == 0
 
@@ -229,22 +228,17 @@ def install_axe(directory: Path, scratch: Path) -> None:
 
 
 def install_lock_tests(directory: Path, scratch: Path, apt: Apt) -> list[str]:
-    """Installs CPython's `test` package if this interpreter lacks it, and returns what the user has to install."""
-    target = directory / PYTHON
-    probe = (sys.executable, "-c", "import test.lock_tests")
-    if succeeds(*probe, PYTHONPATH=str(target)):
+    """Installs CPython's `test.lock_tests` if this interpreter lacks it, and returns what the user has to install."""
+    target = directory / "lock_tests.py"
+    if target.is_file() or succeeds(sys.executable, "-c", "import test.lock_tests"):
         return []
-    # Debian splits the package: `test.support` is part of the standard library.
-    packages = [f"lib{PYTHON}-stdlib", f"lib{PYTHON}-testsuite"]
-    advice = [f"CPython's `test` package for {sys.executable}, or set PYTHON to an interpreter that has it"]
-    if not all(map(apt.resolve, packages)):
-        return advice
-    log(f"installing CPython's test package into {directory}")
-    apt.unpack(packages, scratch / "cpython", dependencies=False)
-    shutil.rmtree(target, ignore_errors=True)
-    target.mkdir()
-    (scratch / "cpython/usr/lib" / PYTHON / "test").rename(target / "test")
-    return [] if succeeds(*probe, PYTHONPATH=str(target)) else advice
+    if not succeeds(sys.executable, "-c", "import test.support") or not apt.resolve("libpython3-stdlib"):
+        return [f"CPython's `test` package for {sys.executable}, or set PYTHON to an interpreter that has it"]
+    log(f"installing CPython's tests of locks into {directory}")
+    # The system may have no package for this version of Python. The tests of its own version use only public names.
+    apt.unpack([r"^libpython3\.[0-9]+-testsuite$"], scratch / "cpython", dependencies=False)
+    max(scratch.glob("cpython/usr/lib/python3.*/test/lock_tests.py")).rename(target)
+    return []
 
 
 def warn_without_namespaces(path: str) -> None:

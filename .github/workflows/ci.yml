@@ -21,6 +21,8 @@ jobs:
     timeout-minutes: 150
     steps:
     - uses: actions/checkout@v7
+    - uses: actions/setup-python@v7
+      with: {python-version-file: .python-version}
     - uses: actions/setup-go@v7
       with: {go-version-file: tests/testenv/controlplane/go.mod, cache: false}
     # Installs Helm and the tested versions of Python.
@@ -45,6 +47,8 @@ jobs:
     timeout-minutes: 150
     steps:
     - uses: actions/checkout@v7
+    - uses: actions/setup-python@v7
+      with: {python-version-file: .python-version}
     - uses: actions/setup-go@v7
       with: {go-version-file: tests/testenv/controlplane/go.mod, cache: false}
     - uses: mamba-org/setup-micromamba@v3
@@ -65,6 +69,8 @@ jobs:
     steps:
     - uses: actions/checkout@v7
       with: {fetch-depth: 0}
+    - uses: actions/setup-python@v7
+      with: {python-version-file: .python-version}
     - uses: actions/setup-go@v7
       with: {go-version-file: tests/testenv/controlplane/go.mod, cache: false}
     - uses: actions/cache@v6
@@ -84,6 +90,8 @@ jobs:
     timeout-minutes: 90
     steps:
     - uses: actions/checkout@v7
+    - uses: actions/setup-python@v7
+      with: {python-version-file: .python-version}
     - uses: actions/setup-go@v7
       with: {go-version-file: tests/testenv/controlplane/go.mod, cache: false}
     - uses: mamba-org/setup-micromamba@v3
@@ -107,6 +115,8 @@ jobs:
     timeout-minutes: 30
     steps:
     - uses: actions/checkout@v7
+    - uses: actions/setup-python@v7
+      with: {python-version-file: .python-version}
     - run: rustup toolchain install && cargo install mdbook --version 0.5.2 --locked
     - run: release/site
   # The README's two commands with the real download, the code that only macOS compiles, and the release scripts with Bash 3.2 and BSD tools.
@@ -115,6 +125,8 @@ jobs:
     timeout-minutes: 90
     steps:
     - uses: actions/checkout@v7
+    - uses: actions/setup-python@v7
+      with: {python-version-file: .python-version}
     - run: rustup toolchain install
     - run: cargo clippy --locked --package kube-sluice --bin sluice -- -D warnings
     - run: cargo run --example demo
@@ -128,6 +140,8 @@ jobs:
     timeout-minutes: 90
     steps:
     - uses: actions/checkout@v7
+    - uses: actions/setup-python@v7
+      with: {python-version-file: .python-version}
     - uses: actions/setup-go@v7
       with: {go-version-file: tests/testenv/controlplane/go.mod, cache: false}
     - run: sudo apt-get update && sudo apt-get install --yes busybox-static musl-tools
@@ -146,6 +160,8 @@ jobs:
     timeout-minutes: 90
     steps:
     - uses: actions/checkout@v7
+    - uses: actions/setup-python@v7
+      with: {python-version-file: .python-version}
     - uses: actions/setup-go@v7
       with: {go-version-file: tests/testenv/controlplane/go.mod, cache: false}
     - run: sudo apt-get update && sudo apt-get install --yes busybox-static musl-tools

@@ -14,6 +14,8 @@ jobs:
     runs-on: ubuntu-24.04
     steps:
     - uses: actions/checkout@v7
+    - uses: actions/setup-python@v7
+      with: {python-version-file: .python-version}
     - run: rustup toolchain install
     - run: release/check "$GITHUB_REF_NAME"
     - run: release/check-docs
@@ -57,6 +59,8 @@ jobs:
     runs-on: ${{ matrix.runner }}
     steps:
     - uses: actions/checkout@v7
+    - uses: actions/setup-python@v7
+      with: {python-version-file: .python-version}
     - run: rustup toolchain install && rustup target add ${{ matrix.target }}
     - run: release/wheel ${{ matrix.target }}
     - uses: actions/upload-artifact@v7
@@ -75,6 +79,8 @@ jobs:
       REGISTRY_PASSWORD: ${{ secrets.REGISTRY_PASSWORD || github.token }}
     steps:
     - uses: actions/checkout@v7
+    - uses: actions/setup-python@v7
+      with: {python-version-file: .python-version}
     - uses: actions/download-artifact@v8
       with: {path: dist, merge-multiple: true}
     - uses: sigstore/cosign-installer@v4.1.2
@@ -92,6 +98,8 @@ jobs:
     environment: github-pages
     steps:
     - uses: actions/checkout@v7
+    - uses: actions/setup-python@v7
+      with: {python-version-file: .python-version}
     - run: rustup toolchain install && cargo install mdbook --version 0.5.2 --locked
     - run: release/site "$GITHUB_REF_NAME"
     - uses: actions/upload-pages-artifact@v5

@@ -1,7 +1,5 @@
 """A control plane of `sluice-testenv` with Sluice installed, and the counts of its requests and bytes."""
 
-from __future__ import annotations
-
 import base64
 import json
 import os

@@ -10,8 +10,6 @@ Each contender runs in two worker processes, whose commands `worker.py` document
 Contenders take turns, sample by sample.
 """
 
-from __future__ import annotations
-
 import json
 import math
 import os

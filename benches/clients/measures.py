@@ -1,7 +1,5 @@
 """The measurements of `uses.py`. A `Measure` prepares its clients, and then calls `Run.repeat`."""
 
-from __future__ import annotations
-
 import fcntl
 import json
 import os

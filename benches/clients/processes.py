@@ -1,7 +1,5 @@
 """The child processes of the benchmarks: workers, kubectl and servers."""
 
-from __future__ import annotations
-
 import subprocess
 import time
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """The cluster states of `uses.py`. Each has its own namespace, and grows from a usual size to ten times that."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass

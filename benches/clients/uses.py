@@ -5,8 +5,6 @@
 PATTERN is a regular expression that selects rows by `SCENE: USE`. benches/README.md has the setup and the method.
 """
 
-from __future__ import annotations
-
 import math
 import os
 import re

@@ -18,8 +18,6 @@ A worker reads `COMMAND KEY [ARGUMENT]` lines, and prints the start, end and num
 | `embedded` | runs one task for each of ARGUMENT workers of a new embedded family |
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import sys

@@ -11,8 +11,6 @@ If a limit has slot names, each holder gets a different one:
 Without a cluster, `with sluice.embedded({"gpu": 2}):` provides the same limits in-process.
 """
 
-from __future__ import annotations
-
 import importlib
 import sys
 

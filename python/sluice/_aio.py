@@ -1,15 +1,10 @@
 """Support for asyncio. Works with any event loop that has `add_reader`: the default on Linux and macOS, and uvloop."""
 
-from __future__ import annotations
-
 import asyncio
 import weakref
-from typing import TypeVar
 
 from ._options import Options
 from ._sluice import Client, LoopWaker, Pending, Request, concurrency
-
-T = TypeVar("T")
 
 # Only the event loop references its waker strongly, so they are collected together.
 _loop_wakers: weakref.WeakKeyDictionary[asyncio.AbstractEventLoop, weakref.ref[LoopWaker]] = weakref.WeakKeyDictionary()
@@ -27,12 +22,12 @@ def loop_waker() -> LoopWaker:
     return found
 
 
-async def resolved(value: T) -> T:
+async def resolved[T](value: T) -> T:
     """Returns `value` without yielding to the event loop."""
     return value
 
 
-async def settled(pending: Pending[T]) -> T:
+async def settled[T](pending: Pending[T]) -> T:
     """Awaits an operation. On any exit it is cancelled, and a result that arrived at the same moment is released."""
     try:
         # Do not store the waker in a variable: it owns the future, and so the task that is running this coroutine.

@@ -1,7 +1,5 @@
 """Reads the bytecode of a function, to find where an exception can be raised in it."""
 
-from __future__ import annotations
-
 import dis
 import functools
 import sys
@@ -77,7 +75,7 @@ def landings(code: CodeType, offset: int) -> list[int]:
 @functools.lru_cache(CACHED_MAX)
 def _landings_of(code: CodeType) -> dict[int, list[int]]:
     bytecode = Bytecode(code)
-    returns = bytecode.offsets_of("RETURN_VALUE", "RETURN_CONST")
+    returns = bytecode.offsets_of("RETURN_VALUE")
     found = {offset: [offset] for offset in returns}
     for jump, start in bytecode.loops.items():
         found[jump] = found[start] = [start]
@@ -95,8 +93,8 @@ class Hazards(NamedTuple):
 
     waits: list[tuple[CodeType, int, int]]
     """The ranges of bytecode in which a `Condition` waits, and cleans up after an exception."""
-    before_enter: int | None
-    """The opcode before the call of `__enter__`, since Python 3.14. An exception at that call skips `__exit__`."""
+    before_enter: int
+    """The opcode before the call of `__enter__`. An exception at that call skips `__exit__`."""
 
 
 def hazards() -> Hazards:
@@ -105,7 +103,7 @@ def hazards() -> Hazards:
     for module in ("threading", "multiprocessing.synchronize"):
         if condition := getattr(sys.modules.get(module), "Condition", None):
             waits += _protected_ranges(condition.wait.__code__)
-    return Hazards(waits, dis.opmap.get("LOAD_SPECIAL"))
+    return Hazards(waits, dis.opmap["LOAD_SPECIAL"])
 
 
 @functools.lru_cache(CACHED_MAX)

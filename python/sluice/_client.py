@@ -1,7 +1,5 @@
 """`Client`, and the module-level functions that delegate to the default client."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable, Mapping
 from functools import cached_property

@@ -4,8 +4,6 @@ The call raises if `python/src/request/deadlock/proof.rs` proves that it cannot 
 call site.
 """
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import math
@@ -14,7 +12,7 @@ import threading
 from collections.abc import Iterator
 from contextlib import suppress
 from types import FrameType
-from typing import Any, Literal, NamedTuple, TypeAlias
+from typing import Any, Literal, NamedTuple
 
 from ._aio import loop_waker, settled
 from ._errors import AcquireError, Denied
@@ -36,8 +34,8 @@ class HeldEntry(NamedTuple):
     """An enclosing block, an `acquire()` call of this thread, or a task of this thread's event loop."""
 
 
-RawEntries: TypeAlias = list[dict[str, Any]]
-Limits: TypeAlias = tuple[Limit | None, ...]
+type RawEntries = list[dict[str, Any]]
+type Limits = tuple[Limit | None, ...]
 
 
 class Suspension(NamedTuple):

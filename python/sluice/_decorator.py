@@ -4,19 +4,15 @@ A synchronous callable that returns a coroutine is rejected, not covered. That i
 the slots, and waiting for them would block the event loop whose tasks have to release them.
 """
 
-from __future__ import annotations
-
 import concurrent.futures
 import functools
 import inspect
 from collections.abc import AsyncGenerator, Awaitable, Callable, Coroutine, Generator, Iterator
 from contextlib import AbstractContextManager, _GeneratorContextManagerBase
 from types import CoroutineType, FunctionType, GeneratorType, MethodType
-from typing import Any, TypeVar
+from typing import Any
 
 from ._sluice import LockBase, Request, _warn
-
-T = TypeVar("T")
 
 _NOT_STARTED = (Coroutine, Generator, AsyncGenerator, _GeneratorContextManagerBase)
 """Results whose code runs only after the call has returned."""
@@ -128,7 +124,7 @@ def _calls(function: Any, is_kind: Callable[[Any], bool]) -> bool:
     return is_kind(function) or (callable(function) and is_kind(type(function).__call__))
 
 
-def _finished(function: Any, result: T) -> T:
+def _finished[T](function: Any, result: T) -> T:
     """Returns the result of a call, unless its work would run after the release."""
     if not isinstance(result, (*_NOT_STARTED, *_POSSIBLY_UNFINISHED)):
         return result

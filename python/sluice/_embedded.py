@@ -3,8 +3,6 @@
 A forked child inherits its parent's client, which rejects it. Any other child is detected through the environment.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable
 

@@ -4,8 +4,6 @@ All greenlets of a thread share one waker, and so one socket. The hub watches th
 waiting, because `gevent.wait()` would otherwise never return.
 """
 
-from __future__ import annotations
-
 import os
 import weakref
 from collections.abc import Callable

@@ -1,10 +1,8 @@
 """The parts of interrupting a synchronous block that need Python. `python/src/stop_on_loss.rs` has the protocol."""
 
-from __future__ import annotations
-
 import functools
-import sys
 from collections.abc import Callable
+from sys import monitoring
 from types import CodeType
 from typing import NamedTuple
 
@@ -19,7 +17,7 @@ try:
     # Separate prototypes, because other libraries set `argtypes` on the attributes of `pythonapi`.
     thread_ident = PYFUNCTYPE(c_ulong)(("PyThread_get_thread_ident", pythonapi))
     set_async_exc = PYFUNCTYPE(c_int, c_ulong, c_void_p)(("PyThreadState_SetAsyncExc", pythonapi))
-except (ImportError, AttributeError):
+except ImportError, AttributeError:
     thread_ident = type(None)
 
 TOOLS = (4, 3)
@@ -48,12 +46,10 @@ class Monitor(NamedTuple):
 
 
 def monitor(callback: Callable[[CodeType, int], None]) -> Monitor | None:
-    """Registers a callback for instructions. Returns `None` before Python 3.13, or if other tools have the IDs."""
-    if sys.version_info >= (3, 13):
-        monitoring = sys.monitoring
-        for tool in TOOLS:
-            if monitoring.get_tool(tool) is None:
-                monitoring.use_tool_id(tool, "sluice")
-                monitoring.register_callback(tool, monitoring.events.INSTRUCTION, callback)
-                return Monitor(functools.partial(monitoring.set_local_events, tool), monitoring.events.INSTRUCTION)
+    """Registers a callback for instructions. Returns `None` if other tools have the IDs."""
+    for tool in TOOLS:
+        if monitoring.get_tool(tool) is None:
+            monitoring.use_tool_id(tool, "sluice")
+            monitoring.register_callback(tool, monitoring.events.INSTRUCTION, callback)
+            return Monitor(functools.partial(monitoring.set_local_events, tool), monitoring.events.INSTRUCTION)
     return None

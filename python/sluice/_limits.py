@@ -1,12 +1,10 @@
 """Value types for limits: specs for creating them, and snapshots of their state."""
 
-from __future__ import annotations
-
 import json
 import math
 from collections.abc import Mapping, Sequence
 from fractions import Fraction
-from typing import Any, NamedTuple, TypeAlias
+from typing import Any, NamedTuple
 from uuid import NAMESPACE_URL, UUID, uuid5
 
 from ._sluice import _rate, _rate_spec, _warn
@@ -73,7 +71,7 @@ class Limit(NamedTuple):
         return uid(self.key)
 
 
-Spec: TypeAlias = int | str | Rate | Limit | Sequence[str] | Mapping[str, Any]
+type Spec = int | str | Rate | Limit | Sequence[str] | Mapping[str, Any]
 """A limit: a number of slots, a rate such as `"5/s"`, slot names such as `["amber", "birch"]` or `["0..3"]`, the `spec`
 of a ConcurrencyLimit, or the slots and rate in a result of `look`."""
 

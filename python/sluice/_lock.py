@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 import threading
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Any, TypeVar, cast
+from typing import TYPE_CHECKING, Any, cast
 
 from . import _sluice
 from ._decorator import decorate
@@ -15,8 +15,6 @@ from ._sluice import LockBase, Request, _warn
 
 if TYPE_CHECKING:
     from ._client import Client
-
-F = TypeVar("F", bound=Callable[..., Any])
 
 
 def _raise_unless_busy(error: AcquireError) -> None:
@@ -93,7 +91,7 @@ class Lock(LockBase):
         client = self._client or _sluice._current()
         return any(found and found.held > 0 for found in client._look(self._request._locks, True).wait())
 
-    def __call__(self, function: F) -> F:
+    def __call__[F: Callable[..., Any]](self, function: F) -> F:
         return cast(F, decorate(self, function))
 
     def __reduce__(self) -> tuple[Any, ...]:

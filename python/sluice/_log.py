@@ -1,7 +1,5 @@
 """Emits the SDK's log records to the logger `sluice`."""
 
-from __future__ import annotations
-
 import logging
 
 LOGGER = logging.getLogger("sluice")

@@ -1,19 +1,17 @@
 """Types and validation for the keyword arguments of requests. docs/scripts.md describes each option."""
 
-from __future__ import annotations
-
 import difflib
 from collections.abc import Iterable, Mapping
 from datetime import timedelta
-from typing import Any, Literal, TypeAlias, TypedDict, cast
+from typing import Any, Literal, TypedDict, cast
 
 from ._limits import Spec
 from ._sluice import _warn
 
-Names: TypeAlias = str | Iterable[str] | Mapping[str, int] | None
+type Names = str | Iterable[str] | Mapping[str, int] | None
 """`"gpu"`, `"gpu=2"`, `["gpu", "db"]` or `{"gpu": 2, "db": 1}`. `None` or an empty value requests nothing."""
 
-Time: TypeAlias = float | timedelta | str
+type Time = float | timedelta | str
 """Seconds, a timedelta, or a string as in the CLI, such as `"1h30m"`."""
 
 

@@ -1,7 +1,5 @@
 """Exit and fork hooks: held and pooled slots are released at exit, and a forked child starts without connections."""
 
-from __future__ import annotations
-
 import atexit
 import os
 import sys

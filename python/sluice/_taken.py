@@ -3,8 +3,6 @@
 It does not support `with`: the slots are taken by the call, so entering one result repeatedly would limit nothing.
 """
 
-from __future__ import annotations
-
 from typing import NoReturn, cast
 
 

@@ -3,8 +3,6 @@
 One thread serves all waits of the process, one at a time, which also bounds the load on the API server.
 """
 
-from __future__ import annotations
-
 import contextvars
 import os
 import threading

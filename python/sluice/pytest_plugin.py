@@ -8,8 +8,6 @@ With `sluice_cluster = false` in the pytest configuration, a test that omits the
 slots on a cluster.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Protocol
 

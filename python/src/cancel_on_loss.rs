@@ -129,8 +129,7 @@ pub(crate) fn current_task(py: Python<'_>) -> PyResult<Option<Bound<'_, PyAny>>>
 
 /// Returns the running task, and the list of blocks for the next iteration of its event loop.
 fn new_blocks(py: Python<'_>) -> PyResult<Option<(Bound<'_, PyAny>, Arc<NewBlocks>)>> {
-    // In Python 3.11, getting the running loop costs a system call, so do it only once per
-    // iteration. The list may belong to a stopped loop, which has no running task.
+    // The list may belong to a stopped loop, which has no running task.
     if let Some(new_blocks) = NEW_BLOCKS.with_borrow(Weak::upgrade)
         && let Some(task) = task_of(new_blocks.event_loop.bind(py))?
     {

@@ -78,7 +78,7 @@ impl Lookup {
             LookupBy::Instance { owner, .. } => {
                 owner == entered.as_ptr().addr() && is_in_contextlib(frame)
             }
-            // Earlier versions and `unittest` make it in the function that enters.
+            // Python 3.14 and `unittest` make it in the function that enters.
             LookupBy::Class { .. } => {
                 self.frame == frame.as_ptr().addr() && self.by == LookupBy::class(frame)
             }

@@ -1,7 +1,5 @@
 """Test backends: embedded limits, and a real control plane if `SLUICE_KUBECTL` is set."""
 
-from __future__ import annotations
-
 import _thread
 import json
 import os

@@ -3,8 +3,6 @@
 The check is black-box: it relies on neither the SDK's state nor the server's.
 """
 
-from __future__ import annotations
-
 import os
 import time
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A relay that disconnects one client from the API server."""
 
-from __future__ import annotations
-
 import json
 import os
 import select

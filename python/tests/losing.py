@@ -1,7 +1,5 @@
 """Holders that lose their slots to a second one, for the table "When a holder loses its slots" in the manual."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 import time

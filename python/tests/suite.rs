@@ -36,8 +36,8 @@ const TIMED: &str = "(test_back_offs_stop_queued_calls_and_overlap \
                      or test_all_workers_wait_for_retry_after \
                      or test_open_block_retains_its_expired_claim)";
 
-/// The supported versions of CPython, oldest first.
-const VERSIONS: [&str; 5] = ["3.11", "3.12", "3.13", "3.14", "3.15"];
+/// The supported versions of CPython.
+const VERSIONS: [&str; 2] = ["3.14", "3.15"];
 
 /// The page whose examples define every name that they use.
 const COMPLETE_PROGRAMS: &str = "docs/rate-limits.md";
@@ -70,7 +70,7 @@ fn pytest_in(bin: &Path) -> Command {
         // Otherwise Python would import the package from this directory, which lacks the native
         // library.
         .env("PYTHONSAFEPATH", "1")
-        // `tests/run` installs CPython's `test` package there if the interpreter lacks it.
+        // `tests/run` installs CPython's tests of locks there if the interpreter lacks them.
         .env(
             "SLUICE_TEST_TOOLS",
             sluice_testenv::assets::tools().unwrap(),
@@ -102,10 +102,8 @@ fn check_blocks_on(version: &str) {
 }
 
 #[test]
-fn blocks_on_the_oldest_and_the_newest_python() {
-    let [oldest, .., newest] = VERSIONS;
-    check_blocks_on(oldest);
-    check_blocks_on(newest);
+fn blocks_on_each_python() {
+    VERSIONS.into_iter().for_each(check_blocks_on);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -259,12 +257,6 @@ mod timed {
 
 mod long {
     use super::*;
-
-    #[test]
-    fn blocks_on_each_python_in_between() {
-        let [_, between @ .., _] = VERSIONS;
-        between.into_iter().for_each(check_blocks_on);
-    }
 
     /// The ordinary tier runs these on the embedded store, and their Rust versions on a control plane.
     #[tokio::test(flavor = "multi_thread")]

@@ -1,7 +1,5 @@
 """Tests asyncio support: nothing leaks, however a wait finishes."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import random

@@ -1,7 +1,5 @@
 """Tests the deadlock warning for a synchronous wait that blocks the event loop whose tasks hold the slots."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 import time
@@ -9,7 +7,6 @@ import warnings
 from collections.abc import AsyncIterator, Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import AbstractAsyncContextManager, AsyncExitStack, ExitStack, asynccontextmanager
-from typing import TypeAlias
 
 import pytest
 
@@ -22,7 +19,7 @@ pytestmark = pytest.mark.filterwarnings("error:possible deadlock")
 LONG_WAIT = 10
 """The wait after which the manual promises a warning for a limit of any size, in seconds."""
 
-Limiter: TypeAlias = sluice.Request | sluice.Lock
+type Limiter = sluice.Request | sluice.Lock
 
 
 @asynccontextmanager

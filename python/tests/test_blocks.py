@@ -1,7 +1,5 @@
 """Exiting a block releases that block's slots or raises: from any thread or task, and with a pending signal."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import signal

@@ -3,8 +3,6 @@
 `suite.rs` runs this file for each stage of a control plane: without CRDs, without a controller, and healthy.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import logging

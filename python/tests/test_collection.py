@@ -1,7 +1,5 @@
 """Garbage collection never ends a hold silently, and a block that can never resume holds nothing."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import inspect

@@ -1,7 +1,5 @@
 """Tests cluster discovery, and the errors raised when it fails."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

@@ -1,11 +1,8 @@
 """CPython's own tests of `threading.Lock` and `threading.Condition`, run against `sluice.lock`."""
 
-from __future__ import annotations
-
 import importlib
 import itertools
 import os
-import sys
 import threading
 import unittest
 from types import ModuleType
@@ -18,9 +15,9 @@ import sluice
 
 def import_lock_tests() -> ModuleType:
     """Imports `test.lock_tests`, from the copy that `tests/run` installs if the interpreter has none."""
-    if tools := os.environ.get("SLUICE_TEST_TOOLS"):
-        sys.path.insert(0, f"{tools}/python{sys.version_info.major}.{sys.version_info.minor}")
     try:
+        if tools := os.environ.get("SLUICE_TEST_TOOLS"):
+            importlib.import_module("test").__path__.append(tools)
         return importlib.import_module("test.lock_tests")
     except ImportError as error:
         pytest.fail(f"cannot import CPython's test.lock_tests: {error}; run tests/run once", pytrace=False)

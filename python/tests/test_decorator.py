@@ -1,7 +1,5 @@
 """The decorator covers the work of any kind of callable, or raises `TypeError`."""
 
-from __future__ import annotations
-
 import asyncio
 import functools
 import inspect

@@ -1,7 +1,5 @@
 """Tests the example tour, and the request signatures that editors and `help` display."""
 
-from __future__ import annotations
-
 import inspect
 import re
 import runpy

@@ -1,7 +1,5 @@
 """Tests that forked children get a clear error or reconnect, and never hang."""
 
-from __future__ import annotations
-
 import ctypes
 import json
 import os

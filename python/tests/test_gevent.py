@@ -1,7 +1,5 @@
 """Tests that under gevent a wait blocks only its own greenlet, like `threading.Semaphore`."""
 
-from __future__ import annotations
-
 import signal
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Tests one lock object shared by several threads and tasks: each releases only its own acquisition."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from concurrent.futures import ThreadPoolExecutor

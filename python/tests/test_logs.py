@@ -1,7 +1,5 @@
 """Tests that SDK logs reach `logging` and respect the level configured there."""
 
-from __future__ import annotations
-
 import logging
 import os
 import re

@@ -1,7 +1,5 @@
 """Tests that a synchronous block stops when it loses its slots, and that no other code is interrupted."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import random

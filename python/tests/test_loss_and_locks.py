@@ -1,7 +1,5 @@
 """Tests that the interruption of a block leaves Python's own locks, queues and pools usable by other threads."""
 
-from __future__ import annotations
-
 import itertools
 import logging
 import multiprocessing
@@ -128,14 +126,11 @@ def test_lock_is_released_after_a_call_that_keeps_the_gil(new: NewLosable, use: 
 
 
 def test_monitoring_ends_with_the_interruption(new: NewLosable) -> None:
-    monitoring: Any = getattr(sys, "monitoring", None)
-    if sys.version_info < (3, 13):
-        pytest.skip("only Python 3.13 and later raise late")
     lock = threading.Lock()
     lose_during(new, lambda: list(map(return_under, itertools.repeat(lock))), int)
 
-    (tool,) = (tool for tool in range(6) if monitoring.get_tool(tool) == "sluice")
-    assert monitoring.get_local_events(tool, return_under.__code__) == 0
+    (tool,) = (tool for tool in range(6) if sys.monitoring.get_tool(tool) == "sluice")
+    assert sys.monitoring.get_local_events(tool, return_under.__code__) == 0
 
 
 def test_wait_for_an_inner_block_is_interrupted(new: NewLosable) -> None:

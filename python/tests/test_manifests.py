@@ -1,7 +1,5 @@
 """Validates the documented Sluice objects as editors and linters do: with plain JSON Schema, and without defaults."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A typical mistake raises an error that says what to write instead, in terms of this package."""
 
-from __future__ import annotations
-
 import asyncio
 import contextvars
 import pickle

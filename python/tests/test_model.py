@@ -4,8 +4,6 @@ Every step is applied to a Sluice object and to its model. Both must raise the s
 of holders afterwards. `SLUICE_SEED` selects the seed, and `SLUICE_SEEDS` the number of histories.
 """
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import os
@@ -66,7 +64,7 @@ def decorate(target: Any, function: Callable[[], Any]) -> Callable[[], Any]:
 
 
 def by_with(target: Any) -> Acquisition:
-    def block() -> Generator[object, None, None]:
+    def block() -> Generator[object]:
         with target as value:
             yield value
 

@@ -1,7 +1,5 @@
 """Named slots, with embedded limits and on a cluster."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any
 

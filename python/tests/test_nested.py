@@ -1,7 +1,5 @@
 """Tests self-deadlock detection: waiting for slots that the caller already holds warns at the call site."""
 
-from __future__ import annotations
-
 import asyncio
 import subprocess
 import sys

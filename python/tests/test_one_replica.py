@@ -1,7 +1,5 @@
 """Passes a lock between the `async with` blocks of several processes, also across outages of one client."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

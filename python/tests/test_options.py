@@ -1,7 +1,5 @@
 """Every option works, is rejected, or causes a warning. No number is rounded silently, and no field is ignored."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 import threading

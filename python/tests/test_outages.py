@@ -1,7 +1,5 @@
 """Tests that `on_loss` and `if_unavailable` reach the SDK. `tests/sdk-sim` tests their behaviour in outages."""
 
-from __future__ import annotations
-
 import json
 import logging
 import socket

@@ -1,7 +1,5 @@
 """Tests each kind of holder when its client is disconnected from the API server until its lease expires."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """Tests the pytest fixture that the package provides to its users."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Tests processes forked after the client was used: each is a separate holder and works normally."""
 
-from __future__ import annotations
-
 import os
 import signal
 import socket

@@ -1,7 +1,5 @@
 """Tests the drop-in replacement in real Prefect flows, tasks, transactions and cache policies."""
 
-from __future__ import annotations
-
 import asyncio
 import copy
 import gc
@@ -414,7 +412,7 @@ def test_signal_at_the_end_of_a_block_releases(sluice_limits: SetLimits) -> None
 def test_collected_block_warns(sluice_limits: SetLimits) -> None:
     client = sluice_limits({"gpu": 1})
 
-    def rows() -> Generator[None, None, None]:
+    def rows() -> Generator[None]:
         with sync.concurrency("gpu"):
             yield
 

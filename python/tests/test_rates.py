@@ -1,7 +1,5 @@
 """Tests usage reported after the fact, embedded per-minute limits, and the examples in `docs/rate-limits.md`."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import re

@@ -1,7 +1,5 @@
 """Tests that memory and time grow linearly with the number of waiting asyncio tasks, and open files not at all."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from pathlib import Path

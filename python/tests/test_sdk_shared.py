@@ -1,7 +1,5 @@
 """Python versions of the SDK tests in `tests/sdk_shared`, run embedded and on a real control plane."""
 
-from __future__ import annotations
-
 import asyncio
 import pickle
 import threading

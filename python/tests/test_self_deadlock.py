@@ -1,7 +1,5 @@
 """A call that can never succeed raises, and code in which the slots can still be released does not."""
 
-from __future__ import annotations
-
 import asyncio
 import subprocess
 import sys

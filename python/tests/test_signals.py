@@ -1,7 +1,5 @@
 """Tests waiting threads under Ctrl-C, exceptions from other threads, and a long-held GIL."""
 
-from __future__ import annotations
-
 import ctypes
 import functools
 import os

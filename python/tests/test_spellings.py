@@ -1,7 +1,5 @@
 """Keys, rates and durations mean the same as in the CLI and in Rust, which are tested against the same table."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 from pathlib import Path

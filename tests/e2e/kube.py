@@ -13,11 +13,10 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 REPOSITORY = Path(__file__).resolve().parents[2]
 Json = dict[str, Any]
-T = TypeVar("T")
 
 
 def now() -> float:
@@ -25,7 +24,7 @@ def now() -> float:
     return time.clock_gettime(time.CLOCK_BOOTTIME)
 
 
-def wait_for(description: str, condition: Callable[[], T | None], timeout: float = 90) -> T:
+def wait_for[T](description: str, condition: Callable[[], T | None], timeout: float = 90) -> T:
     """Polls until the condition returns a true value, and returns that value."""
     deadline = now() + timeout
     while not (result := condition()):

@@ -8,15 +8,12 @@ import time
 from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
-from typing import TypeVar
-
-T = TypeVar("T")
 
 DEADLINE_SECONDS = 240
 """The limit of every wait. The tools take a long time to start on a busy machine."""
 
 
-def wait_for(description: str, condition: Callable[[], T | None]) -> T:
+def wait_for[T](description: str, condition: Callable[[], T | None]) -> T:
     """Polls until the condition returns a true value, and returns that value."""
     deadline = time.monotonic() + DEADLINE_SECONDS
     while not (result := condition()):
@@ -52,7 +49,7 @@ class Process:
         """The output so far."""
         return self._log.read_text(errors="replace")
 
-    def wait_until(self, description: str, condition: Callable[[], T | None]) -> T:
+    def wait_until[T](self, description: str, condition: Callable[[], T | None]) -> T:
         """Like `wait_for`, but fails as soon as the process has exited."""
 
         def check() -> T | None:

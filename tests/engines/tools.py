@@ -36,7 +36,7 @@ class Tool:
             "NO_COLOR": "1",
         }
 
-    def __enter__(self) -> "Tool":
+    def __enter__(self) -> Tool:
         return self
 
     def __exit__(self, *_: object) -> None:

@@ -36,7 +36,7 @@ async fn release_artifacts_are_complete_and_consistent() {
             .arg(dist.join(format!("sluice-{os}-{arch}.tar.gz")));
         run(tar.arg("-C").arg(files.path()).arg("sluice"));
     }
-    let wheel = format!("kube_sluice-{VERSION}-cp311-abi3-any.whl");
+    let wheel = format!("kube_sluice-{VERSION}-cp314-abi3-any.whl");
     fs::write(dist.join(wheel), "wheel").unwrap();
     let helm = Helm::offline().await;
     let mut assemble = Command::new(repository().join("release/assemble"));

@@ -8,25 +8,21 @@ import sys
 import traceback as tracebacks
 from collections.abc import Callable, Generator
 from types import TracebackType
-from typing import Any, Generic, ParamSpec, TypeVar, cast
+from typing import Any, cast
 
 from sluice import Slots
 from sluice._decorator import decorate_sync
 from sluice._sluice import Guard
-
-F = TypeVar("F", bound=Callable[..., Any])
-P = ParamSpec("P")
-T = TypeVar("T")
 
 
 class _Aborted(BaseException):
     """Ends a block's generator. Unlike `close()`, this cannot be mistaken for garbage collection."""
 
 
-class Block(Guard, Generic[T]):
+class Block[T](Guard):
     """A single-use context manager that runs a generator."""
 
-    def __init__(self, start: Callable[[], Generator[T, None, None]]) -> None:
+    def __init__(self, start: Callable[[], Generator[T]]) -> None:
         self._start = start
         self._generator = generator = start()
         self._manager = contextlib.contextmanager(lambda: generator)()
@@ -46,7 +42,7 @@ class Block(Guard, Generic[T]):
         with contextlib.suppress(_Aborted):
             self._generator.throw(_Aborted())
 
-    def __call__(self, function: F) -> F:
+    def __call__[F: Callable[..., Any]](self, function: F) -> F:
         return cast(F, decorate_sync(lambda: Block(self._start), function))
 
 
@@ -57,7 +53,7 @@ def warn_if_collected(slots: Slots, error: GeneratorExit) -> None:
         slots._abandon("its context manager was garbage-collected while it was entered; use `with`")
 
 
-def guarded(function: Callable[P, Generator[T, None, None]]) -> Callable[P, Block[T]]:
+def guarded[**P, T](function: Callable[P, Generator[T]]) -> Callable[P, Block[T]]:
     """Turns a generator function into a function that returns a `Block`."""
 
     @functools.wraps(function)

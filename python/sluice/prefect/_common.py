@@ -10,7 +10,7 @@ import re
 import time
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager, suppress
-from typing import TYPE_CHECKING, Literal, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, Literal, NamedTuple
 from uuid import UUID
 
 from prefect.concurrency.asyncio import AcquireConcurrencySlotTimeoutError, ConcurrencySlotAcquisitionError
@@ -55,10 +55,8 @@ NOT_ENFORCED = {"slots": 1, "mode": "Disabled"}
 """The spec for `create_if_missing`. Prefect creates an inactive limit of one slot."""
 WORKER_NAME = re.compile(r"[A-Za-z0-9]([A-Za-z0-9._-]{0,61}[A-Za-z0-9])?")
 
-F = TypeVar("F", bound=Callable[..., object])
 
-
-def with_current_signature(function: F) -> F:
+def with_current_signature[F: Callable[..., object]](function: F) -> F:
     """Omits `create_if_missing` from the reported signature. It is accepted, but Prefect has removed it."""
     signature = inspect.signature(function)
     parameters = [it for it in signature.parameters.values() if it.name != "create_if_missing"]
@@ -236,7 +234,7 @@ class Call:
         terms = self._terms(key)
         try:
             yield terms
-        except (sluice.Unavailable, sluice.ClientClosed):
+        except sluice.Unavailable, sluice.ClientClosed:
             self._has_read_failed = True
             terms.expire()
         except sluice.AcquireError:

@@ -35,7 +35,7 @@ async def concurrency(
     raise_on_lease_renewal_failure: bool | None = None,
     *,
     create_if_missing: bool | None = None,
-) -> AsyncGenerator[sluice.Slots | None, None]:
+) -> AsyncGenerator[sluice.Slots | None]:
     """Holds slots of the named limits while the body runs.
 
     A missing limit raises, and lost slots stop the body. `strict=False` only logs both, as Prefect does by default.
@@ -62,7 +62,7 @@ async def concurrency(
 
 
 @asynccontextmanager
-async def held(call: Call, request: sluice.Request, *, fails: bool) -> AsyncGenerator[sluice.Slots, None]:
+async def held(call: Call, request: sluice.Request, *, fails: bool) -> AsyncGenerator[sluice.Slots]:
     """Holds slots while the body runs. Losing them cancels the body if `fails` is set, or else logs a warning."""
     slots: sluice.Slots | None = None
     keys: list[str] = []

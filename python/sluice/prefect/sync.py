@@ -31,7 +31,7 @@ def concurrency(
     raise_on_lease_renewal_failure: bool | None = None,
     *,
     create_if_missing: bool | None = None,
-) -> Generator[sluice.Slots | None, None, None]:
+) -> Generator[sluice.Slots | None]:
     """Holds slots of the named limits while the body runs.
 
     A missing limit raises, and lost slots stop the body. `strict=False` only logs both, as Prefect does by default.
@@ -58,7 +58,7 @@ def concurrency(
 
 
 @guarded
-def held(call: Call, request: sluice.Request, *, fails: bool) -> Generator[sluice.Slots, None, None]:
+def held(call: Call, request: sluice.Request, *, fails: bool) -> Generator[sluice.Slots]:
     """Holds slots while the body runs. Losing them raises if `fails` is set, or else logs a warning."""
     slots: sluice.Slots | None = None
     keys: list[str] = []

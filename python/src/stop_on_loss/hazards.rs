@@ -1,8 +1,8 @@
 //! The places where an exception would leave one of Python's own locks held, or a waiter asleep, and so deadlock other
 //! threads. A thread is interrupted after it has left them. Tested by `tests/test_loss_and_locks.py`.
 //!
-//! A thread raises where it has lost the GIL: at its current instruction, or when the native call there returns.
-//! Since Python 3.13, that needs `landing`.
+//! `landing` makes a thread raise where it has lost the GIL: at its current instruction, or when the native call there
+//! returns.
 
 use pyo3::prelude::*;
 
@@ -24,14 +24,7 @@ const MODULES: [&str; 10] = [
 ];
 /// The functions of `logging` that lock for their caller. The rest stays interruptible, because a loop that logs
 /// releases the GIL only there.
-const LOGGING_LOCKS: [&str; 4] = [
-    "Handler.acquire",
-    "Handler.release",
-    "_acquireLock",
-    "_releaseLock",
-];
-/// The functions that wait for a thread, before Python 3.13 and since.
-const JOINS: [&str; 2] = ["Thread._wait_for_tstate_lock", "Thread.join"];
+const LOGGING_LOCKS: [&str; 2] = ["Handler.acquire", "Handler.release"];
 /// The size of an instruction in the bytecode.
 const INSTRUCTION_BYTES: i32 = 2;
 
@@ -39,7 +32,7 @@ const INSTRUCTION_BYTES: i32 = 2;
 #[derive(FromPyObject)]
 pub(super) struct Hazards {
     waits: Vec<(Py<PyAny>, i32, i32)>,
-    before_enter: Option<u8>,
+    before_enter: u8,
 }
 
 impl Hazards {
@@ -69,7 +62,7 @@ impl Hazards {
 
     /// Returns whether the frame is in a wait that survives an exception. The step after a long wait must not start.
     fn is_waiting(&self, frame: &Bound<'_, PyAny>) -> PyResult<bool> {
-        if JOINS.contains(&function_of(frame)?.as_str()) {
+        if function_of(frame)? == "Thread.join" {
             return Ok(true);
         }
         let (code, offset) = (code(frame)?, offset(frame)?);
@@ -79,12 +72,9 @@ impl Hazards {
 
     /// Returns whether a `with` statement is calling `__enter__`, and would not call `__exit__` for an exception now.
     fn is_entering_with(&self, frame: &Bound<'_, PyAny>) -> PyResult<bool> {
-        let Some(before_enter) = self.before_enter else {
-            return Ok(false);
-        };
         let previous = offset(frame)? - INSTRUCTION_BYTES;
         let bytecode = code(frame)?.getattr("co_code")?;
-        Ok(previous >= 0 && bytecode.get_item(previous)?.eq(before_enter)?)
+        Ok(previous >= 0 && bytecode.get_item(previous)?.eq(self.before_enter)?)
     }
 }
 

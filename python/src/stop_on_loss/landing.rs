@@ -1,9 +1,9 @@
 //! Raises an interruption where its thread was inspected. Tested by `tests/test_loss.py` and
 //! `tests/test_loss_and_locks.py`.
 //!
-//! Since Python 3.13, a thread that was preempted raises only at its next check for exceptions, which can be the start
-//! of an `__exit__`, or a jump that no handler covers. So `sys.monitoring` reports the instructions of its innermost
-//! function until the exception has been raised.
+//! A thread that was preempted raises only at its next check for exceptions, which can be the start of an `__exit__`,
+//! or a jump that no handler covers. So `sys.monitoring` reports the instructions of its innermost function until the
+//! exception has been raised.
 
 use std::sync::{Arc, Mutex, OnceLock};
 

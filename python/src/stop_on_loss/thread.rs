@@ -127,19 +127,9 @@ fn interrupt_threads(py: Python<'_>, targets: &[Arc<Target>]) -> PyResult<()> {
     statement::modules(py)?;
     landing::prepare(py)?;
     let hazards = Hazards::find(py)?;
-    let (gc, sys) = (py.import("gc")?, py.import("sys")?);
-    // In Python 3.11, any allocation can run finalizers, and so let other threads run.
-    let was_enabled = gc.call_method0("isenabled")?.is_truthy()?;
-    gc.call_method0("disable")?;
 
-    let interrupted = sys.call_method0("_current_frames").and_then(|stacks| {
-        targets
-            .iter()
-            .try_for_each(|target| target.interrupt_thread(&stacks, &hazards))
-    });
-
-    if was_enabled {
-        gc.call_method0("enable")?;
-    }
-    interrupted
+    let stacks = py.import("sys")?.call_method0("_current_frames")?;
+    targets
+        .iter()
+        .try_for_each(|target| target.interrupt_thread(&stacks, &hazards))
 }

@@ -3,8 +3,6 @@
 Each child exits through the interpreter, so its exit handlers run.
 """
 
-from __future__ import annotations
-
 import ctypes
 import os
 import signal

@@ -1,7 +1,5 @@
 """Forks children after the parent has used the client: python children.py NAMESPACE HOW BEFORE"""
 
-from __future__ import annotations
-
 import concurrent.futures
 import multiprocessing
 import os

@@ -1,7 +1,5 @@
 """Starts more acquisitions than it may open files, and keeps opening files: python few_files.py NAMESPACE"""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import resource

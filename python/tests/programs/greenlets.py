@@ -4,8 +4,6 @@ Nothing here has a timeout, so a wait that blocks the thread instead of the gree
 """
 
 # ruff: noqa: E402 - the other imports must follow gevent's monkey-patching.
-from __future__ import annotations
-
 from gevent import monkey
 
 monkey.patch_all()

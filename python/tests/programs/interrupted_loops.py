@@ -1,7 +1,5 @@
 """Interrupts loops at arbitrary instructions, and then repeats each loop's step on another thread."""
 
-from __future__ import annotations
-
 import importlib
 import io
 import logging

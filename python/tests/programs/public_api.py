@@ -1,7 +1,5 @@
 """Uses every public name as an application would. mypy and Pyright check this file, and a test runs it."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from contextlib import AsyncExitStack, ExitStack

@@ -3,8 +3,6 @@
 Its work appends `start NAME` and `stop NAME` to the journal.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 import signal

@@ -1,7 +1,5 @@
 """The Celery tasks from docs/python.md. The broker is a directory, and the worker enqueues its tasks."""
 
-from __future__ import annotations
-
 import json
 import os
 import uuid

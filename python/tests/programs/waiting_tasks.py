@@ -1,7 +1,5 @@
 """Prints the peak memory and CPU time of COUNT waiting tasks: python waiting_tasks.py COUNT"""
 
-from __future__ import annotations
-
 import asyncio
 import resource
 import sys

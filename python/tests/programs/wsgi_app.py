@@ -1,7 +1,5 @@
 """A gunicorn application that queries a limit before its workers are forked."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Iterable
 

@@ -7,16 +7,9 @@ use std::process::{Command, Output};
 use std::sync::{LazyLock, Mutex, PoisonError};
 
 /// The interpreters to try after `PYTHON`.
-const INTERPRETERS: [&str; 6] = [
-    "python3",
-    "python3.15",
-    "python3.14",
-    "python3.13",
-    "python3.12",
-    "python3.11",
-];
+const INTERPRETERS: [&str; 3] = ["python3", "python3.15", "python3.14"];
 /// A script that succeeds only on a suitable interpreter.
-const VERSION_CHECK: &str = "import sys, venv, ensurepip; sys.exit(sys.version_info < (3, 11))";
+const VERSION_CHECK: &str = "import sys, venv, ensurepip; sys.exit(sys.version_info < (3, 14))";
 
 /// The package directory.
 pub(crate) const PACKAGE: &str = env!("CARGO_MANIFEST_DIR");
@@ -40,7 +33,7 @@ static INTERPRETER: LazyLock<String> = LazyLock::new(|| {
     };
     all.find(is_suitable).unwrap_or_else(|| {
         panic!(
-            "the tests of python/ need Python 3.11 or later with its module venv (Debian: python3-venv); \
+            "the tests of python/ need Python 3.14 or later with its module venv (Debian: python3-venv); \
              PYTHON names another interpreter"
         )
     })

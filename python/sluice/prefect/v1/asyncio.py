@@ -17,7 +17,7 @@ __all__ = ["AcquireConcurrencySlotTimeoutError", "ConcurrencySlotAcquisitionErro
 @asynccontextmanager
 async def concurrency(
     names: str | list[str], task_run_id: UUID, timeout_seconds: float | None = None
-) -> AsyncGenerator[None, None]:
+) -> AsyncGenerator[None]:
     """Holds a slot of each tag's limit while the body runs."""
     if not names:
         yield

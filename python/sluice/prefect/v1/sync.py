@@ -13,9 +13,7 @@ __all__ = ["concurrency"]
 
 
 @guarded
-def concurrency(
-    names: str | list[str], task_run_id: UUID, timeout_seconds: float | None = None
-) -> Generator[None, None, None]:
+def concurrency(names: str | list[str], task_run_id: UUID, timeout_seconds: float | None = None) -> Generator[None]:
     """Holds a slot of each tag's limit while the body runs."""
     if not names:
         yield
