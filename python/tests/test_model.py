@@ -6,6 +6,7 @@ of holders afterwards. `SLUICE_SEED` selects the seed, and `SLUICE_SEEDS` the nu
 
 import asyncio
 import gc
+import inspect
 import os
 import signal
 import threading
@@ -60,7 +61,7 @@ def decorate(target: Any, function: Callable[[], Any]) -> Callable[[], Any]:
 
     if callable(target):
         return target(function)  # type: ignore[no-any-return]
-    return run_async if asyncio.iscoroutinefunction(function) else run
+    return run_async if inspect.iscoroutinefunction(function) else run
 
 
 def by_with(target: Any) -> Acquisition:
@@ -267,6 +268,8 @@ class Machine(RuleBasedStateMachine):
             thread.shutdown()
 
 
+# `gc.freeze` hides the dictionary that holds Hypothesis's own generator, so Hypothesis takes that for garbage.
+@pytest.mark.filterwarnings("ignore:It looks like `register_random`")
 @pytest.mark.usefixtures("interrupts")
 def test_locks_and_limits_match_their_models() -> None:
     histories = int(os.environ.get("SLUICE_SEEDS", "100"))
