@@ -239,7 +239,10 @@ if __name__ == "__main__":
 """
 
 
-@pytest.mark.parametrize(("method", "connects"), [("fork", "early"), ("fork", "late"), ("spawn", "early")])
+@pytest.mark.parametrize(
+    ("method", "connects"),
+    [("fork", "early"), ("fork", "late"), ("forkserver", "early"), ("forkserver", "late"), ("spawn", "early")],
+)
 def test_threads_of_a_child_hold_until_they_finish(
     backend: Backend, tmp_path: Path, method: str, connects: str
 ) -> None:
