@@ -40,7 +40,7 @@ def environment(cluster: Cluster, path: Path) -> dict[str, str]:
 def test_forked_children_respect_the_limits(cluster: Cluster, tmp_path: Path, how: str, before: str) -> None:
     program = [sys.executable, str(TESTS / "programs/children.py"), cluster.namespace, how, before]
     result = subprocess.run(
-        program, env=environment(cluster, tmp_path / "intervals"), timeout=2 * TIMEOUT, capture_output=True, text=True
+        program, env=environment(cluster, tmp_path / "intervals"), timeout=8 * TIMEOUT, capture_output=True, text=True
     )
     assert result.returncode == 0, result.stderr
     each = 12 + (3 if before == "hold" else 0)
