@@ -61,7 +61,8 @@ def write_dag(airflow, namespace, code):
 def task_state(airflow):
     # The CLI takes seconds for each query.
     with closing(sqlite3.connect(airflow.home / "airflow.db", timeout=60)) as database:
-        return database.execute("select max(state) from task_instance").fetchone()[0]
+        latest_try = database.execute("select state from task_instance order by try_number desc").fetchone()
+    return latest_try and latest_try[0]
 
 
 def start_operator(airflow, namespace, deferrable, changes):
