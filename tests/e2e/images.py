@@ -70,7 +70,7 @@ def add_busybox(root: Path) -> None:
 
 def add_python(root: Path, wheel: Path) -> None:
     interpreter = Path(sys.executable).resolve()
-    library = Path(sysconfig.get_path("stdlib"))
+    library = Path(sysconfig.get_path("stdlib")).resolve()
     unused = shutil.ignore_patterns("site-packages", "test", "idlelib", "ensurepip", "config-*", "*.opt-?.pyc")
     shutil.copytree(library, root / library.relative_to("/"), ignore=unused)
     copy(root, interpreter)
@@ -90,7 +90,7 @@ def pack(root: Path, name: str, destination: Path, entrypoint: tuple[str, ...] =
     with tarfile.open(fileobj=layer, mode="w") as archive:
         for entry in root.iterdir():
             archive.add(entry, entry.name)
-    environment = ["PATH=/bin", "PYTHONPATH=/site", f"LD_LIBRARY_PATH={sys.base_prefix}/lib"]
+    environment = ["PATH=/bin", "PYTHONPATH=/site", f"LD_LIBRARY_PATH={Path(sys.base_prefix).resolve()}/lib"]
     config = {
         "architecture": ARCHITECTURE,
         "os": "linux",
