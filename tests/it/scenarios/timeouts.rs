@@ -92,12 +92,22 @@ async fn every_pod_of_a_burst_gets_a_timeout_event_that_names_its_limit() {
     let events = fixture.api::<k8s_openapi::api::core::v1::Event>();
     let params = kube::api::ListParams::default().fields("reason=SlotTimeout");
     let timeouts = async || events.list(&params).await.unwrap().items;
-    let is_complete = async || timeouts().await.len() == PODS;
+    let is_complete = async || timeouts().await.len() >= PODS;
     fixture.wait_for("an event for each pod", is_complete).await;
+
+    let timeouts = timeouts().await;
+    let mut reported: Vec<&str> = timeouts
+        .iter()
+        .filter_map(|event| event.involved_object.name.as_deref())
+        .collect();
+    let mut expected: Vec<String> = (0..PODS).map(|index| format!("p{index}")).collect();
+    reported.sort_unstable();
+    expected.sort_unstable();
+    assert_eq!(reported, expected);
 
     let limit = serde_json::json!({"apiVersion": "sluice.dev/v1alpha1", "kind": "ConcurrencyLimit",
         "namespace": fixture.namespace(), "name": "gpu"});
-    for event in timeouts().await {
+    for event in timeouts {
         assert_eq!(serde_json::json!(event.related), limit);
     }
 }

@@ -108,11 +108,11 @@ impl Ledger {
         self.with_request(uid, |request, _, _| request.mark_timeout_reported());
     }
 
-    /// Returns a request if it is waiting. A failing request has an event that reports why, which
+    /// Returns a request if it is waiting. A failing request gets an event that reports why, which
     /// must remain the latest.
     pub(super) fn reportable_request(&self, uid: &Uid) -> Option<&Request> {
         let request = self.requests.get(uid)?;
-        let is_failing = request.is_failing() || request.is_reported_failing();
+        let is_failing = request.is_failing() || request.must_fail();
         (request.is_waiting() && !is_failing).then_some(request)
     }
 

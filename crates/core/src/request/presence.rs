@@ -28,8 +28,7 @@ struct Observed {
     /// The version at which the watch last lost the object. A list response can arrive late, so
     /// only a later version proves that the watch covers the object again.
     lost_at: Version,
-    /// A live read found the holder running, and none of its leases has been removed or reduced
-    /// since.
+    /// A live read found the object, and none of its leases has been removed or reduced since.
     confirmed_alive: bool,
 }
 
@@ -92,7 +91,7 @@ impl Presence {
         self.watch() != WatchState::Watched
     }
 
-    /// Returns `true` if a live read found the holder running after its leases last shrank.
+    /// Returns `true` if a live read found the object after its leases last shrank.
     pub(super) fn is_confirmed_alive(&self) -> bool {
         self.observed
             .as_ref()

@@ -150,19 +150,8 @@ impl Request {
         if self.is_failing() {
             return;
         }
-        if self.view.attempt == Some(Attempt::TimedOut) && !self.is_claim() {
-            let (cause, message) = self.explain_end(context);
-            // The event precedes the patch, because workflow engines stop reading a pod's events
-            // once it has failed.
-            if !std::mem::replace(&mut self.wait_report.failure_reported, true) {
-                let event = EventMessage::GaveUp(cause.clone(), message.clone());
-                actions.push(Action::Emit(event));
-            }
-            let action = RequestAction::Fail {
-                reason: cause.reason(),
-                message: message.text.into(),
-            };
-            self.side_patch(action, context, actions);
+        if self.must_fail() {
+            self.fail(context, actions);
             return;
         }
 
@@ -179,6 +168,35 @@ impl Request {
         } else if !self.wait_report.timeout_reported {
             actions.push(Action::ReportTimeout);
         }
+    }
+
+    /// Returns `true` for a pod or Job that has reached the final attempt. A claim's patch to that
+    /// attempt also ends the claim.
+    pub(crate) fn must_fail(&self) -> bool {
+        self.view.attempt == Some(Attempt::TimedOut) && !self.is_claim()
+    }
+
+    /// Reports the failure of a pod or Job, and then fails it.
+    fn fail(&mut self, context: &Context, actions: &mut Actions) {
+        // A late watch event or list can deliver a pod that has failed and was forgotten. Failing it
+        // again would repeat its event and overwrite its cause. The abort's read normally suffices.
+        if !self.presence.is_confirmed_alive() {
+            self.request_read(context, actions);
+            return;
+        }
+
+        let (cause, message) = self.explain_end(context);
+        // The event precedes the patch, because workflow engines stop reading a pod's events
+        // once it has failed.
+        if !std::mem::replace(&mut self.wait_report.failure_reported, true) {
+            let event = EventMessage::GaveUp(cause.clone(), message.clone());
+            actions.push(Action::Emit(event));
+        }
+        let action = RequestAction::Fail {
+            reason: cause.reason(),
+            message: message.text.into(),
+        };
+        self.side_patch(action, context, actions);
     }
 
     /// Returns the cause and message for a request that reached the final attempt.

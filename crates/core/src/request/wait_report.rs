@@ -123,11 +123,6 @@ impl LatestEvent {
 }
 
 impl Request {
-    /// Returns `true` if an event has reported that the request fails.
-    pub(crate) fn is_reported_failing(&self) -> bool {
-        self.wait_report.failure_reported
-    }
-
     /// Returns the time of the event that reports the request's grant.
     pub(crate) fn granted_at(&self) -> Option<Micros> {
         self.wait_report.granted_at

@@ -1,8 +1,10 @@
-//! Tests the event about the timeout of a pod or Job that keeps waiting. The times are those in the manual.
+//! Tests the event about the timeout of a pod or Job. The times are those in the manual.
 
 use super::event_renewal::{HOUR, MINUTE, assert_no_gap, run};
 use crate::testing::harness::Harness;
-use crate::testing::helpers::{SUSPENDED, create, edit, harness, is_gate_open, terminate};
+use crate::testing::helpers::{
+    SUSPENDED, create, edit, harness, has_terminated, is_gate_open, state, terminate,
+};
 use crate::testing::pod;
 use crate::*;
 
@@ -157,4 +159,75 @@ fn every_failure_in_a_burst_has_one_event_and_leaves_tokens_for_other_events() {
             |(second, event): &(u64, String)| *second == 2 && event.starts_with("LimitNotFound");
         assert!(events.iter().any(is_prompt), "{events:?}");
     }
+}
+
+/// Creates a pod that fails after 30 seconds.
+fn failing_pod(harness: &mut Harness) -> Uid {
+    let mut view = with_timeout(30, pod("late", "gpu"));
+    view.parsed.as_mut().unwrap().fail_on_timeout = true;
+    create(harness, view)
+}
+
+#[test]
+fn late_version_of_a_failed_pod_causes_no_event_and_no_patch() {
+    let sources: [fn(Box<RequestView>) -> Command; 3] = [
+        Command::RequestSeen,
+        Command::RequestRelisted,
+        Command::RequestFound,
+    ];
+    for source in sources {
+        for is_deleted in [false, true] {
+            let mut harness = harness(&[("gpu", 0)]);
+            let uid = failing_pod(&mut harness);
+            run(&mut harness, 30);
+            while harness.server.pods[&uid].attempt != Some(Attempt::TimedOut) {
+                assert!(harness.step());
+            }
+            let late = Box::new(harness.server.pods[&uid].clone());
+            assert_eq!(timeouts(&run(&mut harness, 1)).len(), 1);
+            assert_eq!(state(&harness, &uid), None);
+            if is_deleted {
+                harness.server.pods.remove(&uid);
+            }
+
+            harness.traffic = Some(Vec::new());
+            let ledger = &mut harness.controllers[0].ledger;
+            ledger.handle(ledger.context.now, source(late));
+            // Reads fail for longer than the delay of a wait's first event.
+            harness.forbidden.push(uid.clone());
+            assert_eq!(run(&mut harness, 15), []);
+            harness.forbidden.clear();
+            assert_eq!(run(&mut harness, MINUTE), []);
+
+            assert_eq!(state(&harness, &uid), None);
+            let is_patch = |effect: &Effect| matches!(effect, Effect::Patch(_));
+            assert!(!harness.traffic.unwrap().iter().any(is_patch));
+        }
+    }
+}
+
+#[test]
+fn failure_needs_one_read_of_the_pod() {
+    let mut harness = harness(&[("gpu", 0)]);
+    let uid = failing_pod(&mut harness);
+    harness.traffic = Some(Vec::new());
+    run(&mut harness, 31);
+
+    assert!(has_terminated(&harness, &uid));
+    let is_read = |effect: &&Effect| matches!(effect, Effect::ReadRequest { .. });
+    assert_eq!(harness.traffic.unwrap().iter().filter(is_read).count(), 1);
+}
+
+#[test]
+fn new_leader_completes_and_reports_a_failure() {
+    let mut harness = harness(&[("gpu", 0)]);
+    let uid = failing_pod(&mut harness);
+    run(&mut harness, 30);
+    while harness.server.pods[&uid].attempt != Some(Attempt::TimedOut) {
+        assert!(harness.step());
+    }
+
+    harness.crash(0);
+    assert_eq!(timeouts(&run(&mut harness, MINUTE)), [0]);
+    assert!(has_terminated(&harness, &uid));
 }
