@@ -33,8 +33,8 @@ static INTERPRETER: LazyLock<String> = LazyLock::new(|| {
     };
     all.find(is_suitable).unwrap_or_else(|| {
         panic!(
-            "the tests of python/ need Python 3.14 or later with its module venv (Debian: python3-venv); \
-             PYTHON names another interpreter"
+            "the tests of python/ need Python 3.14 or later with its module venv; \
+             install it (https://www.python.org/downloads), or set PYTHON to such an interpreter"
         )
     })
 });
