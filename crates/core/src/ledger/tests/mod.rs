@@ -18,6 +18,7 @@ mod foreign_leases;
 mod history;
 mod holds;
 mod isolation;
+mod late_versions;
 mod leadership;
 mod lists;
 mod long_running;
