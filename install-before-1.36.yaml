@@ -2468,6 +2468,9 @@ metadata:
     app.kubernetes.io/instance: sluice
     app.kubernetes.io/version: "0.1.0"
     app.kubernetes.io/part-of: sluice
+  annotations:
+    # Argo CD otherwise prunes the Service before it empties the webhook configuration.
+    argocd.argoproj.io/sync-options: PruneLast=true
 spec:
   selector:
     app.kubernetes.io/name: sluice

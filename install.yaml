@@ -2633,6 +2633,8 @@ metadata:
     app.kubernetes.io/instance: sluice
     app.kubernetes.io/version: "0.1.0"
     app.kubernetes.io/part-of: sluice
+  annotations:
+    argocd.argoproj.io/sync-wave: "-1"
 spec:
   failurePolicy: Fail
   # The mutation is computed from oldObject, so it is idempotent. It does not cover an edit by a later webhook; the
@@ -2740,6 +2742,8 @@ metadata:
     app.kubernetes.io/instance: sluice
     app.kubernetes.io/version: "0.1.0"
     app.kubernetes.io/part-of: sluice
+  annotations:
+    argocd.argoproj.io/sync-wave: "-1"
 spec:
   failurePolicy: Fail
   reinvocationPolicy: IfNeeded
@@ -2782,6 +2786,8 @@ metadata:
     app.kubernetes.io/instance: sluice
     app.kubernetes.io/version: "0.1.0"
     app.kubernetes.io/part-of: sluice
+  annotations:
+    argocd.argoproj.io/sync-wave: "-1"
 spec:
   # A failure here must never block a kubelet's status update. The controller removes the finalizer in that case.
   failurePolicy: Ignore
@@ -2859,6 +2865,8 @@ metadata:
     app.kubernetes.io/instance: sluice
     app.kubernetes.io/version: "0.1.0"
     app.kubernetes.io/part-of: sluice
+  annotations:
+    argocd.argoproj.io/sync-wave: "-1"
 spec:
   failurePolicy: Fail
   # Runs again if a later policy or webhook modifies a pod that this policy gated, but not for a pod that only gets its
@@ -2958,6 +2966,8 @@ metadata:
     app.kubernetes.io/instance: sluice
     app.kubernetes.io/version: "0.1.0"
     app.kubernetes.io/part-of: sluice
+  annotations:
+    argocd.argoproj.io/sync-wave: "-1"
 spec:
   failurePolicy: Fail
   # The mutation is computed from oldObject, so it is idempotent.
@@ -3121,6 +3131,8 @@ metadata:
     app.kubernetes.io/instance: sluice
     app.kubernetes.io/version: "0.1.0"
     app.kubernetes.io/part-of: sluice
+  annotations:
+    argocd.argoproj.io/sync-wave: "-1"
 spec:
   failurePolicy: Fail
   reinvocationPolicy: IfNeeded
@@ -3212,6 +3224,8 @@ metadata:
     app.kubernetes.io/instance: sluice
     app.kubernetes.io/version: "0.1.0"
     app.kubernetes.io/part-of: sluice
+  annotations:
+    argocd.argoproj.io/sync-wave: "-1"
 spec:
   failurePolicy: Fail
   reinvocationPolicy: IfNeeded
@@ -3257,6 +3271,8 @@ metadata:
     app.kubernetes.io/instance: sluice
     app.kubernetes.io/version: "0.1.0"
     app.kubernetes.io/part-of: sluice
+  annotations:
+    argocd.argoproj.io/sync-wave: "-1"
 spec:
   policyName: sluice-attempt
 ---
@@ -3269,6 +3285,8 @@ metadata:
     app.kubernetes.io/instance: sluice
     app.kubernetes.io/version: "0.1.0"
     app.kubernetes.io/part-of: sluice
+  annotations:
+    argocd.argoproj.io/sync-wave: "-1"
 spec:
   policyName: sluice-claim-user
 ---
@@ -3281,6 +3299,8 @@ metadata:
     app.kubernetes.io/instance: sluice
     app.kubernetes.io/version: "0.1.0"
     app.kubernetes.io/part-of: sluice
+  annotations:
+    argocd.argoproj.io/sync-wave: "-1"
 spec:
   policyName: sluice-end
 ---
@@ -3293,6 +3313,8 @@ metadata:
     app.kubernetes.io/instance: sluice
     app.kubernetes.io/version: "0.1.0"
     app.kubernetes.io/part-of: sluice
+  annotations:
+    argocd.argoproj.io/sync-wave: "-1"
 spec:
   policyName: sluice-gate
 ---
@@ -3305,6 +3327,8 @@ metadata:
     app.kubernetes.io/instance: sluice
     app.kubernetes.io/version: "0.1.0"
     app.kubernetes.io/part-of: sluice
+  annotations:
+    argocd.argoproj.io/sync-wave: "-1"
 spec:
   policyName: sluice-job-attempt
 ---
@@ -3317,6 +3341,8 @@ metadata:
     app.kubernetes.io/instance: sluice
     app.kubernetes.io/version: "0.1.0"
     app.kubernetes.io/part-of: sluice
+  annotations:
+    argocd.argoproj.io/sync-wave: "-1"
 spec:
   policyName: sluice-job-gate
 ---
@@ -3329,6 +3355,8 @@ metadata:
     app.kubernetes.io/instance: sluice
     app.kubernetes.io/version: "0.1.0"
     app.kubernetes.io/part-of: sluice
+  annotations:
+    argocd.argoproj.io/sync-wave: "-1"
 spec:
   policyName: sluice-job-group
 ---

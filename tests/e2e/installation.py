@@ -29,6 +29,9 @@ class Installation:
             self._mechanism = self.default_mechanism
         if mechanism != self._mechanism:
             self.upgrade(f"--set admission.policy={'auto' if mechanism == 'policies' else 'webhook'}")
+            if mechanism == "policies":
+                # The upgrade that adds the policies keeps the webhook.
+                self.upgrade()
             self._mechanism = mechanism
         self.wait_until_healthy()
 

@@ -25,7 +25,7 @@ def test_upgrade_and_rollback(cluster, installation, namespace):
         installation.rollback()
         assert_running(installation.image)
         load.wait_for_progress()
-        # After a cluster upgrade to 1.36, the next `helm upgrade` replaces the webhook with the policies.
+        # After a cluster upgrade to 1.36, the next two upgrades replace the webhook with the policies.
         installation.ensure()
         load.wait_for_progress()
     load.assert_limit_held()

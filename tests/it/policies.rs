@@ -8,11 +8,12 @@
 //! which the parser tests also use.
 //!
 //! On clusters without mutating policies, a webhook replaces them. The gating and mutation cases
-//! therefore run twice: on the newest server, and on an older one with the webhook ([`replicas`]).
+//! therefore run on the newest server, on an older one with the webhook ([`replicas`]), and with
+//! both mechanisms, as after the upgrade that adds the policies.
 //! [`older`] covers webhook failures, and [`beta`] covers clusters that serve the policies as
 //! `v1beta1`.
 
-/// Generates two tests for each case: one on the cluster with policies, and one on the cluster with the webhook.
+/// Generates three tests for each case: on the cluster with policies, on the cluster with the webhook, and on one with both.
 macro_rules! by_policy_and_webhook {
     ($($case:ident,)*) => {$(
         mod $case {
@@ -24,6 +25,14 @@ macro_rules! by_policy_and_webhook {
             #[tokio::test]
             async fn by_webhook() {
                 super::$case(crate::policies::cluster::webhook_cluster("webhook").await).await;
+            }
+
+            mod long {
+                #[tokio::test]
+                async fn by_both() {
+                    let cluster = crate::policies::cluster::cluster_with_both("both").await;
+                    super::super::$case(cluster).await;
+                }
             }
         }
     )*};

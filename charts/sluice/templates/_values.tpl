@@ -54,7 +54,7 @@ in a way that tolerates its absence. A new value must tolerate it, because `helm
 {{- end -}}
 {{- end -}}
 {{- $ports := dict "metrics.port" (include "sluice.metricsPort" .) "controller.healthPort" (include "sluice.healthPort" .) -}}
-{{- if eq (include "sluice.mutates" .) "webhook" -}}
+{{- if include "sluice.webhook.isServed" . -}}
 {{- $_ := set $ports "webhook.port" (include "sluice.webhook.port" .) -}}
 {{- end -}}
 {{- $used := dict -}}

@@ -68,7 +68,7 @@ spec:
         - --max-requests-per-namespace={{ .Values.controller.maxRequestsPerNamespace | int64 }}
         - --released-claims-seconds={{ .Values.controller.releasedClaimsSeconds | int64 }}
         - --reuse-claims={{ .Values.controller.reuseClaims }}
-        {{- if eq (include "sluice.mutates" .) "webhook" }}
+        {{- if include "sluice.webhook.isServed" . }}
         {{- include "sluice.webhook.arguments" . | nindent 8 }}
         {{- end }}
         {{- with include "sluice.strings" .Values.extraArgs | fromJsonArray }}
@@ -77,7 +77,7 @@ spec:
         ports:
         - {name: metrics, containerPort: {{ include "sluice.metricsPort" . }}}
         - {name: health, containerPort: {{ include "sluice.healthPort" . }}}
-        {{- if eq (include "sluice.mutates" .) "webhook" }}
+        {{- if include "sluice.webhook.isServed" . }}
         - {name: webhook, containerPort: {{ include "sluice.webhook.port" . }}}
         {{- end }}
         livenessProbe:

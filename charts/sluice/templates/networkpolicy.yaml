@@ -18,7 +18,7 @@ spec:
   - ports:
     - {port: metrics, protocol: TCP}
     - {port: health, protocol: TCP}
-    {{- if eq (include "sluice.mutates" .) "webhook" }}
+    {{- if include "sluice.webhook.isServed" . }}
     # Called by API servers, which cannot be selected as a source either.
     - {port: webhook, protocol: TCP}
     {{- end }}

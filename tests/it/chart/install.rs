@@ -18,6 +18,9 @@ use crate::support::{Output, Shell, repository, run_to_exit};
 const NEWER: &str = "install.yaml";
 /// For Kubernetes 1.33 to 1.35.
 const OLDER: &str = "install-before-1.36.yaml";
+const SHOP_RULE: &str = r#"admission.podRules=[{"name": "shop", "namespaceSelector": {}, "podSelector": {"matchLabels": {"app": "shop"}}, "slots": ["gpu"]}]"#;
+/// Prints a pod that [`SHOP_RULE`] selects.
+const CREATE_SHOP_POD: &str = "kubectl run p --image=none -l app=shop --dry-run=server -o yaml";
 
 /// `SLUICE_BLESS=1` regenerates the files.
 #[tokio::test]
@@ -59,9 +62,8 @@ async fn policies_replace_the_webhook_without_pruning() {
         Shell::open(&plane, &team).await,
         Api::<Pod>::namespaced(plane.client(), &team),
     );
-    let rules = r#"admission.podRules=[{"name": "shop", "namespaceSelector": {}, "podSelector": {"matchLabels": {"app": "shop"}}, "slots": ["gpu"]}]"#;
-    let webhook = rendered(NEWEST, &[rules, r#"admission.policy="webhook""#]).await;
-    let policies = rendered(NEWEST, &[rules]).await;
+    let webhook = rendered(NEWEST, &[SHOP_RULE, r#"admission.policy="webhook""#]).await;
+    let policies = rendered(NEWEST, &[SHOP_RULE]).await;
     let file = plane.directory().join("manifest.json");
     let apply = async |flag: &str, objects: &[Value]| {
         let list = json!({"apiVersion": "v1", "kind": "List", "items": objects});
@@ -77,7 +79,6 @@ async fn policies_replace_the_webhook_without_pruning() {
         })
         .await;
     };
-    let selected = "kubectl run p --image=none -l app=shop --dry-run=server -o yaml";
     let configuration = [find(&webhook, "MutatingWebhookConfiguration", "sluice-gate").clone()];
     for flag in ["--server-side --force-conflicts", "--server-side=false"] {
         apply(flag, &webhook).await;
@@ -89,16 +90,16 @@ async fn policies_replace_the_webhook_without_pruning() {
                 "kubectl patch mutatingwebhookconfiguration sluice-gate --type=json -p '{patch}'"
             ))
             .await;
-        prints(selected, "failed calling webhook").await;
+        prints(CREATE_SHOP_POD, "failed calling webhook").await;
         apply(flag, &policies).await;
-        prints(selected, "schedulingGates").await;
+        prints(CREATE_SHOP_POD, "schedulingGates").await;
         wait_until_gating(&pods).await;
     }
     apply("", &configuration).await;
     let fix = "kubectl delete mutatingwebhookconfiguration sluice-gate";
     prints("sluice check", fix).await;
     shell.run(fix).await;
-    prints(selected, "schedulingGates").await;
+    prints(CREATE_SHOP_POD, "schedulingGates").await;
 
     // Self-heal restores a binding while `switch-off` is running.
     let mut binding = [find(
@@ -120,6 +121,46 @@ async fn policies_replace_the_webhook_without_pruning() {
         output.contains("Argo CD manages") && output.contains("was recreated"),
         "{output}"
     );
+}
+
+/// API servers load policies once per second. Without the webhook, a pod could miss its rule in that time.
+#[tokio::test]
+async fn helm_removes_the_webhook_one_upgrade_after_it_adds_the_policies() {
+    let bare = Options::default()
+        .without_scheduler()
+        .without_controller_manager();
+    let plane = ControlPlane::start(bare).await.unwrap();
+    let team = plane.namespace("team").await.unwrap();
+    let (helm, shell) = (Helm::on(&plane).await, Shell::open(&plane, &team).await);
+    let parts = async || {
+        let kinds = "deployment,service,networkpolicy,mutatingwebhookconfiguration,mutatingadmissionpolicybinding";
+        let command = format!("kubectl get {kinds} -n {NAMESPACE} -o yaml");
+        let objects = shell.run(&command).await;
+        [
+            "name: gate.sluice.dev",
+            "--webhook-addr",
+            "targetPort: webhook",
+            "- port: webhook",
+            "policyName: sluice-gate",
+        ]
+        .map(|part| objects.contains(part))
+    };
+    let values = [SHOP_RULE, "networkPolicy.enabled=true"];
+    let webhook = [&values[..], &[r#"admission.policy="webhook""#]].concat();
+    helm.install(&webhook).await.unwrap();
+    assert_eq!(parts().await, [true, true, true, true, false]);
+
+    let notes = helm.upgrade(&values).await.unwrap();
+    assert_eq!(parts().await, [true; 5]);
+    assert!(notes.contains("Repeat the upgrade"), "{notes}");
+
+    for _ in 0..2 {
+        let notes = helm.upgrade(&values).await.unwrap();
+        assert_eq!(parts().await, [false, false, false, false, true]);
+        assert!(!notes.contains("webhook"), "{notes}");
+    }
+    let pod = shell.run(CREATE_SHOP_POD).await;
+    assert!(pod.contains("schedulingGates"), "{pod}");
 }
 
 mod long {

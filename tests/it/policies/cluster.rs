@@ -32,6 +32,7 @@ pub(super) const OLDEST: &str = "1.34";
 static PLANE: OnceCell<ControlPlane> = OnceCell::const_new();
 static PLANE_WITH_GROUPS: OnceCell<ControlPlane> = OnceCell::const_new();
 static PLANE_WITH_WEBHOOK: OnceCell<(ControlPlane, Replicas)> = OnceCell::const_new();
+static PLANE_WITH_BOTH: OnceCell<(ControlPlane, Replicas)> = OnceCell::const_new();
 
 /// Creates a namespace on the control plane that all policy tests share. The control plane stops when this process exits.
 pub(super) async fn policy_cluster(prefix: &str) -> PolicyCluster {
@@ -41,6 +42,12 @@ pub(super) async fn policy_cluster(prefix: &str) -> PolicyCluster {
 /// Creates a namespace on a control plane without mutating policies, where the webhook gates pods.
 pub(super) async fn webhook_cluster(prefix: &str) -> PolicyCluster {
     let (plane, _) = PLANE_WITH_WEBHOOK.get_or_init(start_with_webhook).await;
+    PolicyCluster::on(plane, prefix).await
+}
+
+/// Creates a namespace on a control plane where an upgrade has added the policies to the webhook.
+pub(super) async fn cluster_with_both(prefix: &str) -> PolicyCluster {
+    let (plane, _) = PLANE_WITH_BOTH.get_or_init(start_with_both).await;
     PolicyCluster::on(plane, prefix).await
 }
 
@@ -82,6 +89,20 @@ async fn start_with_webhook() -> (ControlPlane, Replicas) {
         .unwrap();
     let notes = Helm::on(&plane).await.install(&[]).await.unwrap();
     assert!(notes.contains("from a webhook inside"), "{notes}");
+    serve_webhook(plane).await
+}
+
+async fn start_with_both() -> (ControlPlane, Replicas) {
+    let options = Options::default().without_scheduler();
+    let plane = ControlPlane::start(options).await.unwrap();
+    let helm = Helm::on(&plane).await;
+    let webhook = r#"admission.policy="webhook""#;
+    helm.install(&[webhook]).await.unwrap();
+    helm.upgrade(&[]).await.unwrap();
+    serve_webhook(plane).await
+}
+
+async fn serve_webhook(plane: ControlPlane) -> (ControlPlane, Replicas) {
     create_users(&plane.client()).await;
     // Every replica serves the webhook, whether or not it is the leader. No replica may become the leader here, because it would
     // change the pods and claims of these tests.

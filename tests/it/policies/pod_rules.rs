@@ -207,3 +207,21 @@ fn succeed(mut command: Command) -> String {
     assert_eq!(code, Some(0), "{command:?}: {stderr}");
     stdout
 }
+
+mod long {
+    use super::*;
+
+    /// The ledger sums repeated entries, so the webhook must not add those that the policy has added.
+    #[tokio::test]
+    async fn by_both() {
+        let table = Table::read();
+        let options = Options::default().without_scheduler();
+        let plane = ControlPlane::start(options).await.unwrap();
+        let (helm, rules) = (Helm::on(&plane).await, table.value());
+        let webhook = r#"admission.policy="webhook""#;
+        helm.install(&[&rules, webhook]).await.unwrap();
+        helm.upgrade(&[&rules]).await.unwrap();
+        let _replicas = Replicas::start(&plane).await;
+        table.run(&plane).await;
+    }
+}

@@ -20,11 +20,7 @@
 # manifest does not contain it. Administrators can remove gates, so the pod would start without its slots. Such a write
 # also removes the sluice.dev/managed label, which a deliberate ungating keeps. In that case this policy restores the
 # gate and the label. It also restores either one if an apply removes it, as `schedulingGates: null` or `labels: null` does.
-apiVersion: admissionregistration.k8s.io/{{ include "sluice.mutates" . }}
-kind: MutatingAdmissionPolicy
-metadata:
-  name: {{ include "sluice.fullname" . }}-attempt
-  labels: {{- include "sluice.labels" . | nindent 4 }}
+{{ include "sluice.mutatingHeader" (list . "attempt" "MutatingAdmissionPolicy") }}
 spec:
   failurePolicy: Fail
   # The mutation is computed from oldObject, so it is idempotent. It does not cover an edit by a later webhook; the

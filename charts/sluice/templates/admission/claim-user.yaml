@@ -1,11 +1,7 @@
 {{- if hasPrefix "v1" (include "sluice.mutates" .) }}
 # Defaults spec.user of a claim to its creator, so that manifests can omit it. A claim that specifies another user is
 # left unchanged, and the "claim" policy denies it.
-apiVersion: admissionregistration.k8s.io/{{ include "sluice.mutates" . }}
-kind: MutatingAdmissionPolicy
-metadata:
-  name: {{ include "sluice.fullname" . }}-claim-user
-  labels: {{- include "sluice.labels" . | nindent 4 }}
+{{ include "sluice.mutatingHeader" (list . "claim-user" "MutatingAdmissionPolicy") }}
 spec:
   failurePolicy: Fail
   reinvocationPolicy: IfNeeded

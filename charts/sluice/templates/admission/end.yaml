@@ -7,11 +7,7 @@
 # The finalizer stays on a pod that was force-deleted or lost its node, because only the controller can resolve those
 # cases. The sluice.dev/confirmed-by annotation shows that the pod's leases were written by a controller that supports
 # this policy.
-apiVersion: admissionregistration.k8s.io/{{ include "sluice.mutates" . }}
-kind: MutatingAdmissionPolicy
-metadata:
-  name: {{ include "sluice.fullname" . }}-end
-  labels: {{- include "sluice.labels" . | nindent 4 }}
+{{ include "sluice.mutatingHeader" (list . "end" "MutatingAdmissionPolicy") }}
 spec:
   # A failure here must never block a kubelet's status update. The controller removes the finalizer in that case.
   failurePolicy: Ignore

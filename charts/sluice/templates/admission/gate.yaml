@@ -18,11 +18,7 @@
 #
 # A pod with a misspelt annotation key gets the label but no gate, so that the controller observes it and emits an event.
 # The webhook is not called for such a pod, because the pod would be denied while no controller is running.
-apiVersion: admissionregistration.k8s.io/{{ include "sluice.mutates" . }}
-kind: MutatingAdmissionPolicy
-metadata:
-  name: {{ include "sluice.fullname" . }}-gate
-  labels: {{- include "sluice.labels" . | nindent 4 }}
+{{ include "sluice.mutatingHeader" (list . "gate" "MutatingAdmissionPolicy") }}
 spec:
   failurePolicy: Fail
   # Runs again if a later policy or webhook modifies a pod that this policy gated, but not for a pod that only gets its

@@ -8,11 +8,7 @@
 #    select one therefore follows a new value in the template. No label is ever removed.
 # 4. Editing the request or a label, also of the pod template, raises the attempt, as the "attempt" policy does for pods.
 # 5. A manifest with `labels: null` removes the sluice.dev/managed label, so the label is restored after an apply.
-apiVersion: admissionregistration.k8s.io/{{ include "sluice.mutates" . }}
-kind: MutatingAdmissionPolicy
-metadata:
-  name: {{ include "sluice.fullname" . }}-job-attempt
-  labels: {{- include "sluice.labels" . | nindent 4 }}
+{{ include "sluice.mutatingHeader" (list . "job-attempt" "MutatingAdmissionPolicy") }}
 spec:
   failurePolicy: Fail
   # The mutation is computed from oldObject, so it is idempotent.

@@ -8,11 +8,7 @@
 # both pods would use the same slots. The API server applies its default before admission, so an explicit
 # TerminatingOrFailed is overridden too. The field is mutable: an update that resets it, or that adds a whole-Job
 # request, gets this mutation and no other.
-apiVersion: admissionregistration.k8s.io/{{ include "sluice.mutates" . }}
-kind: MutatingAdmissionPolicy
-metadata:
-  name: {{ include "sluice.fullname" . }}-job-gate
-  labels: {{- include "sluice.labels" . | nindent 4 }}
+{{ include "sluice.mutatingHeader" (list . "job-gate" "MutatingAdmissionPolicy") }}
 spec:
   failurePolicy: Fail
   reinvocationPolicy: IfNeeded

@@ -7,11 +7,7 @@
 #
 # The mark is outside the prefix sluice.dev/, because earlier versions deny pods with an unknown key there. It is removed
 # from a copy of a Job that no longer chooses a group.
-apiVersion: admissionregistration.k8s.io/{{ include "sluice.mutates" . }}
-kind: MutatingAdmissionPolicy
-metadata:
-  name: {{ include "sluice.fullname" . }}-job-group
-  labels: {{- include "sluice.labels" . | nindent 4 }}
+{{ include "sluice.mutatingHeader" (list . "job-group" "MutatingAdmissionPolicy") }}
 spec:
   failurePolicy: Fail
   reinvocationPolicy: IfNeeded

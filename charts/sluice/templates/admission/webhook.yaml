@@ -1,4 +1,4 @@
-{{- if eq (include "sluice.mutates" .) "webhook" }}
+{{- if include "sluice.webhook.isServed" . }}
 {{- $configuration := include "sluice.webhook.configuration" . }}
 {{- $service := include "sluice.webhook.service" . }}
 {{- $labels := include "sluice.labels" . }}
@@ -62,7 +62,19 @@ precedes "gate", which then matches. */}}
   matchConditions: {{- toYaml $policy.matchConditions | nindent 2 }}
 {{- end }}
 ---
-{{ include "sluice.webhook.serviceManifest" . }}
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ $service }}
+  namespace: {{ toYaml .Release.Namespace }}
+  labels: {{- $labels | nindent 4 }}
+  annotations:
+    # Argo CD otherwise prunes the Service before it empties the webhook configuration.
+    argocd.argoproj.io/sync-options: PruneLast=true
+spec:
+  selector: {{- include "sluice.selectorLabels" . | nindent 4 }}
+  ports:
+  - {name: webhook, port: 443, targetPort: webhook}
 {{- if .Values.rbac.create }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
@@ -127,12 +139,6 @@ spec:
 ---
 {{ include "sluice.binding" (list . "webhook-cage" "Deny") }}
 {{- end }}
-{{- else if and .Release.IsUpgrade (include "sluice.mutates" .)
-  (lookup "v1" "Service" .Release.Namespace (include "sluice.webhook.service" .))
-  (lookup "admissionregistration.k8s.io/v1" "MutatingWebhookConfiguration" "" (include "sluice.webhook.configuration" .)) }}
-# This upgrade replaces the webhook with policies. Helm would delete the Service before the webhook configuration, and pods
-# would be denied in between. The next upgrade deletes it.
-{{ include "sluice.webhook.serviceManifest" . }}
 {{- else if include "sluice.mutates" . }}
 # Empties the configuration from before the cluster supported mutating admission policies. `kubectl apply`, and Argo CD
 # without pruning, delete no objects, and a fail-closed webhook without a server would deny pods.
