@@ -36,6 +36,9 @@ const TIMED: &str = "(test_back_offs_stop_queued_calls_and_overlap \
                      or test_all_workers_wait_for_retry_after \
                      or test_open_block_retains_its_expired_claim)";
 
+/// Saturates the API server, so that the writes of concurrent tests would take seconds.
+const BURST: &str = "test_burst_leaves_files_for_the_application";
+
 /// The supported versions of CPython.
 const VERSIONS: [&str; 2] = ["3.14", "3.15"];
 
@@ -108,7 +111,9 @@ fn blocks_on_each_python() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn control_plane() {
-    run_on_control_plane(&format!("cluster and not test_sdk_shared and not {TIMED}")).await;
+    let others = format!("cluster and not test_sdk_shared and not {TIMED} and not {BURST}");
+    run_on_control_plane(&others).await;
+    run_on_control_plane(&format!("cluster and {BURST}")).await;
 }
 
 /// Runs the tests that a `-k` expression selects.
