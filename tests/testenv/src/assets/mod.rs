@@ -116,7 +116,7 @@ pub async fn kubectl() -> Result<PathBuf> {
 }
 
 /// The Helm version that the chart is tested with. It is available both as a package and as source.
-const HELM: &str = "3.19.0";
+const HELM: &str = "3.22.2";
 
 /// Finds Helm, installing it with micromamba first when it is missing, or else building it (a minute and a half).
 ///
