@@ -83,7 +83,7 @@ jobs:
       with: {python-version-file: .python-version}
     - uses: actions/download-artifact@v8
       with: {path: dist, merge-multiple: true}
-    - uses: sigstore/cosign-installer@v4.1.2
+    - uses: sigstore/cosign-installer@v4.1.4
     # release/sbom runs Cargo.
     - run: rustup toolchain install
     - run: release/assemble "$(release/registry)" "$GITHUB_SERVER_URL/$GITHUB_REPOSITORY/releases/download/$GITHUB_REF_NAME"

@@ -22,7 +22,7 @@ pub(super) async fn render() -> Result<String> {
     let chart = concat!(env!("CARGO_MANIFEST_DIR"), "/charts/sluice");
     let output = Command::new(assets::helm().await?)
         .args(["template", "sluice", chart, "--namespace=sluice-system"])
-        .args(["--kube-version=1.37.1", "--set=admission.policy=enabled"])
+        .args(["--kube-version=1.38.0", "--set=admission.policy=enabled"])
         .arg("--set=image.registry=registry.invalid")
         .output()
         .await?;

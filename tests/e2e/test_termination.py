@@ -230,7 +230,7 @@ def start_job(namespace: Namespace, name: str, **pod) -> str:
 
 def test_force_deletion_of_a_terminating_pod_causes_no_overlap(installation, namespace):
     installation.ensure()
-    # These containers work until the kubelet kills them, at the end of the first grace period.
+    # These containers work until the kubelet kills them: before 1.38, at the end of the first grace period.
     stubborn = {"containers": [container(command=script(shutdown=3600))], "terminationGracePeriodSeconds": 60}
     jobs = ["background", "foreground", "failing"]
     for name in ["pod", "ordinary", *jobs]:
@@ -267,5 +267,6 @@ def test_force_deletion_of_a_terminating_pod_causes_no_overlap(installation, nam
     installation.kill_leader()
     for name, pod in forced.items():
         namespace.assert_handover(pod, f"next-{name}")
-        assert namespace.interval(pod).end > forced_at + SETTLE_SECONDS, "the kubelet shortened the grace period"
+        if namespace.cluster.minor < 38:
+            assert namespace.interval(pod).end > forced_at + SETTLE_SECONDS, "the kubelet shortened the grace period"
     installation.wait_for_rollout()

@@ -40,6 +40,6 @@ def test_next_run_deploys_only_after_the_cancelled_pod_has_stopped(namespace):
     wait_for("the next pod to wait or start", lambda: namespace.kubectl(*reasons))
     assert namespace.kubectl("get", "pod", "next", "-o", "jsonpath={.spec.schedulingGates}")
 
-    # No kubelet shortens a stop that is in progress, so a force deletion would not end the ten minutes.
+    # Sluice waits for the first grace period, so a force deletion would not end the ten minutes.
     namespace.sluice("release", "lock/production-pods", "--holder=cancelled", "--force", "--reason=test")
     namespace.wait_for_phase("next", "Running")

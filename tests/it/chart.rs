@@ -46,7 +46,7 @@ mod quick_start;
 mod rbac;
 mod read_only;
 mod release;
-mod render;
+pub(crate) mod render;
 mod routes;
 pub(crate) mod running_release;
 mod scenarios;

@@ -22,7 +22,7 @@ use self::table::{Case, Kind, Verdict, cases, merge, status};
 use crate::support::{Output, run_to_exit};
 
 /// The oldest version that the pinned server can emulate.
-const OLDEST: &str = "1.34";
+const OLDEST: &str = "1.35";
 
 #[tokio::test]
 async fn every_rule_on_the_newest_version() {

@@ -13,6 +13,7 @@ use sha2::{Digest as _, Sha256};
 use tempfile::TempDir;
 
 use crate::chart::helm::{Helm, documents};
+use crate::chart::render::NEWEST;
 use crate::support::files;
 use crate::support::{read_repository_file, repository};
 
@@ -57,7 +58,7 @@ async fn release_artifacts_are_complete_and_consistent() {
     let install =
         format!("```sh\nhelm install sluice oci://{REGISTRY}/charts/sluice --version {VERSION} \\");
     assert!(readme.contains(&install), "{readme}");
-    let template = ["template", "sluice", chart, "--kube-version", "1.37.0"];
+    let template = ["template", "sluice", chart, "--kube-version", NEWEST];
     let rendered = helm.run(&template).await.unwrap();
     let manifest = |file| fs::read_to_string(dist.join(file)).unwrap();
     let older = manifest("install-before-1.36.yaml");

@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 use serde_json::{Value, json};
 
 use super::helm::rendered;
+use super::render::NEWEST;
 
 /// Returns the fields that an expression reads, such as `metadata.labels`. Other uses of the object
 /// appear as shorter paths.
@@ -47,7 +48,7 @@ fn skipped_fields(spec: &Value) -> Vec<String> {
 
 #[tokio::test]
 async fn guard_validates_no_field_that_its_condition_skips() {
-    let objects = rendered("1.37.0", &[]).await;
+    let objects = rendered(NEWEST, &[]).await;
     let is_guard = |it: &&Value| {
         it["kind"] == "ValidatingAdmissionPolicy" && it["metadata"]["name"] == "sluice-guard"
     };

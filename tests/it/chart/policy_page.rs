@@ -3,6 +3,7 @@
 use serde_json::Value;
 
 use super::helm::rendered;
+use super::render::NEWEST;
 use crate::support::{read_repository_file, repository};
 
 const PAGE: &str = "docs/admission-policies.md";
@@ -51,7 +52,7 @@ fn row(policy: &Value, objects: &[Value]) -> String {
 /// `SLUICE_BLESS=1` regenerates the table.
 #[tokio::test]
 async fn page_lists_every_policy() {
-    let objects = rendered("1.37.1", &[]).await;
+    let objects = rendered(NEWEST, &[]).await;
     let is_policy = |it: &&Value| it["kind"].as_str().unwrap().ends_with("AdmissionPolicy");
     let policies = objects.iter().filter(is_policy);
     let mut rows: Vec<String> = policies.map(|it| row(it, &objects)).collect();

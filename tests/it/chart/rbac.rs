@@ -6,9 +6,7 @@ use std::collections::BTreeSet;
 use serde_json::{Value, json};
 
 use super::helm::{Helm, NAMESPACE, rendered, rendered_with_hook};
-use super::render::find;
-
-const VERSION: &str = "1.37.1";
+use super::render::{NEWEST, find};
 
 /// The controller's permissions in the namespaces that it serves: each resource with its verbs.
 pub(super) const SERVED: [&str; 10] = [
@@ -68,7 +66,7 @@ const WEBHOOK: [&str; 1] =
 
 #[tokio::test]
 async fn cluster_wide_permissions_are_exact() {
-    let objects = rendered_with_hook(VERSION, &[r#"admission.policy="enabled""#]).await;
+    let objects = rendered_with_hook(NEWEST, &[r#"admission.policy="enabled""#]).await;
     assert_permissions(
         &objects,
         "sluice",
@@ -129,7 +127,7 @@ fn security_md_lists_every_permission() {
 
 #[tokio::test]
 async fn webhook_role_covers_only_its_configuration() {
-    let objects = rendered(VERSION, &[r#"admission.policy="webhook""#]).await;
+    let objects = rendered(NEWEST, &[r#"admission.policy="webhook""#]).await;
     assert_permissions(&objects, "sluice-webhook", &[&WEBHOOK]);
     assert_permissions(
         &objects,
@@ -144,7 +142,7 @@ async fn permissions_are_limited_to_listed_namespaces() {
         r#"controller.namespaces=["a","b"]"#,
         r#"admission.policy="enabled""#,
     ];
-    let objects = rendered_with_hook(VERSION, &listed).await;
+    let objects = rendered_with_hook(NEWEST, &listed).await;
     for (name, rules) in [("sluice", &SERVED[..]), ("sluice-uninstall", &CLEANUP)] {
         let mut roles = objects.clone();
         roles.retain(|it| it["kind"] == "Role" && it["metadata"]["name"] == name);
@@ -167,14 +165,14 @@ async fn permissions_are_limited_to_listed_namespaces() {
         "metrics.secure=false",
         r#"admission.policy="disabled""#,
     ];
-    let objects = rendered_with_hook(VERSION, &least).await;
+    let objects = rendered_with_hook(NEWEST, &least).await;
     let everywhere = |it: &Value| it["kind"] == "ClusterRoleBinding";
     assert!(!objects.iter().any(everywhere));
 }
 
 #[tokio::test]
 async fn roles_have_no_wildcards_or_user_status_writes() {
-    let objects = rendered_with_hook(VERSION, &[r#"admission.policy="enabled""#]).await;
+    let objects = rendered_with_hook(NEWEST, &[r#"admission.policy="enabled""#]).await;
     let mut names = BTreeSet::new();
     for role in objects.iter().filter(|it| it["kind"] == "ClusterRole") {
         let name = role["metadata"]["name"].as_str().unwrap();
@@ -201,7 +199,7 @@ async fn roles_have_no_wildcards_or_user_status_writes() {
 /// The role for clients that acquire slots.
 #[tokio::test]
 async fn claimer_role_permissions_are_exact() {
-    let objects = rendered(VERSION, &[]).await;
+    let objects = rendered(NEWEST, &[]).await;
     let role = find(&objects, "ClusterRole", "sluice-claimer");
     let expected = [
         "sluice.dev/slotclaims get list watch create patch delete",
@@ -223,7 +221,7 @@ async fn claimer_role_stays_with_the_crds_and_follows_rbac_aggregate() {
         (&["crds.keep=false", "rbac.aggregate=false"], false, false),
         (&["crds.keep=false", "crds.install=false"], true, true),
     ] {
-        let objects = rendered(VERSION, values).await;
+        let objects = rendered(NEWEST, values).await;
         let metadata = &find(&objects, "ClusterRole", "sluice-claimer")["metadata"];
         let policy = &metadata["annotations"]["helm.sh/resource-policy"];
         assert_eq!(policy == "keep", is_kept, "{values:?}");
@@ -243,14 +241,14 @@ async fn metrics_need_an_explicit_value_without_cluster_scoped_reads() {
         ]
     };
     let helm = Helm::offline().await;
-    let unset = helm.template(VERSION, &with("metrics.secure=null")).await;
+    let unset = helm.template(NEWEST, &with("metrics.secure=null")).await;
     assert!(
         unset
             .unwrap_err()
             .contains("metrics.secure: a value is required")
     );
 
-    let objects = rendered(VERSION, &with("metrics.secure=true")).await;
+    let objects = rendered(NEWEST, &with("metrics.secure=true")).await;
     assert_permissions(&objects, "sluice", &[&REVIEWS]);
     let reader = find(&objects, "ClusterRole", "sluice-metrics-reader");
     assert_eq!(
@@ -258,7 +256,7 @@ async fn metrics_need_an_explicit_value_without_cluster_scoped_reads() {
         json!([{"nonResourceURLs": ["/metrics"], "verbs": ["get"]}])
     );
 
-    let objects = rendered(VERSION, &with("metrics.secure=false")).await;
+    let objects = rendered(NEWEST, &with("metrics.secure=false")).await;
     assert!(!json!(objects).to_string().contains("metrics-reader"));
     let monitor = find(&objects, "ServiceMonitor", "sluice");
     assert_eq!(monitor["spec"]["endpoints"][0]["scheme"], Value::Null);

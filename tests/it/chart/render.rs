@@ -12,7 +12,7 @@ use crate::metrics::assert_promtool_passes_with;
 use crate::support::{read_repository_file, repository, words};
 
 /// A server version that supports mutating policies.
-pub(super) const NEWEST: &str = "1.37.1";
+pub(crate) const NEWEST: &str = "1.38.0";
 /// The oldest supported server version.
 pub(super) const OLDEST: &str = "1.33.0";
 /// All values that a platform team typically sets.

@@ -1,6 +1,6 @@
 //! Tests the `v1beta1` mutating policies, which Kubernetes 1.34 and 1.35 can serve.
 //!
-//! No available test server can serve only that version: a newer server emulating 1.34 waits for
+//! No available test server can serve only that version: a newer server emulating 1.35 waits for
 //! `v1` and never becomes ready. This server therefore serves both versions, and the test checks
 //! that the policies are identical. Their behaviour is tested with `v1`.
 

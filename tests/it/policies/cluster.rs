@@ -27,7 +27,7 @@ pub(super) struct PolicyCluster {
 pub(super) type ApiResult = Result<DynamicObject, String>;
 
 /// Oldest version that the API server can emulate.
-pub(super) const OLDEST: &str = "1.34";
+pub(super) const OLDEST: &str = "1.35";
 
 static PLANE: OnceCell<ControlPlane> = OnceCell::const_new();
 static PLANE_WITH_GROUPS: OnceCell<ControlPlane> = OnceCell::const_new();

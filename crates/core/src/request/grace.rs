@@ -1,9 +1,10 @@
 //! Tracks the grace periods of a holder's deleted pods (docs/internals/design.md 5.3).
 //!
-//! A kubelet never shortens a grace period that has started. After `kubectl delete pod` and then
-//! `--force`, the object is gone while its containers keep running, so `release.rs` settles from the
-//! end of the first grace period. A later version of the pod no longer has that period, so it is
-//! recorded in `lingerSeconds` for other controllers while the pod still exists.
+//! Before Kubernetes 1.38, a kubelet never shortens a grace period that has started. After
+//! `kubectl delete pod` and then `--force`, the object is gone while its containers keep running.
+//! The ledger does not know a kubelet's version, so `release.rs` always settles from the end of the
+//! first grace period. A later version of the pod no longer has that period, so it is recorded in
+//! `lingerSeconds` for other controllers while the pod still exists.
 //!
 //! The wait ends early if the Node is gone or out of service. A lease names no node, so only an
 //! administrator ends it for a holder that this process never observed. A period that no controller

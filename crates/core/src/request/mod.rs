@@ -22,7 +22,7 @@
 //! | `presence.rs` | whether the object still exists |
 //! | `termination.rs` | whether the holder has terminated |
 //! | `terminating.rs` | pods that stay terminating |
-//! | `grace.rs` | the grace periods of deleted pods, which a force deletion does not shorten |
+//! | `grace.rs` | the grace periods of deleted pods, which can outlast a force deletion |
 //! | `startup.rs` | pods that release their slots once they are Ready |
 //! | `running.rs` | holders whose gate is open |
 //! | `release.rs` | freeing the slots of a terminated holder |

@@ -6,6 +6,7 @@ use serde_json::Value;
 use sluice::api::ClaimPhase;
 
 use crate::chart::helm::rendered;
+use crate::chart::render::NEWEST;
 use crate::support::{Fixture, Markdown, Shell, TIMEOUT_SECONDS, phase_of, read_page, reason_of};
 
 /// A mock program that logs its start, runs until [`Reader::unblock`], logs its end, and exits with
@@ -119,7 +120,7 @@ impl<'a> Reader<'a> {
 
     /// Creates the chart's `sluice-claimer` as a Role, because other tests share the control plane.
     pub(super) async fn install_claimer_role(&self) {
-        let mut objects = rendered("1.37.1", &[]).await.into_iter();
+        let mut objects = rendered(NEWEST, &[]).await.into_iter();
         let role = objects.find(|it| it["metadata"]["name"] == "sluice-claimer");
         let mut role = role.unwrap();
         assert_eq!(role["kind"], "ClusterRole");

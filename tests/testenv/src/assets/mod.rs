@@ -115,7 +115,8 @@ pub async fn kubectl() -> Result<PathBuf> {
     Programs::find(Requirement::Any).await?.kubectl()
 }
 
-/// The Helm version that the chart is tested with. It is available both as a package and as source.
+/// The Helm version that the chart is tested with. conda-forge can lack it, and Go then builds it. Only `tests/run` and the
+/// benchmarks need Helm; the demo and `cargo test` do not.
 const HELM: &str = "3.22.2";
 
 /// Finds Helm, installing it with micromamba first when it is missing, or else building it (a minute and a half).
