@@ -4,6 +4,7 @@
 //! hash-ordered maps. Dependencies between the core's modules are acyclic, and each module keeps
 //! its state private.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -225,6 +226,50 @@ fn modules_import_only_lower_layers() {
                 }
             }
         }
+    }
+}
+
+/// Returns the names that `code` imports through `prefix`, including those in a list such as `super::{a, b}`.
+fn imported_through(code: &str, prefix: &str) -> Vec<String> {
+    let lists = code.split(prefix).skip(1);
+    let lists = lists.filter_map(|rest| rest.strip_prefix('{')?.split(';').next());
+    let listed = lists.flat_map(|list| {
+        list.split(',')
+            .map(|name| format!("{prefix}{}", name.trim()))
+    });
+    let paths: String = listed.map(|path| path + " ").collect();
+    named_in(&format!("{code}{paths}"), prefix)
+}
+
+/// These folders have no fixed layers, and their modules import each other through `super::`.
+#[test]
+fn sibling_modules_have_no_import_cycles() {
+    for folder in ["src/cli/live", "src/cli/query/read"] {
+        let root = repository().join(folder);
+        let mut imports: BTreeMap<String, Vec<String>> = BTreeMap::new();
+        for (file, code) in module(root.parent().unwrap(), folder.rsplit('/').next().unwrap()) {
+            let path = Path::new(&file).strip_prefix(&root).unwrap();
+            let name = Path::new(path.iter().next().unwrap()).with_extension("");
+            let lines = code.lines().filter(|line| !line.trim().starts_with("//"));
+            let code: String = lines.collect();
+
+            let used = imports.entry(name.display().to_string()).or_default();
+            used.extend(imported_through(&code, &path_of(folder)));
+            let depth = path.iter().count();
+            used.extend(imported_through(&code, &"super::".repeat(depth)));
+        }
+
+        while let Some((lowest, _)) = imports.iter().find(|(name, used)| {
+            used.iter()
+                .all(|other| other == *name || !imports.contains_key(other))
+        }) {
+            imports.remove(&lowest.clone());
+        }
+        let remaining = imports.keys();
+        assert!(
+            imports.is_empty(),
+            "{folder} has an import cycle among {remaining:?}"
+        );
     }
 }
 

@@ -1,8 +1,8 @@
 //! The commands [`ui`] and [`top`], and the live views that they share.
 //!
 //! - [`watches`] keeps the [`cache`] current with one watch per kind. [`server_health`] detects API
-//!   server outages, and [`rates`] refills rate limits between status writes. [`shared_limits`]
-//!   polls the limits of other namespaces, for a user who cannot watch them.
+//!   server outages, and [`rates`] refills rate limits between status writes. [`shared_poller`]
+//!   polls the [`shared_limits`] of other namespaces, for a user who cannot watch them.
 //! - [`live_snapshot`] loads the cache into a ledger, which computes queue order and wait reasons.
 //! - [`detail_loader`] reads additional data for the open view.
 //! - [`history`] samples each limit over the last hour.
@@ -28,6 +28,7 @@ mod requested;
 mod search;
 mod server_health;
 mod shared_limits;
+mod shared_poller;
 pub(super) mod top;
 pub(super) mod ui;
 pub(super) mod views;

@@ -1,4 +1,4 @@
-//! Polls the limits of other namespaces that a team requests, for a user who cannot watch them all.
+//! The polling schedule for the limits of other namespaces that a team requests, for a user who cannot watch them all.
 //!
 //! Polling runs only while a view is open. It needs no watch per namespace, and follows a change of
 //! permissions. [`shared`] selects the parts to poll. Tested in `tests/it/cli/views/member`.
@@ -10,14 +10,11 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::rates::ObservedLimit;
-use super::watches::Live;
 use crate::cli::error::CliError;
-use crate::cli::query::model::lock_names::LockNames;
 use crate::cli::query::model::request::RequestInfo;
 use crate::cli::query::model::visibility::{Coverage, Listing, Part};
-use crate::cli::query::read::limits::has_namespace_selector;
 use crate::cli::query::read::shared;
-use crate::ledger::{GrantedLease, Name};
+use crate::ledger::GrantedLease;
 
 /// The interval at which a part is listed.
 const POLL_INTERVAL: Duration = Duration::from_secs(10);
@@ -27,8 +24,6 @@ const OUTDATED_POLL_INTERVAL: Duration = Duration::from_secs(2);
 const DENIED_POLL_INTERVAL: Duration = Duration::from_secs(60);
 /// The age from which a list is discarded. It reaches that only while no view is open.
 const AGE_MAX: Duration = Duration::from_secs(30);
-/// How long a snapshot waits for a poll. A slower one appears in a later snapshot.
-const POLL_WAIT_MAX: Duration = Duration::from_secs(2);
 
 /// The latest poll of each part.
 #[derive(Default)]
@@ -83,7 +78,11 @@ impl SharedLimits {
     }
 
     /// Follows the parts that `requests` need, apart from the `watched` ones. Returns those to poll now.
-    fn start_polls(&mut self, requests: &[Arc<RequestInfo>], watched: &Coverage) -> Vec<Part> {
+    pub(super) fn start_polls(
+        &mut self,
+        requests: &[Arc<RequestInfo>],
+        watched: &Coverage,
+    ) -> Vec<Part> {
         let keys = requests.iter().flat_map(|request| request.limit_keys());
         let requested = shared::parts(keys, watched);
         self.0.retain(|part, _| requested.contains(part));
@@ -111,7 +110,7 @@ impl SharedLimits {
         due
     }
 
-    fn record(&mut self, part: &Part, outcome: Result<Vec<ObservedLimit>, CliError>) {
+    pub(super) fn record(&mut self, part: &Part, outcome: Result<Vec<ObservedLimit>, CliError>) {
         let Some(poll) = self.0.get_mut(part) else {
             return;
         };
@@ -131,65 +130,6 @@ impl SharedLimits {
                     part.namespace()
                 ));
             }
-        }
-    }
-}
-
-impl Live {
-    /// Polls the parts that are due, and waits briefly for the responses.
-    pub(super) async fn refresh_shared_limits(self: &Arc<Self>) {
-        if self.visibility.limits == Coverage::Cluster {
-            return;
-        }
-        let due = {
-            let mut cache = self.cache.lock();
-            if cache.stale_reason().is_some() {
-                return;
-            }
-            let requests: Vec<_> = cache.requests().cloned().collect();
-            cache.shared.start_polls(&requests, &self.visibility.limits)
-        };
-        if due.is_empty() {
-            return;
-        }
-
-        let live = Arc::clone(self);
-        let polls = tokio::spawn(async move {
-            futures::future::join_all(due.iter().map(|part| live.poll(part))).await;
-            live.read_own_labels().await;
-            live.changed.send_replace(());
-        });
-        let _ = tokio::time::timeout(POLL_WAIT_MAX, polls).await;
-    }
-
-    async fn poll(&self, part: &Part) {
-        let listed = shared::read(&self.client, &self.clock, part).await;
-        let observed = listed.map(|(limits, names)| {
-            limits
-                .into_iter()
-                .map(|limit| {
-                    let mut name = LockNames::default();
-                    if let Some(text) = names.get(&limit.key) {
-                        name.record_name(&limit.key, &text);
-                    }
-                    ObservedLimit::new(limit, name, self.now())
-                })
-                .collect()
-        });
-        self.cache.lock().shared.record(part, observed);
-    }
-
-    /// Reads the labels of the current namespace, if a polled limit selects by labels and the user
-    /// cannot watch all namespaces.
-    async fn read_own_labels(&self) {
-        let has_selector = |limit: &ObservedLimit| has_namespace_selector(limit.observed());
-        if !self.visibility.lacks_labels || !self.cache.lock().shared.limits().any(has_selector) {
-            return;
-        }
-
-        if let Some(labels) = shared::labels_of(&self.client, &self.namespace).await {
-            let key = (Name::from(""), self.namespace.as_str().into());
-            self.cache.lock().labels.insert(key, labels);
         }
     }
 }

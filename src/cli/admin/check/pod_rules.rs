@@ -22,7 +22,7 @@ use crate::cli::objects::list_matching;
 use crate::cli::output::format;
 use crate::cli::query::model::request::RequestInfo;
 use crate::cli::query::model::visibility::Visibility;
-use crate::cli::query::read::snapshot::{Observed, Snapshot};
+use crate::cli::query::read::snapshot::{self, Observed, Snapshot};
 use crate::cli::query::read::{objects, pods, requests};
 use crate::controller::translate::MetaWire;
 use crate::ledger::{HolderKind, LimitKey, LimitKind, LimitObject, Micros, manual};
@@ -143,7 +143,7 @@ async fn evaluate_all(
 async fn list_pods(
     context: &CheckContext,
     release: &Release,
-    labels: &objects::Labels,
+    labels: &snapshot::Labels,
 ) -> Result<BTreeMap<String, RulePods>, CliError> {
     let selectors: BTreeMap<String, Selectors> = variable(release, SELECTORS)
         .and_then(|json| serde_json::from_str(json).ok())

@@ -1,7 +1,7 @@
 //! Lists the objects of a snapshot, starting with the queried namespaces, and widens the lists as
 //! far as [`Reach`] requires. Tested in `objects_tests.rs`.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use k8s_openapi::api::core::v1::Namespace;
@@ -9,7 +9,7 @@ use kube::Client;
 use kube::api::{Api, ApiResource, DynamicObject};
 
 use super::reach::{self, Reach};
-use super::snapshot::Observed;
+use super::snapshot::{Labels, Observed};
 use super::waiting::Reader;
 use super::{limits, shared};
 use crate::cli::args::Server;
@@ -17,10 +17,7 @@ use crate::cli::error::CliError;
 use crate::cli::objects::list_all;
 use crate::cli::query::model::visibility::{Coverage, Denials, Listing, Part};
 use crate::controller::translate::label_map;
-use crate::ledger::{LimitKey, LimitKind, Name};
-
-/// Labels by namespace.
-pub(crate) type Labels = Vec<(Name, BTreeMap<Name, Name>)>;
+use crate::ledger::{LimitKey, LimitKind};
 
 /// The subject of a snapshot.
 #[derive(Clone, Copy)]

@@ -43,13 +43,6 @@ pub(crate) struct Waits {
 }
 
 impl Snapshot {
-    /// Returns the limits and locks that a request names. A family is not resolved to its worker.
-    pub(crate) fn named_limits(&self, uid: &Uid) -> Vec<LimitKey> {
-        self.requests
-            .get(uid)
-            .map_or_else(Vec::new, |request| request.named_keys().cloned().collect())
-    }
-
     /// Returns the amount that a waiting request takes from each limit and lock, as far as it is resolved.
     pub(crate) fn demand(&self, uid: &Uid) -> Vec<(LimitKey, Amount)> {
         self.ledger.demand(uid)

@@ -13,7 +13,6 @@ use std::sync::Arc;
 use super::controller_health::Controllers;
 use super::events::Events;
 use super::loaded;
-use super::objects::Labels;
 use super::reach::root;
 use crate::cli::query::model::leases;
 use crate::cli::query::model::lock_names::LockNames;
@@ -23,6 +22,9 @@ use crate::ledger::{
     Admits, ClaimOptions, Command, Ledger, LimitKey, LimitKind, LimitObject, MemoryBounds, Micros,
     Name, Now, Options, RequestState, Tick, Uid,
 };
+
+/// Labels by namespace.
+pub(crate) type Labels = Vec<(Name, BTreeMap<Name, Name>)>;
 
 /// What a snapshot knows about one limit or lock.
 #[derive(Clone, Copy, Debug)]
@@ -190,6 +192,13 @@ impl Snapshot {
             LimitLookup::Unread(why) => Some(why),
             LimitLookup::Read(_) | LimitLookup::Absent => None,
         }
+    }
+
+    /// Returns the limits and locks that a request names. A family is not resolved to its worker.
+    pub(crate) fn named_limits(&self, uid: &Uid) -> Vec<LimitKey> {
+        self.requests
+            .get(uid)
+            .map_or_else(Vec::new, |request| request.named_keys().cloned().collect())
     }
 
     /// Returns a limit or lock that a request names and that was not read, if any.
