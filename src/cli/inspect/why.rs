@@ -85,7 +85,7 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), CliError> {
     let snapshot = Snapshot::read_request(&server, &request, job, arguments.max_priority).await?;
 
     let mut explanation = explain(&request, &snapshot);
-    if !is_controller_absent(explanation.reason()) {
+    if !is_controller_absent(explanation.code) {
         let warnings = snapshot
             .controllers
             .warnings([explanation.namespace.as_str()]);

@@ -12,7 +12,7 @@ use super::rates::ObservedLimit;
 use super::shared_limits::SharedLimits;
 use crate::cli::api_error;
 use crate::cli::query::model::lock_names::LockNames;
-use crate::cli::query::model::request::{ControllerEvent, RequestInfo};
+use crate::cli::query::model::request::{RequestInfo, Statement};
 use crate::cli::query::read::controller_health::Controllers;
 use crate::cli::query::read::events::Events;
 use crate::cli::query::read::unhealthy::Unhealthy;
@@ -46,7 +46,7 @@ pub(super) struct ObjectCache {
     pub(super) shared: SharedLimits,
     /// The controller's events in the current namespace, with the UIDs of their objects. They are
     /// watched only for a user who cannot read everything.
-    pub(super) events: ObjectMap<(Uid, ControllerEvent)>,
+    pub(super) events: ObjectMap<(Uid, Statement)>,
     /// Namespace labels.
     pub(super) labels: ObjectMap<BTreeMap<Name, Name>>,
     /// The health of the controllers.

@@ -5,8 +5,7 @@ use serde::Serialize;
 use super::live_snapshot::LiveSnapshot;
 use crate::cli::output::format::{self, Time};
 use crate::cli::output::table::Tone;
-use crate::cli::query::model::request::RequestInfo;
-use crate::cli::query::read::basis::{Source, Statement};
+use crate::cli::query::model::request::{RequestInfo, Statement};
 use crate::cli::query::read::questions::Usage;
 use crate::cli::query::read::snapshot::Unread;
 use crate::cli::query::report::explain::StuckRollout;
@@ -139,10 +138,7 @@ pub(super) fn limit_row(
         pause_reason: pause_reason
             .filter(|reason| !reason.is_empty())
             .map(str::to_owned),
-        reported: statement.and_then(|statement| match statement.source {
-            Source::Event(time) => time.map(Time),
-            Source::Status => None,
-        }),
+        reported: statement.and_then(|statement| statement.time.map(Time)),
         tone: match tone {
             Tone::Bad => "bad",
             Tone::Notable => "notable",
@@ -163,12 +159,13 @@ fn own_state(row: &LimitRow, workers: &[&LimitObject]) -> (String, Tone) {
 }
 
 /// Returns the state that the controller's statement implies for a limit or lock that was not read.
-fn reported_state(key: &LimitKey, statement: &Statement<'_>) -> (String, Tone) {
+fn reported_state(key: &LimitKey, statement: &Statement) -> (String, Tone) {
     let is_about_worker = statement
         .limit
+        .as_ref()
         .and_then(LimitKey::parent)
         .is_some_and(|(family, _)| family == *key);
-    let (state, tone) = match Reason::parse(statement.reason) {
+    let (state, tone) = match statement.reason {
         Reason::WaitingForSlots if key.kind == LimitKind::Lock => ("Held", Tone::Plain),
 
         Reason::WaitingForSlots if is_about_worker => ("Worker full", Tone::Plain),
@@ -177,8 +174,8 @@ fn reported_state(key: &LimitKey, statement: &Statement<'_>) -> (String, Tone) {
 
         Reason::LimitPaused if is_about_worker => ("Worker paused", Tone::Notable),
         Reason::LimitPaused => ("Paused", Tone::Notable),
-        reason if reason.needs_attention() => (statement.reason, Tone::Bad),
-        _ => (statement.reason, Tone::Plain),
+        reason if reason.needs_attention() => (&*statement.reason_name, Tone::Bad),
+        _ => (&*statement.reason_name, Tone::Plain),
     };
     (state.to_owned(), tone)
 }

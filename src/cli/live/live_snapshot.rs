@@ -21,7 +21,7 @@ use crate::cli::query::model::diagnosis::Diagnosis;
 use crate::cli::query::model::request::RequestInfo;
 use crate::cli::query::model::visibility::HiddenRequests;
 use crate::cli::query::model::{health, leases};
-use crate::cli::query::read::basis::{Basis, Gap};
+use crate::cli::query::read::basis::Gap;
 use crate::cli::query::read::controller_health::ControllerHealth;
 use crate::cli::query::read::events;
 use crate::cli::query::read::limits::has_namespace_selector;
@@ -321,8 +321,8 @@ fn unexplained_note(cluster: &Snapshot) -> Option<String> {
         .map(|request| &request.view)
         .filter(|view| !view.is_gate_open() && cluster.now.since(view.arrival) >= COUNTED_WITHIN)
         .filter(|view| {
-            let basis = cluster.basis(&view.uid);
-            matches!(basis, Basis::Unknown(Gap::Limit(..) | Gap::Labels(_)))
+            let wait = cluster.wait(&view.uid);
+            wait.statement.is_none() && matches!(wait.gap, Some(Gap::Limit(..) | Gap::Labels(_)))
         })
         .count();
     let requests = format::counted(count, "waiting request");

@@ -12,7 +12,6 @@ use super::request_problems;
 use super::request_row::{self, ROWS_MAX, RequestRow};
 use crate::cli::command_line::{CommandLine, changes, with_cluster_flags};
 use crate::cli::output::format::{self, Time};
-use crate::cli::query::read::basis::Basis;
 use crate::cli::query::read::controller_health::{ControllerHealth, is_controller_absent};
 use crate::cli::query::read::unhealthy::{self, DESCRIBED_MAX, Group, Unhealthy};
 use crate::cli::query::report::explain::advice::beside_services;
@@ -136,7 +135,7 @@ fn pauses(snapshot: &LiveSnapshot, is_selected: &dyn Fn(&Name) -> bool) -> Vec<P
             continue;
         };
         let is_visible = is_selected(&view.namespace) || is_selected(&pause.key.namespace);
-        let is_computed = || matches!(cluster.basis(&view.uid), Basis::Computed);
+        let is_computed = || cluster.wait(&view.uid).is_computed();
         if pause.mode != Mode::Paused || !is_visible || !is_computed() {
             continue;
         }
@@ -362,12 +361,12 @@ fn why(request: &RequestRow) -> CommandLine {
 fn request_problem(snapshot: &LiveSnapshot, group: &BlockedRequests) -> Option<ProblemRow> {
     let first = snapshot.cluster.requests.get(&group.first)?;
     let status = request_status(&snapshot.cluster, &group.first)?;
-    if is_controller_absent(status.reason()) {
+    if is_controller_absent(status.reason) {
         // This affects every request, so it is reported only once.
         return None;
     }
 
-    let reason = status.reason();
+    let reason = status.reason;
     let row = request_row::found(snapshot, first);
     let who = match group.requests {
         1 => format!("{} {}/{}", row.kind, row.namespace, row.name),
@@ -395,7 +394,7 @@ fn request_problem(snapshot: &LiveSnapshot, group: &BlockedRequests) -> Option<P
         remedy: run(&command),
         who,
         command: command.to_string(),
-        reason: status.reason.into_owned(),
+        reason: status.reason_name.into_owned(),
         message: status.message,
         first: row,
     })
@@ -416,16 +415,14 @@ fn unresponsive_controller(live: &LiveSnapshot, namespace: Option<&str>) -> Opti
 
     // Only a limit that was read, and that should count the request, is evidence.
     let is_evidence = |uid: &Uid| {
-        matches!(cluster.basis(uid), Basis::Computed)
-            && cluster
-                .cause(uid)
-                .is_none_or(|cause| !cause.needs_attention())
+        let wait = cluster.wait(uid);
+        wait.is_computed() && !wait.reason.needs_attention()
     };
     let first = waiting
         .filter(|request| is_evidence(&request.view.uid))
         .min_by_key(|request| request.view.arrival)?;
     let status = request_status(cluster, &first.view.uid)?;
-    (status.reason() == Reason::NoController).then(|| ProblemRow {
+    (status.reason == Reason::NoController).then(|| ProblemRow {
         kind: ProblemKind::Requests,
         headline: None,
         summary: "no controller is responding to the waiting requests".to_owned(),
@@ -433,7 +430,7 @@ fn unresponsive_controller(live: &LiveSnapshot, namespace: Option<&str>) -> Opti
         who: ALL_REQUESTS.to_owned(),
         command: CommandLine::sluice("check").to_string(),
         first: request_row::found(live, first),
-        reason: status.reason.into_owned(),
+        reason: status.reason_name.into_owned(),
         message: status.message,
     })
 }

@@ -90,10 +90,10 @@ fn shortfall(
     request: &RequestInfo,
     answer: &Explanation,
 ) -> Option<(Vec<String>, Vec<RequestRow>)> {
-    if !answer.reason().is_capacity() {
+    if !answer.code.is_capacity() {
         return None;
     }
-    let key = snapshot.cluster.blocking_limit(&request.view.uid)?;
+    let key = snapshot.cluster.wait(&request.view.uid).limit?;
     let limit = snapshot.cluster.limits.get(&key)?;
     let detail = answer.limits.iter().find(|detail| detail.limit == key)?;
     let row = limit_row(snapshot, &key, None);

@@ -4,12 +4,12 @@
 
 use std::collections::BTreeMap;
 
-use crate::cli::query::read::basis::{Basis, Gap};
+use crate::cli::query::read::basis::Gap;
 use crate::cli::query::read::events::REJECTION_REASONS;
 use crate::cli::query::read::snapshot::Snapshot;
 use crate::cli::query::report::named_slots;
 use crate::cli::query::report::request_status::request_status;
-use crate::ledger::{BlockedRequests, Cause, LimitKey, Name, Reason, Uid};
+use crate::ledger::{BlockedRequests, LimitKey, Name, Reason, Uid};
 
 /// The reason of a request, and the limits that it concerns.
 type GroupKey = (Reason, Vec<LimitKey>);
@@ -44,52 +44,37 @@ pub(super) fn groups(
 }
 
 fn problem(cluster: &Snapshot, uid: &Uid) -> Option<GroupKey> {
-    match cluster.basis(uid) {
-        Basis::Computed => computed(cluster, uid),
-        Basis::Reported(statement) => reported(cluster, uid, Reason::parse(statement.reason)),
-        Basis::Unknown(Gap::Search(missing)) => Some((Reason::LimitNotFound, vec![missing])),
-        Basis::Unknown(Gap::Limit(..) | Gap::Labels(_) | Gap::Queue(_)) => None,
-    }
-}
-
-fn computed(cluster: &Snapshot, uid: &Uid) -> Option<GroupKey> {
-    match cluster.cause(uid) {
-        Some(cause) if cause.code() != Reason::LimitPending => {
-            let is_problem = cause.needs_attention() || is_blocked_by_paused_name(cluster, &cause);
-            is_problem.then(|| (cause.code(), Vec::from_iter(cause.limit().cloned())))
-        }
+    let wait = cluster.wait(uid);
+    let reason = match wait.reason {
         // Nothing visible blocks the request, so its grant may be overdue. Composing the status is too
         // slow for the other requests of a long queue.
-        _ => {
-            let reason = request_status(cluster, uid)?.reason();
-            REJECTION_REASONS
-                .contains(&reason)
-                .then(|| (reason, Vec::new()))
+        Reason::Pending | Reason::LimitPending if wait.is_computed() => {
+            let inferred = request_status(cluster, uid)?.reason;
+            REJECTION_REASONS.contains(&inferred).then_some(inferred)?
         }
-    }
-}
-
-/// A timeout is listed only because its cause, which may be a problem, has no event.
-fn reported(cluster: &Snapshot, uid: &Uid, reason: Reason) -> Option<GroupKey> {
+        Reason::SlotTimeout if matches!(wait.gap, Some(Gap::Search(_))) => Reason::LimitNotFound,
+        reason => reason,
+    };
     if REJECTION_REASONS.contains(&reason) {
         return Some((reason, Vec::new()));
     }
-    if let Some(Gap::Search(missing)) = cluster.gap_of(uid) {
-        return Some((Reason::LimitNotFound, vec![missing]));
-    }
 
-    let is_listed = reason.needs_attention()
-        || matches!(
-            reason,
-            Reason::LimitPaused | Reason::NamesPaused | Reason::SlotTimeout
-        );
-    is_listed.then(|| (reason, cluster.named_limits(uid)))
+    let is_reported = wait.statement.is_some();
+    let is_problem = match reason {
+        // A timeout is listed only because its cause, which may be a problem, has no event.
+        Reason::LimitPaused | Reason::SlotTimeout => is_reported,
+        Reason::NamesPaused => is_reported || has_paused_name(cluster, wait.limit.as_ref()?),
+        reason => reason.needs_attention(),
+    };
+    let limits = if is_reported && !matches!(wait.gap, Some(Gap::Search(_))) {
+        cluster.named_limits(uid)
+    } else {
+        Vec::from_iter(wait.limit)
+    };
+    is_problem.then_some((reason, limits))
 }
 
-fn is_blocked_by_paused_name(cluster: &Snapshot, cause: &Cause) -> bool {
-    cause.code() == Reason::NamesPaused
-        && cause
-            .limit()
-            .and_then(|key| named_slots::of(cluster.limits.get(key)?))
-            .is_some_and(|names| !names.paused().is_empty())
+fn has_paused_name(cluster: &Snapshot, key: &LimitKey) -> bool {
+    let names = cluster.limits.get(key).and_then(named_slots::of);
+    names.is_some_and(|names| !names.paused().is_empty())
 }

@@ -9,7 +9,6 @@ use super::live_snapshot::LiveSnapshot;
 use crate::cli::output::format::{self, Time};
 use crate::cli::query::model::leases;
 use crate::cli::query::model::request::RequestInfo;
-use crate::cli::query::read::basis::Basis;
 use crate::cli::query::read::reach::root;
 use crate::cli::query::read::snapshot::Snapshot;
 use crate::cli::query::report::overtaking::Overtakable;
@@ -217,19 +216,15 @@ pub(super) fn queue(snapshot: &LiveSnapshot, limit: &LimitKey) -> (Vec<RequestRo
 
         let status = read_status(&snapshot.cluster, &mut reader, &waiter.uid)
             .unwrap_or_else(RequestStatus::unevaluated);
-        let overtakable = Overtakable::in_queue(&snapshot.cluster, waiter, status.reason());
-        let other_limit = snapshot
-            .cluster
-            .blocking_limit(&waiter.uid)
-            .filter(|blocking| {
-                blocking != limit && *blocking != waiter.limit && root(blocking) != *limit
-            });
+        let overtakable = Overtakable::in_queue(&snapshot.cluster, waiter, status.reason);
+        let other_limit = snapshot.cluster.wait(&waiter.uid).limit.filter(|blocking| {
+            blocking != limit && *blocking != waiter.limit && root(blocking) != *limit
+        });
         // The view states the limit's own pause once, above the queue.
         let is_own_pause =
-            is_paused && other_limit.is_none() && status.reason() == Reason::LimitPaused;
-        let has_other_cause = status.phase() == RequestPhase::Waiting
-            && !status.reason().is_capacity()
-            && !is_own_pause;
+            is_paused && other_limit.is_none() && status.reason == Reason::LimitPaused;
+        let has_other_cause =
+            status.phase == RequestPhase::Waiting && !status.reason.is_capacity() && !is_own_pause;
         let mut notes = notes(&snapshot.cluster, waiter, limit, overtakable);
         if !has_other_cause && let Some(other) = other_limit {
             notes.push(format!(
@@ -286,15 +281,12 @@ fn notes(
 /// Returns whether two requests are waiting for the same thing for the same reason.
 fn can_merge(cluster: &Snapshot, left: &Waiter, right: &Waiter) -> bool {
     let reason = |waiter: &Waiter| {
+        let wait = cluster.wait(&waiter.uid);
         let cause = cluster.cause(&waiter.uid);
-        let reported = match cluster.basis(&waiter.uid) {
-            Basis::Reported(statement) => Some(Reason::parse(statement.reason)),
-            Basis::Computed | Basis::Unknown(_) => None,
-        };
         (
             cause.filter(|cause| !cause.code().is_capacity()),
-            reported.filter(|reason| !reason.is_capacity()),
-            cluster.blocking_limit(&waiter.uid),
+            (!wait.reason.is_capacity()).then_some(wait.reason),
+            wait.limit,
         )
     };
     left.namespace == right.namespace

@@ -274,7 +274,7 @@ fn without_object(snapshot: &LiveSnapshot, key: &LimitKey, namespace: Option<&st
     {
         message = format!(
             "{}; {message}",
-            cluster.lock_names.substitute(statement.message)
+            cluster.lock_names.substitute(&statement.message)
         );
     }
 

@@ -14,6 +14,7 @@ use super::views::{All, Limit, Route, View, commands, view};
 use crate::cli::fixtures::{self, NOW, limit, live_snapshot, lock, waiting};
 use crate::cli::query::model::leases;
 use crate::cli::query::model::lock_names::LockNames;
+use crate::cli::query::model::request::Statement;
 use crate::cli::query::model::visibility::Listing;
 use crate::cli::query::read::controller_health::{ControllerHealth, Controllers};
 use crate::cli::query::report::rows;
@@ -246,7 +247,7 @@ fn rejected_pod_updates_are_listed_as_problems() {
         ("first", "RevealRefused"),
         ("calm", "WaitingForSlots"),
     ] {
-        let event = (reason.to_owned(), "policy 'labels' denied it".to_owned());
+        let event = Statement::new(reason, "policy 'labels' denied it");
         let uid = format!("uid-{name}");
         snapshot
             .cluster

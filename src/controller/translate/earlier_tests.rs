@@ -276,7 +276,7 @@ fn limit_without_its_names_grants_nothing() {
         ledger.handle(now(2), Command::RequestSeen(Box::new(newcomer)));
         reconcile(&mut ledger);
         let status = ledger.request_status(&"new".into(), |_| true).unwrap();
-        assert_eq!(status.reason(), Reason::NamesMissing);
+        assert_eq!(status.reason, Reason::NamesMissing);
     }
 }
 

@@ -239,7 +239,7 @@ impl Store for Embedded {
             if claim.status.reason.is_empty()
                 && let Some(waiting) = server.pending_status(stored)
             {
-                claim.status.reason = waiting.reason.into_owned();
+                claim.status.reason = waiting.reason_name.into_owned();
                 claim.status.message = waiting.message;
             }
             claim.status.ahead = server.ahead(stored);

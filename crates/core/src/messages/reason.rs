@@ -187,12 +187,6 @@ impl RequestPhase {
             Self::Held => "Held",
         }
     }
-
-    /// Parses the name of a phase.
-    pub fn parse(name: &str) -> Option<Self> {
-        let all = [Self::Waiting, Self::Granting, Self::Aborting, Self::Held];
-        all.into_iter().find(|phase| phase.as_str() == name)
-    }
 }
 
 #[cfg(test)]

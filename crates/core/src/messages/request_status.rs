@@ -12,10 +12,12 @@ use crate::data::LimitKey;
 /// The state of a request, with a reason and a message.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RequestStatus {
-    /// `Waiting`, `Granting`, `Aborting` or `Held`. See [`phase`](Self::phase).
-    pub state: &'static str,
-    /// The reason, in CamelCase. See [`reason`](Self::reason()).
-    pub reason: Cow<'static, str>,
+    /// The phase of the request.
+    pub phase: RequestPhase,
+    /// Why the request is waiting. [`Reason::Unknown`] in any other phase.
+    pub reason: Reason,
+    /// The reason in output. Where that is unknown, the phase, or the name that a controller reported.
+    pub reason_name: Cow<'static, str>,
     /// The message without usage figures, for tables.
     pub brief: String,
     /// The full message, with current usage figures.
@@ -30,8 +32,9 @@ impl RequestStatus {
     /// Returns the status of a waiting request.
     pub(crate) fn waiting(cause: &Cause, message: WaitMessage) -> Self {
         Self {
-            state: RequestPhase::Waiting.as_str(),
-            reason: cause.reason().into(),
+            phase: RequestPhase::Waiting,
+            reason: cause.code(),
+            reason_name: cause.reason().into(),
             brief: message.summary.unwrap_or_else(|| message.text.clone()),
             message: message.text,
             needs_attention: cause.needs_attention(),
@@ -46,25 +49,15 @@ impl RequestStatus {
 
     /// Returns the status of a request that is not waiting and needs no user action.
     pub(crate) fn in_phase(phase: RequestPhase, message: &str) -> Self {
-        let state = phase.as_str();
         Self {
-            state,
-            reason: state.into(),
+            phase,
+            reason: Reason::Unknown,
+            reason_name: phase.as_str().into(),
             brief: message.to_owned(),
             message: message.to_owned(),
             needs_attention: false,
             limit: None,
         }
-    }
-
-    /// Returns the `state` field as an enum. An unrecognised state counts as waiting.
-    pub fn phase(&self) -> RequestPhase {
-        RequestPhase::parse(self.state).unwrap_or(RequestPhase::Waiting)
-    }
-
-    /// Returns the `reason` field as an enum: [`Reason::Unknown`] unless the request is waiting.
-    pub fn reason(&self) -> Reason {
-        Reason::parse(&self.reason)
     }
 }
 

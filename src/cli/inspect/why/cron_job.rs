@@ -37,7 +37,7 @@ pub(super) async fn run(
 ) -> Result<(), CliError> {
     let (reason, message) = match cron_jobs::next_run(cron_job) {
         Some(run) => match find_mistake(server, run.clone()).await? {
-            Some(status) => (status.reason.to_string(), cannot_start(&status)),
+            Some(status) => (status.reason_name.to_string(), cannot_start(&status)),
             None => (NO_JOBS.to_owned(), requested(&run)),
         },
         None => (

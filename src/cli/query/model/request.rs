@@ -4,16 +4,13 @@
 use std::collections::BTreeMap;
 
 use kube::api::DynamicObject;
-use serde::Deserialize as _;
 
 use super::workload::Workload;
-use crate::api::claim::LimitReference;
 use crate::api::names;
 use crate::cli::args::kind::matches_kind;
 use crate::cli::output::format;
 use crate::cli::output::table::printable;
 use crate::controller::translate::PodWire;
-use crate::controller::translate::event::referenced_limit;
 use crate::ledger::{
     BlockingPods, ClaimPhase, HolderKind, Lease, LimitKey, Micros, Name, PodPhase, Reason,
     RequestView, Uid,
@@ -22,31 +19,53 @@ use crate::ledger::{
 /// Container waiting reasons that are part of a normal start.
 const STARTING: [&str; 2] = ["ContainerCreating", "PodInitializing"];
 
-/// A CamelCase reason and a message.
-pub(crate) type EventSummary = (String, String);
-
-/// An event that a controller emitted for a pod or Job.
+/// What an event or a status reports about a request.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct ControllerEvent {
-    pub(crate) summary: EventSummary,
+pub(crate) struct Statement {
+    pub(crate) reason: Reason,
+    /// The reason as it was written. A kubelet or a newer controller has further ones.
+    pub(crate) reason_name: String,
+    pub(crate) message: String,
+    /// The time of the event. A status has none, and is not renewed.
     pub(crate) time: Option<Micros>,
     /// The limit or lock that the message blames. Earlier controllers name none.
     pub(crate) limit: Option<LimitKey>,
-    /// The old pods that the message blames.
+    /// The old pods of the request's own workload that the message blames.
     pub(crate) old_pods: Option<BlockingPods>,
+}
+
+impl Statement {
+    /// Creates a statement that has only a reason and a message, and escapes both.
+    pub(crate) fn new(reason: &str, message: &str) -> Self {
+        Self {
+            reason: Reason::parse(reason),
+            reason_name: printable(reason),
+            message: printable(message),
+            time: None,
+            limit: None,
+            old_pods: None,
+        }
+    }
+
+    /// Returns a suffix such as ` (from an event 5s ago)`, which is empty for a status.
+    pub(crate) fn age(&self, now: Micros) -> String {
+        self.time.map_or_else(String::new, |time| {
+            format!(" (from an event {} ago)", format::age(now, time))
+        })
+    }
 }
 
 /// The latest events of a pod or Job. A timeout is retained separately, so that it hides no cause.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct LatestEvents {
-    timeout: Option<ControllerEvent>,
-    other: Option<ControllerEvent>,
+    timeout: Option<Statement>,
+    other: Option<Statement>,
 }
 
 impl LatestEvents {
     /// Records an event, unless a newer one of its kind is known.
-    pub(crate) fn record(&mut self, event: ControllerEvent) {
-        let latest = match Reason::parse(&event.summary.0) {
+    pub(crate) fn record(&mut self, event: Statement) {
+        let latest = match event.reason {
             Reason::SlotTimeout => &mut self.timeout,
             _ => &mut self.other,
         };
@@ -56,11 +75,11 @@ impl LatestEvents {
     }
 
     /// Returns the event that explains a request which is still waiting.
-    pub(crate) fn of_wait(&self) -> Option<&ControllerEvent> {
+    pub(crate) fn of_wait(&self) -> Option<&Statement> {
         self.other.as_ref().or(self.timeout.as_ref())
     }
 
-    pub(crate) fn newest(&self) -> Option<&ControllerEvent> {
+    pub(crate) fn newest(&self) -> Option<&Statement> {
         self.other
             .iter()
             .chain(&self.timeout)
@@ -69,15 +88,10 @@ impl LatestEvents {
 }
 
 #[cfg(test)]
-impl From<EventSummary> for LatestEvents {
-    fn from(summary: EventSummary) -> Self {
+impl From<Statement> for LatestEvents {
+    fn from(event: Statement) -> Self {
         let mut events = Self::default();
-        events.record(ControllerEvent {
-            summary,
-            time: None,
-            limit: None,
-            old_pods: None,
-        });
+        events.record(event);
         events
     }
 }
@@ -102,7 +116,7 @@ pub(crate) struct RequestInfo {
     /// The `pod-template-hash` of a Deployment's pod.
     pub(crate) template: Option<String>,
     /// The reason and message in the status of a claim, or of a failed pod or Job.
-    pub(crate) reported: Option<EventSummary>,
+    pub(crate) reported: Option<Statement>,
     /// The scheduler's message, if the pod is unschedulable.
     pub(crate) unscheduled: Option<String>,
     /// The scheduling gates of other controllers.
@@ -145,8 +159,6 @@ pub(crate) struct Health {
     pub(super) scheduling_group: Option<String>,
     /// When the claim was last renewed, by the API server's clock.
     pub(crate) renewed_at: Option<Micros>,
-    /// The limit or lock that the claim's status blames for its wait.
-    pub(crate) reported_limit: Option<LimitKey>,
 }
 
 impl Health {
@@ -159,7 +171,6 @@ impl Health {
                 .map(printable),
             scheduling_group: pod.scheduling_group().map(printable),
             renewed_at: None,
-            reported_limit: None,
         }
     }
 
@@ -182,13 +193,11 @@ impl Health {
             .map(|time| time.0)
             .max();
 
-        let limit = LimitReference::deserialize(&claim.data["status"]["limit"]).ok();
         let micros = latest.and_then(|time| u64::try_from(time.as_microsecond()).ok());
         Self {
             waiting_reason: None,
             scheduling_group: None,
             renewed_at: micros.map(Micros),
-            reported_limit: limit.as_ref().map(referenced_limit),
         }
     }
 }

@@ -7,31 +7,8 @@
 use super::limits::has_namespace_selector;
 use super::snapshot::{Snapshot, Unread};
 use crate::cli::query::model::leases;
-use crate::ledger::{
-    BlockingPods, Cause, LimitKey, Micros, Reason, RequestState, RequestStatus, Uid,
-};
-
-/// What the controller last reported about a waiting request.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Statement<'a> {
-    /// A string, because a newer controller may have further reasons.
-    pub(crate) reason: &'a str,
-    pub(crate) message: &'a str,
-    /// The limit or lock that the message blames. Earlier controllers name none.
-    pub(crate) limit: Option<&'a LimitKey>,
-    /// The old pods of the request's own workload that the message blames.
-    pub(crate) old_pods: Option<&'a BlockingPods>,
-    pub(crate) source: Source,
-}
-
-/// Where the controller wrote a [`Statement`].
-#[derive(Clone, Copy, Debug)]
-pub(crate) enum Source {
-    /// An event, which occurred at this time.
-    Event(Option<Micros>),
-    /// The status of a claim, which has no time and is not renewed.
-    Status,
-}
+use crate::cli::query::model::request::Statement;
+use crate::ledger::{Cause, LimitKey, Reason, RequestState, RequestStatus, Uid};
 
 /// Something that the snapshot lacks to compute a request's status.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -46,35 +23,75 @@ pub(crate) enum Gap {
     Queue(LimitKey),
 }
 
-/// The source of a request's status.
+/// Why a request is waiting, according to the dry run or to the controller.
 #[derive(Clone, Debug)]
-pub(crate) enum Basis<'a> {
-    Computed,
-    Reported(Statement<'a>),
-    /// The computation is incomplete, and the controller has no readable statement.
-    Unknown(Gap),
+pub(crate) struct Wait<'a> {
+    /// [`Reason::Pending`] if nothing is known to block the request.
+    pub(crate) reason: Reason,
+    /// The limit or lock that blocks the request, if that is known.
+    pub(crate) limit: Option<LimitKey>,
+    /// The controller's statement, if it is the source of the reason.
+    pub(crate) statement: Option<&'a Statement>,
+    /// What the dry run lacks. Without a statement, the reason is then incomplete.
+    pub(crate) gap: Option<Gap>,
+}
+
+impl Wait<'_> {
+    /// Returns whether the dry run alone explains the wait.
+    pub(crate) fn is_computed(&self) -> bool {
+        self.statement.is_none() && self.gap.is_none()
+    }
 }
 
 impl Snapshot {
-    /// Chooses the source of a request's status. Composes no text, so it suits long queues.
-    pub(crate) fn basis(&self, uid: &Uid) -> Basis<'_> {
-        let Some(state) = self.state_that_depends_on_limits(uid) else {
-            return Basis::Computed;
-        };
-        let statement = self.statement(uid);
-        if let Some(statement) = statement
-            && self.is_known_only_to_controller(uid, Reason::parse(statement.reason))
-        {
-            return Basis::Reported(statement);
-        }
+    /// Returns why a request is waiting. Composes no text, so it suits long queues.
+    pub(crate) fn wait(&self, uid: &Uid) -> Wait<'_> {
+        let state = self.state_that_depends_on_limits(uid);
+        let gap = state.as_ref().and_then(|state| self.gap(uid, state));
+        let statement = state.and(self.statement(uid)).filter(|statement| {
+            self.is_known_only_to_controller(uid, statement.reason)
+                || gap.as_ref().is_some_and(|gap| gap.is_filled_by(statement))
+        });
 
-        let Some(gap) = self.gap(uid, &state) else {
-            return Basis::Computed;
-        };
-        match statement.filter(|statement| statement.fills(&gap)) {
-            Some(statement) => Basis::Reported(statement),
-            None => Basis::Unknown(gap),
+        let cause = self.cause(uid);
+        let computed = cause.as_ref().map_or(Reason::Pending, Cause::code);
+        let limit = statement
+            .and_then(|statement| statement.limit.as_ref())
+            // The statement may predate an edit of the request.
+            .filter(|key| self.named_as(uid, key).is_some())
+            .or_else(|| cause.as_ref()?.limit())
+            .or_else(|| self.only_candidate(uid, gap.as_ref()?));
+        Wait {
+            reason: statement.map_or(computed, |statement| statement.reason),
+            limit: limit.cloned(),
+            statement,
+            gap,
         }
+    }
+
+    /// Returns the limit of a gap, unless another limit of the request may block it just as well.
+    fn only_candidate<'a>(&self, uid: &Uid, gap: &'a Gap) -> Option<&'a LimitKey> {
+        match gap {
+            Gap::Limit(key, _) => {
+                let is_only = self.named_limits(uid).iter().all(|named| named == key);
+                is_only.then_some(key)
+            }
+            Gap::Labels(key) | Gap::Search(key) | Gap::Queue(key) => Some(key),
+        }
+    }
+
+    /// Returns the key by which a request names a limit: the same, its family's or a worker's.
+    pub(super) fn named_as(&self, uid: &Uid, key: &LimitKey) -> Option<LimitKey> {
+        let is_worker_of = |worker: &LimitKey, family: &LimitKey| {
+            worker.parent().is_some_and(|(parent, _)| parent == *family)
+        };
+        let named = self.named_limits(uid);
+        if named.contains(key) {
+            return Some(key.clone());
+        }
+        named
+            .into_iter()
+            .find(|named| is_worker_of(key, named) || is_worker_of(named, key))
     }
 
     /// Returns the computed cause of a wait, unless it rests on something that was not read.
@@ -94,14 +111,9 @@ impl Snapshot {
             .request_status(uid, |limit| !self.is_partly_read(limit))
     }
 
-    /// Returns whether [`Self::basis`] may need a statement other than that of a rejected write.
+    /// Returns whether [`Self::wait`] may need a statement other than that of a rejected write.
     pub(super) fn needs_statement(&self, uid: &Uid) -> bool {
-        self.gap_of(uid).is_some() || self.may_miss_back_off(uid)
-    }
-
-    /// Returns what the snapshot lacks to compute a request's status, if anything.
-    pub(crate) fn gap_of(&self, uid: &Uid) -> Option<Gap> {
-        self.gap(uid, &self.state_that_depends_on_limits(uid)?)
+        self.wait(uid).gap.is_some() || self.may_miss_back_off(uid)
     }
 
     /// Returns whether the message about a request's missing limit suggests what it meant.
@@ -111,27 +123,10 @@ impl Snapshot {
             .is_some_and(|request| self.ledger.has_suggestion(missing, &request.view.namespace))
     }
 
-    fn statement(&self, uid: &Uid) -> Option<Statement<'_>> {
-        if let Some(event) = self.events.get(uid).and_then(|events| events.of_wait()) {
-            let (reason, message) = &event.summary;
-            return Some(Statement {
-                reason,
-                message,
-                limit: event.limit.as_ref(),
-                old_pods: event.old_pods.as_ref(),
-                source: Source::Event(event.time),
-            });
-        }
-
-        let request = self.requests.get(uid)?;
-        let (reason, message) = request.reported.as_ref()?;
-        (!reason.is_empty()).then_some(Statement {
-            reason,
-            message,
-            limit: request.health.reported_limit.as_ref(),
-            old_pods: None,
-            source: Source::Status,
-        })
+    fn statement(&self, uid: &Uid) -> Option<&Statement> {
+        let event = self.events.get(uid).and_then(|events| events.of_wait());
+        let status = self.requests.get(uid)?.reported.as_ref();
+        event.or(status.filter(|status| !status.reason_name.is_empty()))
     }
 
     fn state_that_depends_on_limits(&self, uid: &Uid) -> Option<RequestState> {
@@ -209,18 +204,21 @@ impl Snapshot {
     }
 }
 
-impl Statement<'_> {
-    fn fills(&self, gap: &Gap) -> bool {
-        let reason = Reason::parse(self.reason);
-        match gap {
-            Gap::Limit(..) | Gap::Labels(_) => true,
+impl Gap {
+    fn is_filled_by(&self, statement: &Statement) -> bool {
+        let reason = statement.reason;
+        match self {
+            Self::Limit(..) | Self::Labels(_) => true,
             // The statement may predate an edit of the request.
-            Gap::Search(missing) => {
+            Self::Search(missing) => {
                 matches!(reason, Reason::LimitNotFound | Reason::SlotTimeout)
-                    && self.limit.is_none_or(|limit| limit == missing)
+                    && statement
+                        .limit
+                        .as_ref()
+                        .is_none_or(|limit| limit == missing)
             }
             // The snapshot would have found any other cause, so that one is over.
-            Gap::Queue(_) => reason.is_capacity() || reason == Reason::SlotTimeout,
+            Self::Queue(_) => reason.is_capacity() || reason == Reason::SlotTimeout,
         }
     }
 }

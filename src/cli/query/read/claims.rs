@@ -5,24 +5,22 @@
 
 use kube::Client;
 use kube::api::{DynamicObject, ListParams};
+use serde::Deserialize as _;
+use serde_json::Value;
 
 use super::requests;
+use crate::api::claim::LimitReference;
 use crate::cli::error::CliError;
 use crate::cli::objects::list_pages;
 use crate::cli::output::table::printable;
-use crate::cli::query::model::request::{self, Health, RequestInfo};
+use crate::cli::query::model::request::{self, Health, RequestInfo, Statement};
 use crate::controller::translate;
 use crate::ledger::{ClaimPhase, HolderKind, RequestView};
 
 /// Parses a claim as the controller does.
 pub(crate) fn read(object: DynamicObject, priority_max: Option<i32>) -> RequestInfo {
-    let text = |part: &str, field: &str| {
-        let text = object.data[part][field].as_str().unwrap_or_default();
-        printable(text)
-    };
-    let reason = text("status", "reason");
-    let message = text("status", "message");
-    let holder = Some(text("spec", "holder")).filter(|holder| !holder.is_empty());
+    let holder = object.data["spec"]["holder"].as_str().map(printable);
+    let reported = statement(&object.data["status"]);
     let requested = object.data["spec"]["priority"].as_i64();
     let health = Health::of_claim(&object);
 
@@ -32,7 +30,7 @@ pub(crate) fn read(object: DynamicObject, priority_max: Option<i32>) -> RequestI
         raises_priority: priority_max.is_none()
             && requested.is_some_and(|requested| requested > i64::from(view.priority)),
         has_request: true,
-        holder,
+        holder: holder.filter(|holder| !holder.is_empty()),
         workload: None,
         owner: None,
         template: None,
@@ -42,9 +40,19 @@ pub(crate) fn read(object: DynamicObject, priority_max: Option<i32>) -> RequestI
         rules: None,
         is_annotated_later: false,
         health,
-        reported: (!reason.is_empty() || !message.is_empty()).then_some((reason, message)),
+        reported,
         view,
     }
+}
+
+/// Returns the reason and the message in a claim's status, if it has either.
+fn statement(status: &Value) -> Option<Statement> {
+    let [reason, message] = ["reason", "message"].map(|field| status[field].as_str().unwrap_or(""));
+    let limit = LimitReference::deserialize(&status["limit"]).ok();
+    (!reason.is_empty() || !message.is_empty()).then(|| Statement {
+        limit: limit.as_ref().map(translate::event::referenced_limit),
+        ..Statement::new(reason, message)
+    })
 }
 
 /// Returns the display phase of a claim: the status phase, refined by `Releasing` and `Reusable`.

@@ -15,8 +15,7 @@ use super::requests::READS_MAX;
 use crate::api::names;
 use crate::cli::error::CliError;
 use crate::cli::objects::list_pages;
-use crate::cli::output::table::printable;
-use crate::cli::query::model::request::{ControllerEvent, LatestEvents};
+use crate::cli::query::model::request::{LatestEvents, Statement};
 use crate::controller::translate::event::{read_old_pods, read_related};
 use crate::ledger::{Micros, Name, Reason, Uid};
 
@@ -120,7 +119,7 @@ async fn rejections(client: &Client, namespace: Option<&str>) -> Option<Events> 
 }
 
 /// Retains the latest events of each object.
-pub(crate) fn latest(all: impl IntoIterator<Item = (Uid, ControllerEvent)>) -> Events {
+pub(crate) fn latest(all: impl IntoIterator<Item = (Uid, Statement)>) -> Events {
     let mut events = Events::new();
     for (uid, event) in all {
         events.entry(uid).or_default().record(event);
@@ -129,25 +128,18 @@ pub(crate) fn latest(all: impl IntoIterator<Item = (Uid, ControllerEvent)>) -> E
 }
 
 /// Parses an event of the controller, and returns it with the UID of its object.
-pub(crate) fn read(event: Event) -> Option<(Uid, ControllerEvent)> {
-    let time = time_of(&event);
-    let reason = event.reason?;
+pub(crate) fn read(event: Event) -> Option<(Uid, Statement)> {
+    let statement = Statement {
+        time: time_of(&event),
+        limit: event.related.and_then(read_related),
+        old_pods: event.metadata.annotations.as_ref().and_then(read_old_pods),
+        ..Statement::new(&event.reason?, &event.message.unwrap_or_default())
+    };
     let is_ours = event.reporting_component.as_deref() == Some(names::REPORTER);
     // These do not explain a wait, so they must not hide an earlier event.
     let is_uninformative =
-        Reason::parse(&reason) == Reason::Pending || reason == UNKNOWN_ANNOTATION;
-    if !is_ours || is_uninformative {
-        return None;
-    }
-
-    let summary = (reason, printable(&event.message.unwrap_or_default()));
-    let parsed = ControllerEvent {
-        summary,
-        time,
-        limit: event.related.and_then(read_related),
-        old_pods: event.metadata.annotations.as_ref().and_then(read_old_pods),
-    };
-    Some((event.involved_object.uid?.into(), parsed))
+        statement.reason == Reason::Pending || statement.reason_name == UNKNOWN_ANNOTATION;
+    (is_ours && !is_uninformative).then_some((event.involved_object.uid?.into(), statement))
 }
 
 fn time_of(event: &Event) -> Option<Micros> {
@@ -179,16 +171,14 @@ mod tests {
             event("SlotTimeout", 27, names::REPORTER),
             event("FailedScheduling", 30, "default-scheduler"),
         ];
-        let summary = ("RevealRefused".to_owned(), "why\\u{7}".to_owned());
         let time = Some(Micros(1_795_255_209_000_000));
         let latest = &latest(events.into_iter().filter_map(read))[&Uid::from("pod")];
-        let expected = ControllerEvent {
-            summary,
+        let expected = Statement {
             time,
-            limit: None,
-            old_pods: None,
+            message: "why\\u{7}".to_owned(),
+            ..Statement::new("RevealRefused", "")
         };
         assert_eq!(latest.of_wait(), Some(&expected));
-        assert_eq!(latest.newest().unwrap().summary.0, "SlotTimeout");
+        assert_eq!(latest.newest().unwrap().reason, Reason::SlotTimeout);
     }
 }

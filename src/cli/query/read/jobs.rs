@@ -14,8 +14,7 @@ use super::requests;
 use crate::api::{self, names};
 use crate::cli::error::CliError;
 use crate::cli::objects::list_as;
-use crate::cli::output::table::printable;
-use crate::cli::query::model::request::{self, EventSummary, Health, RequestInfo};
+use crate::cli::query::model::request::{self, Health, RequestInfo, Statement};
 use crate::cli::query::model::workload;
 use crate::controller::translate::{self, ExternalController, JobWire, LeftAlone};
 use crate::ledger::{Attempt, HolderKind, PodPhase, Reason, RequestView};
@@ -117,15 +116,15 @@ fn phase(object: &DynamicObject, view: &RequestView) -> &'static str {
 ///
 /// If the Job stopped waiting, its status shows only the deadline that Sluice set to fail it, so
 /// the reason is inferred from its annotations.
-fn failure(object: &DynamicObject, view: &RequestView) -> Option<EventSummary> {
+fn failure(object: &DynamicObject, view: &RequestView) -> Option<Statement> {
     let failed = failed(object)?;
     if view.attempt == Some(Attempt::TimedOut) {
         let (reason, message) = abandon_reason(view);
-        return Some((reason.to_string(), message.to_owned()));
+        return Some(Statement::new(reason.as_str(), message));
     }
 
-    let text = |field: &str| printable(failed[field].as_str().unwrap_or_default());
-    Some((text("reason"), text("message")))
+    let text = |field: &str| failed[field].as_str().unwrap_or_default();
+    Some(Statement::new(text("reason"), text("message")))
 }
 
 /// Infers why a Job stopped waiting from its annotations. The event has the exact reason, but

@@ -8,7 +8,7 @@ use crate::api::{self, names};
 use crate::cli::error::CliError;
 use crate::cli::objects::list_as;
 use crate::cli::output::table::printable;
-use crate::cli::query::model::request::{self, EventSummary, Health, RequestInfo};
+use crate::cli::query::model::request::{self, Health, RequestInfo, Statement};
 use crate::cli::query::model::workload::{self, OwnerInfo, Workload};
 use crate::controller::translate::{self, ParseGuard, PodStatusWire, PodWire};
 use crate::ledger::{HolderKind, RequestView};
@@ -107,11 +107,11 @@ fn display_phase(phase: Option<String>, view: &RequestView) -> String {
 }
 
 /// Returns the reason and message in the status of a failed pod.
-fn failure(status: &PodStatusWire) -> Option<EventSummary> {
+fn failure(status: &PodStatusWire) -> Option<Statement> {
     let reason = status.reason.as_deref()?;
     let message = status.message.as_deref().unwrap_or_default();
     let failed = status.phase.as_deref() == Some("Failed");
-    failed.then(|| (printable(reason), printable(message)))
+    failed.then(|| Statement::new(reason, message))
 }
 
 /// Returns the scheduler's message if the pod is unschedulable.

@@ -7,10 +7,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::basis::{Basis, Gap, Source, Statement};
+use super::basis::Wait;
 use super::snapshot::{LimitLookup, Snapshot, Unread};
 use crate::cli::query::model::leases;
-use crate::cli::query::model::request::RequestInfo;
+use crate::cli::query::model::request::{RequestInfo, Statement};
 use crate::ledger::{
     Amount, BlockingServices, LimitKey, LimitKind, LimitObject, Mode, Name, OldPods, Overtaking,
     Reason, RequestView, StatusReader, Uid, Uncounted, Waiter, WorkloadCapacity,
@@ -75,47 +75,6 @@ impl Snapshot {
         self.ledger.waiting_requests()
     }
 
-    /// Returns the limit or lock that blocks a waiting request, if that is known.
-    pub(crate) fn blocking_limit(&self, uid: &Uid) -> Option<LimitKey> {
-        let computed = || self.cause(uid)?.limit().cloned();
-        match self.basis(uid) {
-            Basis::Computed => computed(),
-            Basis::Reported(statement) => statement
-                .limit
-                // The statement may predate an edit of the request.
-                .filter(|key| self.named_as(uid, key).is_some())
-                .cloned()
-                .or_else(computed)
-                .or_else(|| self.only_candidate(uid, self.gap_of(uid)?)),
-            Basis::Unknown(gap) => self.only_candidate(uid, gap),
-        }
-    }
-
-    /// Returns the limit of a gap, unless another limit of the request may block it just as well.
-    fn only_candidate(&self, uid: &Uid, gap: Gap) -> Option<LimitKey> {
-        match gap {
-            Gap::Limit(key, _) => {
-                let is_only = self.named_limits(uid).iter().all(|named| *named == key);
-                is_only.then_some(key)
-            }
-            Gap::Labels(key) | Gap::Search(key) | Gap::Queue(key) => Some(key),
-        }
-    }
-
-    /// Returns the key by which a request names a limit: the same, its family's or a worker's.
-    fn named_as(&self, uid: &Uid, key: &LimitKey) -> Option<LimitKey> {
-        let is_worker_of = |worker: &LimitKey, family: &LimitKey| {
-            worker.parent().is_some_and(|(parent, _)| parent == *family)
-        };
-        let named = self.named_limits(uid);
-        if named.contains(key) {
-            return Some(key.clone());
-        }
-        named
-            .into_iter()
-            .find(|named| is_worker_of(key, named) || is_worker_of(named, key))
-    }
-
     /// Assigns each waiting request to the limit or lock that blocks it.
     pub(crate) fn waits(&self) -> Waits {
         let waiting = self
@@ -124,7 +83,7 @@ impl Snapshot {
             .filter_map(|(view, _)| self.requests.get(&view.uid));
         // The ledger would grant these, but only because it lacks objects.
         let held_back = self.requests.values().filter(|request| {
-            self.is_granting(&request.view.uid) && self.gap_of(&request.view.uid).is_some()
+            self.is_granting(&request.view.uid) && self.wait(&request.view.uid).gap.is_some()
         });
 
         let mut waits = Waits::default();
@@ -139,19 +98,12 @@ impl Snapshot {
 
     /// Returns the limit or lock that counts a request as waiting. A family counts for a worker that
     /// has no limit, or whose limit was not read.
-    fn queue_of(&self, uid: &Uid) -> Option<LimitKey> {
-        let key = self.blocking_limit(uid)?;
-        let reason = match self.basis(uid) {
-            Basis::Reported(statement) => Some(Reason::parse(statement.reason)),
-            Basis::Computed | Basis::Unknown(_) => self.cause(uid).map(|cause| cause.code()),
-        };
-        if reason == Some(Reason::NamespaceNotAllowed) {
-            return None;
-        }
-
+    pub(crate) fn queue_of(&self, uid: &Uid) -> Option<LimitKey> {
+        let Wait { reason, limit, .. } = self.wait(uid);
+        let key = limit.filter(|_| reason != Reason::NamespaceNotAllowed)?;
         let family = || self.family_of(&key).map(|family| family.key.clone());
         let counting = match self.limit(&key) {
-            LimitLookup::Read(_) if reason == Some(Reason::NameTaken) => family(),
+            LimitLookup::Read(_) if reason == Reason::NameTaken => family(),
             LimitLookup::Read(_) => None,
             LimitLookup::Absent => family(),
             LimitLookup::Unread(_) => self.named_as(uid, &key),
@@ -161,37 +113,26 @@ impl Snapshot {
 
     /// Returns the controller's latest statement about a request that an unread limit or lock blocks.
     /// One about the limit's state takes precedence over one about a single request.
-    pub(crate) fn statement_about(&self, key: &LimitKey) -> Option<Statement<'_>> {
-        let is_blocked = |uid: &Uid| {
-            self.blocking_limit(uid)
-                .and_then(|blocking| self.named_as(uid, &blocking))
-                .is_some_and(|named| named == *key)
+    pub(crate) fn statement_about(&self, key: &LimitKey) -> Option<&Statement> {
+        let of_waiter = |waiter: Waiter| {
+            let wait = self.wait(&waiter.uid);
+            let is_blocked = self.named_as(&waiter.uid, &wait.limit?)? == *key;
+            wait.statement.filter(|_| is_blocked)
         };
-        let rank = |statement: &Statement<'_>| {
+        let rank = |statement: &&Statement| {
             let is_about_request = matches!(
-                Reason::parse(statement.reason),
+                statement.reason,
                 Reason::ExceedsLimit
                     | Reason::NoDecay
                     | Reason::PodsOnly
                     | Reason::SlotTimeout
                     | Reason::WorkerUnknown
             );
-            let time = match statement.source {
-                Source::Event(time) => time,
-                Source::Status => None,
-            };
-            (!is_about_request, time)
+            (!is_about_request, statement.time)
         };
 
-        self.ledger
-            .waiters(key)
-            .iter()
-            .filter(|waiter| is_blocked(&waiter.uid))
-            .filter_map(|waiter| match self.basis(&waiter.uid) {
-                Basis::Reported(statement) => Some(statement),
-                Basis::Computed | Basis::Unknown(_) => None,
-            })
-            .max_by_key(rank)
+        let waiters = self.ledger.waiters(key).into_iter();
+        waiters.filter_map(of_waiter).max_by_key(rank)
     }
 
     /// Returns the usage of a limit or lock. A worker without a limit is idle, not missing.
@@ -200,9 +141,7 @@ impl Snapshot {
             LimitLookup::Read(limit) => self.usage_of(limit),
             LimitLookup::Absent => self.usage_of_idle_worker(key).unwrap_or(Usage::Missing),
             LimitLookup::Unread(why) => match self.statement_about(key) {
-                Some(statement) if Reason::parse(statement.reason) == Reason::LimitNotFound => {
-                    Usage::Missing
-                }
+                Some(statement) if statement.reason == Reason::LimitNotFound => Usage::Missing,
                 Some(_) | None => Usage::Unread(why),
             },
         }
@@ -253,7 +192,7 @@ impl Snapshot {
         }
     }
 
-    /// Returns a reader of computed statuses, which apply only if [`Self::basis`] selects them.
+    /// Returns a reader of computed statuses, which apply only if [`Self::wait`] selects them.
     pub(crate) fn status_reader(&self) -> StatusReader<'_> {
         self.ledger.status_reader()
     }

@@ -18,7 +18,7 @@ pub(crate) fn mistake(snapshot: &Snapshot, uid: &Uid) -> Option<RequestStatus> {
         .is_some_and(|spec| spec.capacity == 0);
 
     // A worker's label is not checked, because Kubernetes or a webhook may add it to the pod.
-    let is_mistake = match status.reason() {
+    let is_mistake = match status.reason {
         Reason::ExceedsLimit => !is_drained,
         Reason::LimitNotFound
         | Reason::NoDecay
@@ -106,7 +106,7 @@ mod tests {
         ] {
             for is_whole in [false, true] {
                 let found = mistake(&snapshot(&annotations, is_whole), &"cron".into());
-                let reason = found.map(|status| status.reason());
+                let reason = found.map(|status| status.reason);
                 assert_eq!(reason, expected, "{annotations}, whole: {is_whole}");
             }
         }

@@ -30,7 +30,7 @@ pub(super) fn infer(
 ) -> Option<(Reason, String)> {
     let is_overdue = |since| snapshot.now.since(since) >= GRANT_OVERDUE_AFTER;
     if matches!(
-        status.phase(),
+        status.phase,
         RequestPhase::Granting | RequestPhase::Aborting
     ) && let Some(granted_at) = grant_time(snapshot, uid)
     {
@@ -47,14 +47,14 @@ pub(super) fn infer(
     if !evidence.has_leader || !is_overdue(request.arrival) {
         return None;
     }
-    if status.reason() == Reason::LimitPending {
+    if status.reason == Reason::LimitPending {
         let message = format!(
             "{} has not been created or updated; if this persists, {REJECTION_ADVICE}",
             status.limit.as_ref()?
         );
         return Some((Reason::LimitNotCreated, message));
     }
-    if status.phase() != RequestPhase::Granting {
+    if status.phase != RequestPhase::Granting {
         return None;
     }
     if !evidence.is_uncounted {

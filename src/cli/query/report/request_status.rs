@@ -1,6 +1,6 @@
 //! The status of a waiting request, as reported by every command.
 //!
-//! [`Basis`] decides whether the core computes the status or the controller's statement is repeated.
+//! [`Snapshot::wait`] decides whether the core computes the status or the controller's statement is repeated.
 //! This module words it. Tested in `explain/tests.rs` and `explain/basis_tests.rs`.
 
 use super::mode::Inactive;
@@ -8,8 +8,8 @@ use super::overdue;
 use super::overtaking::is_blocked_by_holders;
 use crate::api::ConditionType;
 use crate::cli::command_line::with_cluster_flags;
-use crate::cli::output::format;
-use crate::cli::query::read::basis::{Basis, Gap, Source, Statement};
+use crate::cli::query::model::request::Statement;
+use crate::cli::query::read::basis::Gap;
 use crate::cli::query::read::controller_health::{
     ControllerHealth, is_controller_absent, no_leader_message, unserved_message,
 };
@@ -39,24 +39,22 @@ pub(crate) fn read_status(
     status.brief = with_cluster_flags(&status.brief);
 
     Some(match controller_health {
-        _ if status.phase() == RequestPhase::Held => status,
+        _ if status.phase == RequestPhase::Held => status,
         ControllerHealth::Unserved => with_reason(
             &status,
-            Reason::NamespaceNotServed.as_str(),
+            Reason::NamespaceNotServed,
             &unserved_message(&namespace),
         ),
         // The user can fix such a request without waiting for a controller.
         ControllerHealth::NoLeader(_)
-            if status.needs_attention && status.reason() != Reason::NoController =>
+            if status.needs_attention && status.reason != Reason::NoController =>
         {
             status
         }
-        ControllerHealth::NoLeader(since) => with_reason(
-            &status,
-            Reason::NoController.as_str(),
-            &no_leader_message(since),
-        ),
-        ControllerHealth::Unknown if status.phase() == RequestPhase::Granting => RequestStatus {
+        ControllerHealth::NoLeader(since) => {
+            with_reason(&status, Reason::NoController, &no_leader_message(since))
+        }
+        ControllerHealth::Unknown if status.phase == RequestPhase::Granting => RequestStatus {
             message: format!(
                 "{}, provided that a controller is running (you do not have permission to check)",
                 status.message
@@ -110,10 +108,11 @@ fn observed_status(
     controller_health: &ControllerHealth,
 ) -> Option<RequestStatus> {
     let status = reader.status(uid, |limit| !snapshot.is_partly_read(limit))?;
-    Some(match snapshot.basis(uid) {
-        Basis::Computed => computed(snapshot, uid, status, controller_health),
-        Basis::Reported(statement) => reported(snapshot, uid, statement),
-        Basis::Unknown(gap) => unknown(snapshot, uid, status, &gap),
+    let wait = snapshot.wait(uid);
+    Some(match (wait.statement, wait.gap) {
+        (Some(statement), _) => reported(snapshot, uid, statement, wait.limit),
+        (None, Some(gap)) => unknown(snapshot, uid, status, &gap),
+        (None, None) => computed(snapshot, uid, status, controller_health),
     })
 }
 
@@ -125,9 +124,9 @@ fn computed(
     controller_health: &ControllerHealth,
 ) -> RequestStatus {
     // The request is invalid, is being deleted, or has other gates, so its limits are irrelevant.
-    if status.phase() == RequestPhase::Waiting
+    if status.phase == RequestPhase::Waiting
         && status.limit.is_none()
-        && status.reason() != Reason::Pending
+        && status.reason != Reason::Pending
     {
         return status;
     }
@@ -145,43 +144,42 @@ fn computed(
     if !is_leaderless
         && let Some((reason, message)) = overdue::infer(snapshot, uid, &status, evidence)
     {
-        return with_reason(&status, reason.as_str(), &message);
+        return with_reason(&status, reason, &message);
     }
 
     if is_uncounted {
         let message = unresponsive_message(controller_health);
-        return with_reason(&status, Reason::NoController.as_str(), message);
+        return with_reason(&status, Reason::NoController, message);
     }
 
     with_pause_time(snapshot, status)
 }
 
 /// Repeats the controller's statement, with its age.
-fn reported(snapshot: &Snapshot, uid: &Uid, statement: Statement<'_>) -> RequestStatus {
-    let Statement {
-        reason,
-        message,
-        source,
-        ..
-    } = statement;
-    let parsed = Reason::parse(reason);
-    let age = match source {
-        Source::Event(Some(time)) => {
-            format!(" (from an event {} ago)", format::age(snapshot.now, time))
-        }
-        Source::Status if is_blocked_by_holders(parsed) => {
-            " (from the claim's status, whose figures may be outdated)".to_owned()
-        }
-        Source::Event(None) | Source::Status => String::new(),
+fn reported(
+    snapshot: &Snapshot,
+    uid: &Uid,
+    statement: &Statement,
+    limit: Option<LimitKey>,
+) -> RequestStatus {
+    let is_claim = snapshot
+        .requests
+        .get(uid)
+        .is_some_and(|request| request.view.claim.is_some());
+    let age = if is_claim && statement.time.is_none() && is_blocked_by_holders(statement.reason) {
+        " (from the claim's status, whose figures may be outdated)".to_owned()
+    } else {
+        statement.age(snapshot.now)
     };
 
     RequestStatus {
-        state: RequestPhase::Waiting.as_str(),
-        reason: reason.to_owned().into(),
-        brief: message.to_owned(),
-        message: format!("{message}{age}"),
-        needs_attention: parsed.needs_attention(),
-        limit: snapshot.blocking_limit(uid),
+        phase: RequestPhase::Waiting,
+        reason: statement.reason,
+        reason_name: statement.reason_name.clone().into(),
+        brief: statement.message.clone(),
+        message: format!("{}{age}", statement.message),
+        needs_attention: statement.reason.needs_attention(),
+        limit,
     }
 }
 
@@ -223,7 +221,7 @@ fn unknown(snapshot: &Snapshot, uid: &Uid, status: RequestStatus, gap: &Gap) -> 
         Gap::Search(missing) if snapshot.has_suggestion(uid, missing) => return status,
         Gap::Search(missing) => return maybe_elsewhere(status, missing),
     };
-    with_reason(&status, reason.as_str(), &message)
+    with_reason(&status, reason, &message)
 }
 
 /// Describes a missing limit that may exist in another namespace, so creating or ignoring it is not
@@ -243,7 +241,7 @@ fn maybe_elsewhere(status: RequestStatus, missing: &LimitKey) -> RequestStatus {
 /// Returns the status of a request for a limit whose conditions report a quarantine. Only the
 /// controller knows some of the causes, such as a namespace that it cannot read.
 fn quarantined(snapshot: &Snapshot, uid: &Uid, inferred: &RequestStatus) -> Option<RequestStatus> {
-    if inferred.phase() == RequestPhase::Held || inferred.needs_attention {
+    if inferred.phase == RequestPhase::Held || inferred.needs_attention {
         return None;
     }
 
@@ -260,14 +258,14 @@ fn quarantined(snapshot: &Snapshot, uid: &Uid, inferred: &RequestStatus) -> Opti
             brief,
             needs_attention: true,
             limit: Some(key),
-            ..with_reason(inferred, Reason::LimitQuarantined.as_str(), &message)
+            ..with_reason(inferred, Reason::LimitQuarantined, &message)
         })
     })
 }
 
 /// Adds the time of the pause to the message of a request that a paused limit or lock blocks.
 fn with_pause_time(snapshot: &Snapshot, mut status: RequestStatus) -> RequestStatus {
-    if status.reason() == Reason::LimitPaused
+    if status.reason == Reason::LimitPaused
         && let Some(key) = &status.limit
         && let Some(pause) = Inactive::in_snapshot(snapshot, key)
         && pause.since.is_some()
@@ -278,14 +276,14 @@ fn with_pause_time(snapshot: &Snapshot, mut status: RequestStatus) -> RequestSta
 }
 
 /// Replaces the reason and message.
-fn with_reason(status: &RequestStatus, reason: &str, message: &str) -> RequestStatus {
-    let parsed = Reason::parse(reason);
+fn with_reason(status: &RequestStatus, reason: Reason, message: &str) -> RequestStatus {
     RequestStatus {
-        state: RequestPhase::Waiting.as_str(),
-        reason: reason.to_owned().into(),
+        phase: RequestPhase::Waiting,
+        reason,
+        reason_name: reason.as_str().into(),
         brief: message.to_owned(),
         message: message.to_owned(),
-        needs_attention: parsed.is_controller_only() || is_controller_absent(parsed),
+        needs_attention: reason.is_controller_only() || is_controller_absent(reason),
         limit: status.limit.clone(),
     }
 }

@@ -70,7 +70,7 @@ impl Advice {
             holders::blocking(server, request, snapshot),
         );
         let status = snapshot.computed_wait(&request.view.uid);
-        let reason = status.as_ref().map(|status| status.reason());
+        let reason = status.as_ref().map(|status| status.reason);
 
         let mut advice = Self::default();
         let mut of_holders = unhealthy::diagnose(&blocking);
@@ -125,8 +125,9 @@ impl Advice {
         }
         if let Some(reason) = self.reason {
             explanation.reason = reason.as_str().into();
+            explanation.code = reason;
         }
-        if self.replaces == Some(explanation.reason()) {
+        if self.replaces == Some(explanation.code) {
             explanation.replace_status(self.diagnosis.clone());
         } else {
             explanation.add(self.diagnosis.clone());

@@ -5,6 +5,7 @@ use serde_json::json;
 
 use super::explain;
 use crate::cli::fixtures::{self, limit, waiting};
+use crate::cli::query::model::request::Statement;
 use crate::cli::query::model::visibility::Listing;
 
 fn pod(name: &str, minute: u32, slots: &str) -> DynamicObject {
@@ -27,7 +28,7 @@ fn explain_last(requests: &[DynamicObject], event: Option<(&str, &str)>) -> (Str
 
     let subject = fixtures::request(requests.last().unwrap());
     if let Some((reason, message)) = event {
-        let event = (reason.to_owned(), message.to_owned());
+        let event = Statement::new(reason, message);
         snapshot
             .events
             .insert(subject.view.uid.clone(), event.into());
@@ -48,6 +49,7 @@ fn statement_is_repeated_only_where_the_computation_has_a_gap() {
         (None, "local", reserved, "Granting", "being granted"),
         (None, "full", Some(("AbortRefused", "stated")), "AbortRefused", "stated"),
         (None, "closed/db", reserved, "SlotsReserved", "stated"),
+        (None, "closed/db", Some(("OfNewerController", "stated")), "OfNewerController", "stated"),
         (None, "closed/db", None, "LimitNotReadable", "sluice-viewer role in namespace closed"),
         (None, "unlisted/db", reserved, "SlotsReserved", "stated"),
         (None, "unlisted/db", None, "Pending", "was not read"),

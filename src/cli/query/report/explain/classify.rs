@@ -80,14 +80,14 @@ pub(super) fn classify(pod: &RequestInfo, snapshot: &Snapshot) -> StatusParts {
 fn waiting(pod: &RequestInfo, snapshot: &Snapshot) -> StatusParts {
     let mut status =
         request_status(snapshot, &pod.view.uid).unwrap_or_else(RequestStatus::unevaluated);
-    if status.reason() == Reason::OtherGates && !pod.other_gates.is_empty() {
+    if status.reason == Reason::OtherGates && !pod.other_gates.is_empty() {
         status.message = format!(
             "{}. Other gates: {}",
             status.message,
             pod.other_gates.join(", ")
         );
     }
-    (status.phase().into(), status.reason, status.message)
+    (status.phase.into(), status.reason_name, status.message)
 }
 
 fn held(pod: &RequestInfo, snapshot: &Snapshot) -> StatusParts {
@@ -344,8 +344,8 @@ fn held_by_claim(claim: &ClaimView, holds: &str) -> StatusParts {
 
 /// Describes a finished claim: its status message, and any slots that are still lingering.
 fn ended_claim(request: &RequestInfo, snapshot: &Snapshot) -> StatusParts {
-    let (reason, message) = request.reported.clone().unwrap_or_default();
-    let reason = Some(reason).filter(|reason| !reason.is_empty());
+    let reported = request.reported.as_ref();
+    let message = reported.map_or("", |status| &status.message);
     let mut text = format!("it has finished ({})", request.phase);
     if !message.is_empty() {
         text.push_str(&format!(": {message}"));
@@ -366,7 +366,10 @@ fn ended_claim(request: &RequestInfo, snapshot: &Snapshot) -> StatusParts {
         ));
     }
 
-    let reason = reason.unwrap_or_else(|| request.phase.clone());
+    let reason = reported
+        .map(|status| &status.reason_name)
+        .filter(|reason| !reason.is_empty());
+    let reason = reason.unwrap_or(&request.phase).clone();
     (State::Ended, reason.into(), text)
 }
 
@@ -429,19 +432,17 @@ fn ended(pod: &RequestInfo, snapshot: &Snapshot) -> StatusParts {
             .events
             .get(&pod.view.uid)
             .and_then(|events| events.newest())
-            .map(|event| &event.summary)
-            .filter(|(reason, _)| ABANDON_REASONS.contains(&Reason::parse(reason)));
+            .filter(|event| ABANDON_REASONS.contains(&event.reason));
         let reported = match pod.view.kind() {
             // A Job's status does not reliably show why it stopped waiting.
             HolderKind::Job => event.or(pod.reported.as_ref()),
             // The status is more specific than the event.
             HolderKind::Pod | HolderKind::Claim => pod.reported.as_ref().or(event),
         };
-        if let Some((reported_reason, cause)) = reported {
-            text.push_str(&format!(". {reported_reason}: {cause}"));
-            let parsed = Reason::parse(reported_reason);
-            if ABANDON_REASONS.contains(&parsed) {
-                reason = parsed.as_str();
+        if let Some(reported) = reported {
+            text.push_str(&format!(". {}: {}", reported.reason_name, reported.message));
+            if ABANDON_REASONS.contains(&reported.reason) {
+                reason = reported.reason.as_str();
             }
         }
         return (State::Ended, reason.into(), text);

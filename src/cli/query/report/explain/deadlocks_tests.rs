@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use super::*;
 use crate::cli::fixtures;
-use crate::cli::query::model::request::ControllerEvent;
+use crate::cli::query::model::request::Statement;
 use crate::cli::query::model::visibility::{HiddenRequests, Listing};
 use crate::ledger::{BlockingPods, LimitKey, LimitKind, Shortage, Workload};
 use crate::mock_api_server::mock_client;
@@ -371,8 +371,7 @@ async fn of_member(
     fixtures::restrict(&mut snapshot, &listings);
 
     let limit = LimitKey::new(LimitKind::Limit, "closed".into(), "db".into());
-    let event = ControllerEvent {
-        summary: ("WaitingForSlots".to_owned(), "any words".to_owned()),
+    let event = Statement {
         time: Some(crate::ledger::Micros(snapshot.now.0 - 30_000_000)),
         limit: Some(limit.clone()),
         old_pods: shortage.map(|shortage| BlockingPods {
@@ -383,6 +382,7 @@ async fn of_member(
             limit,
             shortage,
         }),
+        ..Statement::new("WaitingForSlots", "any words")
     };
     for uid in snapshot.requests.keys() {
         let events = snapshot.events.entry(uid.clone()).or_default();

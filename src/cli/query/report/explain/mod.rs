@@ -52,6 +52,10 @@ pub(crate) struct Explanation {
     /// Machine-readable reason in CamelCase. Matches the event reason of a waiting request, and the
     /// status reason of a finished claim.
     pub(crate) reason: Cow<'static, str>,
+    /// `reason` as an enum. Those that only an explanation can have, such as `NotManaged`, are
+    /// [`Reason::Unknown`].
+    #[serde(skip)]
+    pub(crate) code: Reason,
     /// Human-readable message.
     pub(crate) message: String,
     /// The parts of `message`. The first fact is the request's status.
@@ -102,12 +106,6 @@ pub(crate) struct Explanation {
 }
 
 impl Explanation {
-    /// Returns the `reason` field as an enum. Reasons that only an explanation can have, such as
-    /// `NotManaged`, are [`Reason::Unknown`].
-    pub(crate) fn reason(&self) -> Reason {
-        Reason::parse(&self.reason)
-    }
-
     /// Adds facts, options and a link to the message.
     pub(crate) fn add(&mut self, more: Diagnosis) {
         self.diagnosis.merge(more);
@@ -208,6 +206,7 @@ pub(crate) struct LimitDetail {
 /// Builds the explanation for a pod, claim or Job.
 pub(crate) fn explain(pod: &RequestInfo, snapshot: &Snapshot) -> Explanation {
     let (state, reason, status) = classify(pod, snapshot);
+    let code = Reason::parse(&reason);
     let whole_job = whole_job(pod, state, snapshot);
     let mut diagnosis = match &whole_job {
         None => Diagnosis::of_fact(status),
@@ -229,9 +228,9 @@ pub(crate) fn explain(pod: &RequestInfo, snapshot: &Snapshot) -> Explanation {
         .facts
         .extend(own_holders.or_else(|| engine_run::waiting_step(pod, state, snapshot)));
 
-    let command = suggest::command(Reason::parse(&reason), &view.uid, snapshot);
+    let command = suggest::command(code, &view.uid, snapshot);
     if command.is_some() {
-        let cost = suggest::cost(Reason::parse(&reason));
+        let cost = suggest::cost(code);
         diagnosis.facts.extend(cost.map(str::to_owned));
     }
 
@@ -242,11 +241,12 @@ pub(crate) fn explain(pod: &RequestInfo, snapshot: &Snapshot) -> Explanation {
         uid: view.uid.to_string(),
         state,
         command: command.as_ref().map(ToString::to_string),
-        overtakable: Overtakable::of(snapshot, &view.uid, Reason::parse(&reason)),
-        overtaking_rule: is_blocked_by_holders(Reason::parse(&reason))
+        overtakable: Overtakable::of(snapshot, &view.uid, code),
+        overtaking_rule: is_blocked_by_holders(code)
             .then(|| snapshot.overtaking_rule(&view.uid))
             .flatten(),
         reason,
+        code,
         message: diagnosis.to_string(),
         diagnosis,
         phase: pod.phase.clone(),
@@ -382,7 +382,7 @@ pub(crate) fn describe_state(
         State::Held if pod.view.claim.is_some() => {
             (format!("holds its slots ({})", pod.phase), Tone::Good)
         }
-        State::Held if explanation.reason() == Reason::AwaitingProof => (
+        State::Held if explanation.code == Reason::AwaitingProof => (
             format!("still holds its slots ({})", pod.phase),
             Tone::Notable,
         ),

@@ -152,9 +152,10 @@ fn snapshot_of(objects: Objects, reason: Reason, counted: u32) -> (Snapshot, Req
         }
         Reason::LimitNotReadable => fixtures::restrict(&mut snapshot, &[("team", Listing::Denied)]),
         _ if reason.is_controller_only() => {
-            snapshot
-                .events
-                .insert("uid-pod".into(), (reason.to_string(), String::new()).into());
+            snapshot.events.insert(
+                "uid-pod".into(),
+                request::Statement::new(reason.as_str(), "").into(),
+            );
         }
         _ => {}
     }

@@ -13,11 +13,9 @@ use super::rollout::{Blockage, StuckRollout, count};
 use super::template::read_workload;
 use crate::api::names;
 use crate::cli::objects::list_as;
-use crate::cli::output::format;
 use crate::cli::query::model::diagnosis::Diagnosis;
-use crate::cli::query::model::request::RequestInfo;
+use crate::cli::query::model::request::{RequestInfo, Statement};
 use crate::cli::query::model::workload::{DEPLOYMENT, STATEFUL_SET, Workload};
-use crate::cli::query::read::basis::{Basis, Source};
 use crate::cli::query::read::requests;
 use crate::cli::query::read::snapshot::Snapshot;
 use crate::controller::translate::MetaOnly;
@@ -28,7 +26,7 @@ pub(super) struct ReportedWait<'a> {
     pub(super) pod: &'a RequestInfo,
     workload: &'a Workload,
     old_pods: &'a BlockingPods,
-    source: Source,
+    statement: &'a Statement,
     snapshot: &'a Snapshot,
 }
 
@@ -38,10 +36,9 @@ impl<'a> ReportedWait<'a> {
     pub(super) fn of(pod: &'a RequestInfo, snapshot: &'a Snapshot) -> Option<Self> {
         let uid = &pod.view.uid;
         let workload = pod.workload.as_ref()?;
-        let (None, Basis::Reported(statement)) = (snapshot.cause(uid), snapshot.basis(uid)) else {
-            return None;
-        };
-        let old_pods = statement.old_pods?;
+        let statement = snapshot.wait(uid).statement;
+        let statement = statement.filter(|_| snapshot.cause(uid).is_none())?;
+        let old_pods = statement.old_pods.as_ref()?;
 
         let is_lasting = match old_pods.shortage {
             Shortage::Own => matches!(workload.kind, DEPLOYMENT | STATEFUL_SET),
@@ -55,7 +52,7 @@ impl<'a> ReportedWait<'a> {
             pod,
             workload,
             old_pods,
-            source: statement.source,
+            statement,
             snapshot,
         })
     }
@@ -92,14 +89,8 @@ impl<'a> ReportedWait<'a> {
 
     /// Returns what the event reports, with its age.
     pub(super) fn evidence(&self) -> String {
-        let fact = format!("its old pods hold {}", self.old_pods.limit);
-        match self.source {
-            Source::Event(Some(time)) => {
-                let age = format::age(self.snapshot.now, time);
-                format!("{fact} (from an event {age} ago)")
-            }
-            Source::Event(None) | Source::Status => fact,
-        }
+        let age = self.statement.age(self.snapshot.now);
+        format!("its old pods hold {}{age}", self.old_pods.limit)
     }
 
     /// Returns whether a pod of the workload is about to release its slots, or `None` if the list

@@ -340,11 +340,9 @@ fn report_about_another_missing_limit_is_ignored() {
     for (name, is_used) in [("gpu", true), ("gpus", false)] {
         let message = format!("limit team/{name} does not exist; a hint");
         let events = found.events.entry("uid-pod".into()).or_default();
-        events.record(request::ControllerEvent {
-            summary: ("LimitNotFound".to_owned(), message.clone()),
-            time: None,
+        events.record(request::Statement {
             limit: Some(LimitKey::new(LimitKind::Limit, "team".into(), name.into())),
-            old_pods: None,
+            ..request::Statement::new("LimitNotFound", &message)
         });
         let explanation = explain(&fixtures::pod(&pod), &found);
         assert_eq!(explanation.message == message, is_used, "{name}");
@@ -457,7 +455,7 @@ fn claim_is_explained_in_every_phase() {
 fn controller_message_is_used_as_fallback() {
     let free = limit("gpu", json!({"slots": 1}), &[]);
     let pod = waiting("pod", 1, slots("gpu"));
-    let event = |reason: &str| (reason.to_owned(), "message from the controller".to_owned());
+    let event = |reason: &str| request::Statement::new(reason, "message from the controller");
     let status = |found: &Snapshot| {
         let explanation = explain(&fixtures::pod(&pod), found);
         (explanation.reason.into_owned(), explanation.message)
@@ -506,7 +504,7 @@ fn failed_and_unschedulable_pods_report_the_cause() {
         json!({"phase": "Failed", "reason": "SlotTimeout", "message": "no slots within 9 s"});
     let mut found = snapshot(&[], std::slice::from_ref(&late));
     // The pod's status is more specific than the event that preceded the failure.
-    let event = ("SlotTimeout".to_owned(), "it waited too long".to_owned());
+    let event = request::Statement::new("SlotTimeout", "it waited too long");
     found.events.insert("uid-late".into(), event.into());
     let explanation = explain(&fixtures::pod(&late), &found);
     assert_eq!(explanation.reason, "SlotTimeout");
