@@ -1,6 +1,5 @@
 //! Collects the advice about one request that needs further API requests.
 
-use super::reported_rollout::ReportedWait;
 use super::rollout::OwnWait;
 use super::{Explanation, State, deadlocks, holders, template};
 use crate::cli::args::Server;
@@ -57,12 +56,8 @@ impl Advice {
         snapshot: &Snapshot,
     ) -> Self {
         let rollout = async {
-            if let Some(wait) = OwnWait::of(request, snapshot) {
-                return deadlocks::diagnose(&server.client, &wait, snapshot).await;
-            }
-            let wait = ReportedWait::of(request, snapshot)?;
-            let (stuck, diagnosis) = wait.diagnose(&server.client).await?;
-            Some((Some(stuck), diagnosis))
+            let wait = OwnWait::of(request, snapshot)?;
+            deadlocks::diagnose(&server.client, &wait, snapshot).await
         };
         let (outdated, rollout, blocking) = tokio::join!(
             template::outdated(server, request, snapshot),

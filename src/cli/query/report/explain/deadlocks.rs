@@ -5,21 +5,17 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use kube::Client;
 
-use super::reported_rollout::ReportedWait;
-use super::rollout::{OwnWait, StuckRollout};
+use super::rollout::{OwnWait, READY_WITHIN, StuckRollout};
 use crate::cli::query::model::diagnosis::Diagnosis;
 use crate::cli::query::model::leases;
 use crate::cli::query::model::request::RequestInfo;
 use crate::cli::query::model::workload::DEPLOYMENT;
 use crate::cli::query::read::snapshot::Snapshot;
 use crate::ledger::bounds::COUNTED_WITHIN;
-use crate::ledger::{Name, Span, Uid};
+use crate::ledger::{Name, Uid};
 
 /// The maximum number of workloads to inspect. Each costs one API request.
 pub(crate) const ROLLOUTS_MAX: usize = 20;
-/// The time after which a new pod is no longer expected to replace an old one. It is the default of
-/// `progressDeadlineSeconds`.
-pub(super) const READY_WITHIN: Span = Span::seconds(600);
 
 /// The diagnosis of each stuck workload, by its newest waiting pod.
 pub(crate) type Deadlocks = BTreeMap<Uid, (StuckRollout, Diagnosis)>;
@@ -30,8 +26,7 @@ type Owner<'a> = (&'a Name, &'a Option<String>);
 /// A workload that cannot continue with the slots that are free now.
 type Stuck<'a> = (OwnWait<'a>, StuckRollout, Diagnosis);
 
-/// Returns the stuck workloads among the first [`ROLLOUTS_MAX`] candidates that the snapshot finds,
-/// and as many that events report.
+/// Returns the stuck workloads among the first [`ROLLOUTS_MAX`] candidates.
 pub(crate) async fn find(client: &Client, snapshot: &Snapshot) -> Deadlocks {
     let mut found = inspect(client, snapshot).await;
     let blocked = owners(&found);
@@ -40,23 +35,11 @@ pub(crate) async fn find(client: &Client, snapshot: &Snapshot) -> Deadlocks {
         stuck.is_deadlocked
             || (wait.workload.kind == DEPLOYMENT && !expects_release(wait, &blocked, snapshot))
     });
-    let mut deadlocks: Deadlocks = found
-        .into_iter()
-        .map(|(wait, stuck, diagnosis)| (wait.pod.view.uid.clone(), (stuck, diagnosis)))
-        .collect();
-
-    let reported: Vec<ReportedWait<'_>> = newest_waiting(snapshot)
-        .into_iter()
-        .filter_map(|pod| ReportedWait::of(pod, snapshot))
-        .take(ROLLOUTS_MAX)
-        .collect();
-    for wait in reported {
-        if let Some((stuck, mut diagnosis)) = wait.diagnose(client).await {
-            diagnosis.facts.push(wait.evidence());
-            deadlocks.insert(wait.pod.view.uid.clone(), (stuck, diagnosis));
-        }
-    }
-    deadlocks
+    let described = found.into_iter().map(|(wait, stuck, mut diagnosis)| {
+        diagnosis.facts.extend(wait.evidence());
+        (wait.pod.view.uid.clone(), (stuck, diagnosis))
+    });
+    described.collect()
 }
 
 /// Returns whether [`find`] has any workload to inspect.

@@ -7,7 +7,6 @@ mod engine_run;
 pub(crate) mod holders;
 mod occupancy;
 mod progress;
-mod reported_rollout;
 mod rollout;
 mod state;
 pub(crate) mod template;

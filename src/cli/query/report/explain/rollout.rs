@@ -1,20 +1,33 @@
 //! Explains a pod that does not fit beside the other pods of its own Deployment or StatefulSet.
 //!
 //! Such a pod is a standby, or it blocks an update or a scale-down. The explanation has only facts and
-//! a link, because no change is safe in every case. `tests/it/cli/rollouts.rs` follows the manual's
-//! remedies on a control plane.
+//! a link, because no change is safe in every case. If the user cannot read the limit, the pod's event
+//! supplies the shortage. `tests/it/cli/rollouts.rs` follows the manual's remedies on a control plane.
+
+use std::sync::Arc;
 
 use kube::Client;
+use kube::api::ListParams;
 
 use super::occupancy;
 use super::progress::{Progress, WorkloadState};
 use super::template::read_workload;
+use crate::api::names;
+use crate::cli::objects::list_as;
 use crate::cli::output::format;
 use crate::cli::query::model::diagnosis::Diagnosis;
-use crate::cli::query::model::request::RequestInfo;
+use crate::cli::query::model::request::{RequestInfo, Statement};
 use crate::cli::query::model::workload::{DEPLOYMENT, STATEFUL_SET, Workload};
+use crate::cli::query::read::requests;
 use crate::cli::query::read::snapshot::Snapshot;
-use crate::ledger::{Amount, Cause, LimitKey, Shortage, WorkloadCapacity, manual};
+use crate::controller::translate::MetaOnly;
+use crate::ledger::{
+    Amount, Cause, HolderKind, LimitKey, Shortage, Span, WorkloadCapacity, manual,
+};
+
+/// The time after which a new pod is no longer expected to replace an old one. It is the default of
+/// `progressDeadlineSeconds`.
+pub(super) const READY_WITHIN: Span = Span::seconds(600);
 
 /// An update or a scale-down that is waiting for its own pod.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -46,7 +59,7 @@ impl StuckRollout {
 
 /// A change that continues only once the waiting pod is ready.
 #[derive(Clone, Copy)]
-pub(super) struct Blockage {
+struct Blockage {
     change: &'static str,
     cause: &'static str,
     /// The section of the manual.
@@ -54,13 +67,13 @@ pub(super) struct Blockage {
 }
 
 impl Blockage {
-    pub(super) const ROLLOUT: Self = Self {
+    const ROLLOUT: Self = Self {
         change: "rollout",
         cause: "keeps its old pods until a new one is ready, because maxUnavailable lets no \
                 further pod stop",
         section: "workloads.md#deployments-rolling-updates-can-deadlock",
     };
-    pub(super) const UPDATE: Self = Self {
+    const UPDATE: Self = Self {
         change: "update",
         cause: "updates no running pod until this one is ready, because its updateStrategy lets \
                 no further pod stop",
@@ -72,25 +85,6 @@ impl Blockage {
                 OrderedReady",
         section: "workloads.md#statefulsets",
     };
-
-    /// Describes the change of `subject`, such as `Deployment ns/web`, which cannot get enough of `limits`.
-    pub(super) fn describe(
-        self,
-        subject: &str,
-        is_deadlocked: bool,
-        limits: Vec<LimitKey>,
-    ) -> (StuckRollout, Diagnosis) {
-        let stuck = StuckRollout {
-            is_deadlocked,
-            change: format!("the {} of {subject}", self.change),
-            limits,
-        };
-        let diagnosis = Diagnosis {
-            link: Some(manual(self.section)),
-            ..Diagnosis::of_fact(format!("{}: it {}", stuck.headline(), self.cause))
-        };
-        (stuck, diagnosis)
-    }
 }
 
 /// The effect of a workload's progress on its waiting pod.
@@ -101,59 +95,82 @@ enum Effect {
     Unfinished,
 }
 
-/// A limit or lock into which the pod does not fit, even once all finite work has finished.
-struct Exhausted {
-    key: LimitKey,
-    capacity: WorkloadCapacity,
-}
-
 /// A pod that is waiting for slots that its own workload holds.
 pub(super) struct OwnWait<'a> {
     pub(super) pod: &'a RequestInfo,
     pub(super) workload: &'a Workload,
     snapshot: &'a Snapshot,
-    /// The limit that the pod's status names.
-    cause: LimitKey,
-    shortages: Vec<Exhausted>,
+    /// The limits and locks into which the pod does not fit, even once all finite work has finished.
+    shortages: Vec<(LimitKey, Shortage)>,
+    /// The pods of long-running workloads that hold the first of these, as far as they are readable.
+    holders: Vec<&'a RequestInfo>,
+    /// The event that reports the shortage, if the user cannot read the limit.
+    event: Option<&'a Statement>,
 }
 
 impl<'a> OwnWait<'a> {
     /// Returns `None` for an ordinary wait. Needs no API request.
     pub(super) fn of(pod: &'a RequestInfo, snapshot: &'a Snapshot) -> Option<Self> {
-        let uid = &pod.view.uid;
         let workload = pod
             .workload
             .as_ref()
             .filter(|workload| matches!(workload.kind, DEPLOYMENT | STATEFUL_SET))?;
-        let (Cause::NoRoom(cause) | Cause::NamespaceFull(cause)) = snapshot.cause(uid)? else {
-            return None;
-        };
-
-        let shortage = |(key, _)| {
-            let capacity = snapshot.workload_capacity(uid, &key)?;
-            capacity
-                .is_exhausted()
-                .then_some(Exhausted { key, capacity })
-        };
-        let demand = snapshot.demand(uid);
-        let wait = Self {
-            shortages: demand.into_iter().filter_map(shortage).collect(),
+        let mut wait = Self {
             pod,
             workload,
             snapshot,
-            cause,
+            shortages: Vec::new(),
+            holders: Vec::new(),
+            event: None,
         };
+        match snapshot.cause(&pod.view.uid) {
+            Some(Cause::NoRoom(_) | Cause::NamespaceFull(_)) => wait.compute_shortages(),
+            Some(_) => return None,
+            None => wait.record_event(snapshot.wait(&pod.view.uid).statement?),
+        }
+
         let is_releasing = wait.own_holders().any(|holder| holder.view.deleting);
         (!wait.shortages.is_empty() && !is_releasing).then_some(wait)
     }
 
-    /// Iterates over the pods of long-running workloads that hold the first limit with a shortage.
+    fn compute_shortages(&mut self) {
+        let uid = &self.pod.view.uid;
+        let snapshot = self.snapshot;
+        for (key, _) in snapshot.demand(uid) {
+            let capacity = snapshot.workload_capacity(uid, &key);
+            let Some(capacity) = capacity.filter(WorkloadCapacity::is_exhausted) else {
+                continue;
+            };
+            if self.shortages.is_empty() {
+                let holders = capacity.holders.iter();
+                self.holders
+                    .extend(holders.filter_map(|uid| snapshot.requests.get(uid).map(Arc::as_ref)));
+            }
+            self.shortages.push((key, capacity.shortage()));
+        }
+    }
+
+    /// Records the shortage that an event reports, unless it may end unaided.
+    fn record_event(&mut self, event: &'a Statement) {
+        let is_overdue = self.snapshot.now.since(self.pod.view.arrival) >= READY_WITHIN;
+        let old_pods = event.old_pods.iter().filter(|pods| match pods.shortage {
+            Shortage::Own => true,
+            // The other workload, which is not visible, may be rolling out with the spare slot.
+            Shortage::LongRunning => self.workload.kind == DEPLOYMENT && is_overdue,
+            Shortage::Temporary => false,
+        });
+        self.shortages = old_pods
+            .map(|pods| (pods.limit.clone(), pods.shortage))
+            .collect();
+        let pods = self.snapshot.requests.values().map(Arc::as_ref);
+        self.holders = pods
+            .filter(|pod| self.is_own(pod) && pod.view.is_gate_open())
+            .collect();
+        self.event = Some(event);
+    }
+
     pub(super) fn holders(&self) -> impl Iterator<Item = &'a RequestInfo> {
-        self.shortages
-            .iter()
-            .take(1)
-            .flat_map(|shortage| &shortage.capacity.holders)
-            .filter_map(|uid| self.snapshot.requests.get(uid).map(AsRef::as_ref))
+        self.holders.iter().copied()
     }
 
     pub(super) fn own_holders(&self) -> impl Iterator<Item = &'a RequestInfo> {
@@ -170,7 +187,7 @@ impl<'a> OwnWait<'a> {
         client: &Client,
     ) -> Option<(Option<StuckRollout>, Diagnosis)> {
         let view = &self.pod.view;
-        let key = &self.shortages.first()?.key;
+        let (key, _) = self.shortages.first()?;
         let object = read_workload(client, self.workload, &view.namespace).await?;
         let state = WorkloadState::of(object)?;
 
@@ -182,6 +199,13 @@ impl<'a> OwnWait<'a> {
         let progress = state.progress(self.workload.kind, started, waiting);
 
         let (stuck, mut diagnosis) = self.describe(self.effect(progress), state.desired);
+        if self.event.is_some() {
+            // The event can be minutes old, so the pods must show that nothing is about to change.
+            let is_stuck =
+                stuck.is_some() && holding > 0 && !self.has_terminating_pod(client).await?;
+            return is_stuck.then_some((stuck, diagnosis));
+        }
+
         let facts = &mut diagnosis.facts;
         if progress == Progress::KeepsOldPods && started > holding {
             let pods = format::counted(started.saturating_sub(holding), "old pod");
@@ -201,6 +225,30 @@ impl<'a> OwnWait<'a> {
         Some((stuck, diagnosis))
     }
 
+    /// Returns what the event reports, with its age.
+    pub(super) fn evidence(&self) -> Option<String> {
+        let age = self.event?.age(self.snapshot.now);
+        let (key, _) = self.shortages.first()?;
+        Some(format!("its old pods hold {key}{age}"))
+    }
+
+    /// Returns whether a pod of the workload is about to release its slots, or `None` if the list
+    /// fails. Neither the snapshot nor the workload's status has such pods.
+    async fn has_terminating_pod(&self, client: &Client) -> Option<bool> {
+        let namespace = self.pod.view.namespace.as_str();
+        let params = ListParams::default()
+            .labels(&format!("{}={}", names::MANAGED, names::MANAGED_VALUE))
+            .fields("status.phase!=Succeeded,status.phase!=Failed");
+
+        let mut is_found = false;
+        let visit = |MetaOnly { metadata }| {
+            is_found |= metadata.deletion_timestamp.is_some() && self.workload.owns(&metadata);
+        };
+        let api = requests::api(client, HolderKind::Pod, Some(namespace));
+        list_as(&api, "pods", params, visit).await.ok()?;
+        Some(is_found)
+    }
+
     /// Explains the wait of a rollout whose slots are about to be released.
     pub(super) fn diagnose_turn(&self) -> Diagnosis {
         let Workload { kind, name } = self.workload;
@@ -217,7 +265,7 @@ impl<'a> OwnWait<'a> {
     fn is_certain(&self) -> bool {
         self.shortages
             .iter()
-            .any(|exhausted| exhausted.capacity.shortage() == Shortage::Own)
+            .any(|(_, shortage)| *shortage == Shortage::Own)
     }
 
     fn effect(&self, progress: Progress) -> Effect {
@@ -246,10 +294,17 @@ impl<'a> OwnWait<'a> {
 
         match effect {
             Effect::Stuck(blockage) => {
-                let limits = self.shortages.iter().map(|shortage| shortage.key.clone());
-                let (stuck, mut diagnosis) =
-                    blockage.describe(&subject, self.is_certain(), limits.collect());
-                diagnosis.facts.splice(0..0, too_few_slots);
+                let stuck = StuckRollout {
+                    is_deadlocked: self.is_certain(),
+                    change: format!("the {} of {subject}", blockage.change),
+                    limits: self.shortages.iter().map(|(key, _)| key.clone()).collect(),
+                };
+                let fact = format!("{}: it {}", stuck.headline(), blockage.cause);
+                let diagnosis = Diagnosis {
+                    facts: too_few_slots.into_iter().chain([fact]).collect(),
+                    options: Vec::new(),
+                    link: Some(manual(blockage.section)),
+                };
                 (Some(stuck), diagnosis)
             }
             Effect::Standby if self.is_certain() => {
@@ -292,18 +347,19 @@ impl<'a> OwnWait<'a> {
     /// Describes each limit and lock that has too few free slots for the pod.
     fn full_limits(&self) -> Vec<String> {
         let demand = self.snapshot.demand(&self.pod.view.uid);
+        let blocking = self.snapshot.wait(&self.pod.view.uid).limit;
         let describe = |(key, amount): (LimitKey, Amount)| {
             let limit = self.snapshot.limits.get(&key)?;
             let needed = limit.status.read()?.slots().saturating_add(amount.slots());
-            let is_full = key == self.cause
+            let is_full = blocking.as_ref() == Some(&key)
                 || needed > limit.spec.read()?.capacity
-                || self.shortages.iter().any(|shortage| shortage.key == key);
+                || self.shortages.iter().any(|(short, _)| *short == key);
             is_full.then(|| occupancy::describe(limit, self.pod, self.snapshot))
         };
         demand.into_iter().filter_map(describe).collect()
     }
 }
 
-pub(super) fn count<T>(items: impl Iterator<Item = T>) -> u64 {
+fn count<T>(items: impl Iterator<Item = T>) -> u64 {
     u64::try_from(items.count()).unwrap_or(u64::MAX)
 }
