@@ -170,14 +170,14 @@ pub(crate) fn read(object: &DynamicObject) -> LimitObject {
 }
 
 pub(crate) fn pod(object: &DynamicObject) -> RequestInfo {
-    pods::read(object, None).unwrap()
+    pods::read(object).unwrap()
 }
 
 /// Parses a pod, claim or Job.
 pub(crate) fn request(object: &DynamicObject) -> RequestInfo {
     match object.types.as_ref().unwrap().kind.as_str() {
-        "SlotClaim" => claims::read(object.clone(), None),
-        "Job" => jobs::read(object, &jobs::PriorityValues::new(), None).unwrap(),
+        "SlotClaim" => claims::read(object.clone()),
+        "Job" => jobs::read(object, &jobs::PriorityValues::new()).unwrap(),
         _ => pod(object),
     }
 }

@@ -10,6 +10,10 @@ use serde_json::{Map, Value, json};
 /// The Lease annotation that stores the epoch.
 pub const EPOCH_ANNOTATION: &str = "sluice.dev/epoch";
 
+/// The Lease annotation that publishes the leader's `--max-priority` as `EPOCH:PRIORITY`, or `EPOCH:` if
+/// it has none. An older leader preserves the annotation, so it is valid only in its own term.
+const PRIORITY_MAX_ANNOTATION: &str = "sluice.dev/max-priority";
+
 /// The leader election record stored in the Lease.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Record {
@@ -36,6 +40,18 @@ pub struct LeaseObject {
     pub record: Record,
     /// The full object as read, so that a write preserves other fields. Null in simulations.
     pub rest: Value,
+}
+
+impl LeaseObject {
+    /// Returns the highest priority to which the leader of this term lets a request raise itself, if it
+    /// has published that. It is `i32::MIN` if no request can.
+    pub fn priority_max(&self) -> Option<i32> {
+        let text = self.rest["metadata"]["annotations"][PRIORITY_MAX_ANNOTATION].as_str()?;
+        match text.strip_prefix(&format!("{}:", self.record.epoch))? {
+            "" => Some(i32::MIN),
+            priority => priority.parse().ok(),
+        }
+    }
 }
 
 /// An error for a Lease that cannot be parsed.
@@ -89,8 +105,14 @@ pub fn read(rest: Value) -> Result<LeaseObject, Unreadable> {
 }
 
 /// Builds the Lease to write: `record` applied on top of `base`, or a new object if there is no
-/// base.
-pub fn manifest(namespace: &str, name: &str, base: Option<&LeaseObject>, record: &Record) -> Value {
+/// base. `priority_max` is the writer's `--max-priority`.
+pub fn manifest(
+    namespace: &str,
+    name: &str,
+    base: Option<&LeaseObject>,
+    record: &Record,
+    priority_max: Option<i32>,
+) -> Value {
     let mut metadata = match base {
         Some(base) => object(base.rest.get("metadata")),
         None => Map::new(),
@@ -105,6 +127,9 @@ pub fn manifest(namespace: &str, name: &str, base: Option<&LeaseObject>, record:
     }
     let mut annotations = object(metadata.get("annotations"));
     annotations.insert(EPOCH_ANNOTATION.to_owned(), json!(record.epoch.to_string()));
+    let priority = priority_max.map_or_else(String::new, |priority| priority.to_string());
+    let published = format!("{}:{priority}", record.epoch);
+    annotations.insert(PRIORITY_MAX_ANNOTATION.to_owned(), json!(published));
     metadata.insert("annotations".to_owned(), Value::Object(annotations));
     let mut spec = object(base.and_then(|base| base.rest.get("spec")));
     spec.insert("holderIdentity".to_owned(), json!(record.holder));
@@ -176,21 +201,37 @@ mod tests {
             transitions: 4,
             epoch: 7,
         };
-        let written = manifest("ns", "l", Some(&base), &record);
+        let written = manifest("ns", "l", Some(&base), &record, Some(10));
         assert_eq!(
             written,
             json!({
                 "apiVersion": "coordination.k8s.io/v1", "kind": "Lease",
                 "metadata": {"name": "l", "namespace": "ns", "resourceVersion": "42", "labels": {"a": "b"},
-                             "annotations": {"x": "y", "sluice.dev/epoch": "7"}, "uid": "u"},
+                             "annotations": {"x": "y", "sluice.dev/epoch": "7", "sluice.dev/max-priority": "7:10"}, "uid": "u"},
                 "spec": {"holderIdentity": "new", "leaseDurationSeconds": 15, "leaseTransitions": 4,
                          "acquireTime": "2026-11-21T10:00:00.000000Z", "renewTime": "2026-11-21T10:00:00.000001Z",
                          "strategy": "OldestEmulationVersion"},
             })
         );
         assert_eq!(read(written).unwrap().record, record);
-        let created = manifest("ns", "l", None, &record);
+        let created = manifest("ns", "l", None, &record, None);
         assert_eq!(created.pointer("/metadata/resourceVersion"), None);
+    }
+
+    #[test]
+    fn maximum_priority_is_valid_only_in_the_term_that_wrote_it() {
+        let record = Record {
+            epoch: 1,
+            ..Record::default()
+        };
+        for (written, expected) in [(Some(10), 10), (Some(-3), -3), (None, i32::MIN)] {
+            let mut lease = manifest("ns", "l", None, &record, written);
+            lease["metadata"]["resourceVersion"] = "1".into();
+            assert_eq!(read(lease.clone()).unwrap().priority_max(), Some(expected));
+
+            lease["metadata"]["annotations"][EPOCH_ANNOTATION] = "11".into();
+            assert_eq!(read(lease).unwrap().priority_max(), None);
+        }
     }
 
     #[test]

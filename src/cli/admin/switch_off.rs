@@ -146,7 +146,7 @@ fn gitops_tool(object: &DynamicObject) -> Option<&'static str> {
 
 /// Describes the requests that only a controller can grant.
 async fn still_blocked(client: &Client) -> String {
-    let waiting = match claims::list_relevant(client, None, None).await {
+    let waiting = match claims::list_relevant(client, None).await {
         Ok(claims) => {
             let waiting = claims
                 .iter()

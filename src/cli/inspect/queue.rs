@@ -58,8 +58,8 @@ columns are omitted, but never a name. Piped output, --no-headers and -o wide ha
 pub(crate) struct Arguments {
     #[command(flatten)]
     named: TargetArgs,
-    /// Value of the controller's --max-priority: the highest priority that sluice.dev/priority can
-    /// raise a pod to.
+    /// Highest priority that sluice.dev/priority can raise a pod to. Defaults to the value that the
+    /// controller publishes in its Lease.
     #[arg(long, value_name = "N", allow_negative_numbers = true)]
     max_priority: Option<i32>,
     #[command(flatten)]

@@ -238,9 +238,7 @@ fn client_with_pooled_slots_queues_behind_later_pod() {
         waiting("pod", 3, slots("gpu")),
     ];
     for claim in &requests[..2] {
-        assert!(request::affects_order(
-            &claims::read(claim.clone(), None).view
-        ));
+        assert!(request::affects_order(&claims::read(claim.clone()).view));
     }
     let found = snapshot(&[gpu], &requests);
     let names = rows_of(&found, "gpu").into_iter().map(|it| it.name);

@@ -48,8 +48,8 @@ pub(crate) struct Arguments {
     /// to a claim, a limit or a lock, in that order.
     #[arg(value_name = "POD|CLAIM")]
     subject: String,
-    /// Value of the controller's --max-priority: the highest priority that sluice.dev/priority can
-    /// raise a pod to.
+    /// Highest priority that sluice.dev/priority can raise a pod to. Defaults to the value that the
+    /// controller publishes in its Lease.
     #[arg(long, value_name = "N", allow_negative_numbers = true)]
     max_priority: Option<i32>,
     #[command(flatten)]
@@ -73,7 +73,7 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), CliError> {
         Err(error) => return explain_shared_limit(&arguments, error).await,
     };
     let server = arguments.scope.open().await?;
-    let (request, note) = match lookup::read(&server, &subject, arguments.max_priority).await? {
+    let (request, note) = match lookup::read(&server, &subject).await? {
         Found::Request(request, note) => (*request, note),
         Found::CronJob(object) => return cron_job::run(&server, &object, &arguments.output).await,
         Found::Limit(key, notes) => {

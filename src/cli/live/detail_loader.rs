@@ -272,7 +272,7 @@ impl Live {
         let requests = pods
             .iter()
             .filter(|pod| !self.watches_pod(pod))
-            .filter_map(|pod| pods::read(pod, None).ok());
+            .filter_map(|pod| pods::read(pod).ok());
         let requests: Vec<RequestInfo> = requests.collect();
 
         self.update_cache(|cache| {

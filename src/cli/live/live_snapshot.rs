@@ -201,6 +201,7 @@ impl LiveSnapshot {
             controllers,
             visibility,
             now,
+            priority_max: live.priority_max,
         });
         Self {
             staleness,

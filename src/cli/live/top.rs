@@ -44,8 +44,8 @@ pub(crate) struct Arguments {
     /// Minimum interval between updates, in seconds.
     #[arg(long, value_name = "TIME", default_value_t = 1, value_parser = |text: &str| seconds::parse(text).map(std::num::NonZeroU16::get))]
     interval: u16,
-    /// Value of the controller's --max-priority: the highest priority that sluice.dev/priority can
-    /// raise a pod to.
+    /// Highest priority that sluice.dev/priority can raise a pod to. Defaults to the value that the
+    /// controller publishes in its Lease.
     #[arg(long, value_name = "N", allow_negative_numbers = true)]
     max_priority: Option<i32>,
     #[command(flatten)]

@@ -40,8 +40,8 @@ pub(crate) struct Arguments {
         hide_default_value = true
     )]
     port: u16,
-    /// Value of the controller's --max-priority: the highest priority that sluice.dev/priority can
-    /// raise a pod to.
+    /// Highest priority that sluice.dev/priority can raise a pod to. Defaults to the value that the
+    /// controller publishes in its Lease.
     #[arg(long, value_name = "N", allow_negative_numbers = true)]
     max_priority: Option<i32>,
     #[command(flatten)]

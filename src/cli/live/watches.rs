@@ -49,6 +49,8 @@ pub(crate) struct Live {
     pub(super) clock: ServerClock,
     /// The user's read permissions, probed at startup.
     pub(super) visibility: Visibility,
+    /// The user's `--max-priority`.
+    pub(super) priority_max: Option<i32>,
     /// The scope of the pod watch.
     pod_scope: ListScope,
     /// Whether the controller's events in the current namespace are watched.
@@ -92,7 +94,7 @@ enum ListScope {
 
 impl Live {
     /// Connects and starts watching every kind that the user can read. `priority_max` is the
-    /// controller's `--max-priority`.
+    /// user's `--max-priority`.
     pub(crate) async fn start(scope: &Scope, priority_max: Option<i32>) -> Result<Self, CliError> {
         let (mut config, namespace) = scope.config().await?;
         let server = config.cluster_url.authority().map(ToString::to_string);
@@ -103,6 +105,7 @@ impl Live {
             cache: SharedCache::default(),
             clock,
             visibility: Visibility::default(),
+            priority_max,
             pod_scope: ListScope::Nothing,
             watches_events: false,
             changed: watch::Sender::default(),
@@ -135,11 +138,11 @@ impl Live {
         live.record_permissions(limits, [Some(pods), claims, Some(jobs)])?;
 
         live.watch_limits(limits);
-        live.watch_pods(pods, priority_max);
+        live.watch_pods(pods);
         if let Some(claims) = claims {
-            live.watch_claims(claims, priority_max);
+            live.watch_claims(claims);
         }
-        live.watch_jobs(jobs, classes, priority_max);
+        live.watch_jobs(jobs, classes);
         live.watch_labels(namespaces?);
         if limits != ListScope::All || pods != ListScope::All {
             live.watch_events().await?;
@@ -297,7 +300,7 @@ impl Live {
         is_in_scope && is_managed && !has_terminated
     }
 
-    fn watch_pods(&mut self, list_scope: ListScope, priority_max: Option<i32>) {
+    fn watch_pods(&mut self, list_scope: ListScope) {
         self.pod_scope = list_scope;
         // Terminated pods hold nothing.
         let ours = Config::default()
@@ -305,14 +308,14 @@ impl Live {
             .fields("status.phase!=Succeeded,status.phase!=Failed");
 
         let read = move |wire: ParseGuard<PodWire>| {
-            let pod = pods::read_wire(wire.read().ok()?, priority_max);
+            let pod = pods::read_wire(wire.read().ok()?);
             Some(Arc::new(pod))
         };
         self.spawn_watch(&PODS, list_scope, ours, |cache| &mut cache.pods, read);
     }
 
-    fn watch_claims(&mut self, list_scope: ListScope, priority_max: Option<i32>) {
-        let read = move |object| Some(Arc::new(claims::read(object, priority_max)));
+    fn watch_claims(&mut self, list_scope: ListScope) {
+        let read = move |object| Some(Arc::new(claims::read(object)));
         self.spawn_watch(
             &CLAIMS,
             list_scope,
@@ -322,20 +325,13 @@ impl Live {
         );
     }
 
-    fn watch_jobs(
-        &mut self,
-        list_scope: ListScope,
-        classes: jobs::PriorityValues,
-        priority_max: Option<i32>,
-    ) {
+    fn watch_jobs(&mut self, list_scope: ListScope, classes: jobs::PriorityValues) {
         let ours = format!("{}={}", names::MANAGED, names::MANAGED_VALUE);
         let read = move |object: DynamicObject| {
             if jobs::unmanaged_reason(&object).is_some() {
                 return None;
             }
-            jobs::read(&object, &classes, priority_max)
-                .ok()
-                .map(Arc::new)
+            jobs::read(&object, &classes).ok().map(Arc::new)
         };
         let ours = Config::default().labels(&ours);
         self.spawn_watch(&JOBS, list_scope, ours, |cache| &mut cache.jobs, read);

@@ -194,7 +194,7 @@ impl KubeTransport {
         record: &Record,
     ) -> Result<LeaseObject, Failure> {
         let namespace = at.namespace.as_ref().map_or("", Name::as_str);
-        let body = election::manifest(namespace, at.name.as_str(), base, record);
+        let body = election::manifest(namespace, at.name.as_str(), base, record, self.priority_max);
         let (method, path) = match base {
             Some(_) => (Method::PUT, path(at)),
             None => (Method::POST, collection(at)),

@@ -115,7 +115,7 @@ pub(super) fn from_metadata(
 
 /// Returns a request's priority. An annotation can lower the PriorityClass value freely, but can
 /// raise it only up to the administrator's maximum.
-pub(super) fn effective_priority(own: i32, requested: Option<i32>, max: Option<i32>) -> i32 {
+pub(crate) fn effective_priority(own: i32, requested: Option<i32>, max: Option<i32>) -> i32 {
     match requested {
         Some(requested) => requested.min(own.max(max.unwrap_or(own))),
         None => own,

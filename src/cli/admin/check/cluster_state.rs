@@ -253,7 +253,7 @@ async fn pods(
         let annotations = &pod.metadata.annotations;
         let is_relevant = translate::has_request(annotations) || pod.gate_index().is_some();
         if is_relevant && !annotations.contains_key(MIRROR) {
-            classify(Arc::new(pods::read_wire(pod, None)));
+            classify(Arc::new(pods::read_wire(pod)));
         }
     });
     let listed = listed.await;

@@ -68,8 +68,8 @@ fn serving(mut releases: Vec<Release>, namespace: &str) -> Result<Vec<Release>, 
 /// Checks the leader for a user who cannot list Deployments, with the Lease's default location.
 pub(super) async fn default_leader(context: &CheckContext) -> Finding {
     let (namespace, name) = DEFAULT_LEASE;
-    match controller_health::default_health(&context.client, &context.clock).await {
-        Ok(Some(health)) => leader(context, health, DEFAULT_LEASE, CHECK_LOGS),
+    match controller_health::default_election(&context.client, &context.clock).await {
+        Ok(Some(election)) => leader(context, election.health, DEFAULT_LEASE, CHECK_LOGS),
         Ok(None) => Finding::unknown(
             "leader",
             format!("the release does not use the default Lease {namespace}/{name}"),
@@ -213,8 +213,8 @@ impl Release {
         } else {
             CHECK_LOGS
         };
-        match self.health(&context.client, &context.clock).await {
-            Ok(health) => leader(context, health, self.lease(), remedy),
+        match self.election(&context.client, &context.clock).await {
+            Ok(election) => leader(context, election.health, self.lease(), remedy),
             Err(error) => Finding::from_error("leader", &error),
         }
     }

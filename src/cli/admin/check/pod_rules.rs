@@ -184,7 +184,7 @@ async fn list_pods(
         for rule in &applied {
             let of_rule = all.entry((*rule).to_owned()).or_default();
             of_rule.matched += 1;
-            let request = pods::read(&pod, None).ok().map(Arc::new);
+            let request = pods::read(&pod).ok().map(Arc::new);
             of_rule
                 .waiting
                 .extend(request.filter(|request| !request.view.is_gate_open()));

@@ -43,7 +43,7 @@ pub(super) async fn release(
         return report_missing(server, name, &label, ignores_not_found || had_keeper).await;
     };
 
-    let claim = claims::read(object.clone(), None);
+    let claim = claims::read(object.clone());
     let session = object.data["spec"]["session"].as_str().unwrap_or_default();
     let operations = json!([
         {"op": "test", "path": "/metadata/uid", "value": object.metadata.uid},
@@ -81,8 +81,7 @@ pub(super) async fn release(
         let same = find()
             .await?
             .filter(|current| current.metadata.uid == object.metadata.uid);
-        let is_free =
-            same.is_none_or(|current| request::is_terminal(&claims::read(current, None).phase));
+        let is_free = same.is_none_or(|current| request::is_terminal(&claims::read(current).phase));
         Ok::<_, CliError>(is_free.then_some(()))
     });
     report_released(&label, free.await)

@@ -49,27 +49,22 @@ pub(super) enum Found {
 }
 
 /// Reads the target.
-pub(super) async fn read(
-    server: &Server,
-    target: &WhyTarget<'_>,
-    priority_max: Option<i32>,
-) -> Result<Found, CliError> {
+pub(super) async fn read(server: &Server, target: &WhyTarget<'_>) -> Result<Found, CliError> {
     match target {
         WhyTarget::Workload(cron) if cron.kind == CRON_JOB => {
             let Some(job) = newest_job(server, cron).await? else {
                 return read_cron_job(server, cron).await;
             };
-            let (request, note) = read_workload(server, &job, priority_max).await?;
+            let (request, note) = read_workload(server, &job).await?;
             let note = note.map_or_else(String::new, |note| format!("; {note}"));
             let of = format!("{cron}: showing its latest run, {job}{note}");
             Ok(Found::Request(Box::new(request), Some(of)))
         }
         WhyTarget::Workload(workload) => {
-            let (request, note) = read_workload(server, workload, priority_max).await?;
+            let (request, note) = read_workload(server, workload).await?;
             Ok(Found::Request(Box::new(request), note))
         }
-        WhyTarget::Named(kind, name) => match read_named(server, (*kind, name), priority_max).await
-        {
+        WhyTarget::Named(kind, name) => match read_named(server, (*kind, name)).await {
             Ok(Some(request)) => Ok(Found::Request(Box::new(request), None)),
             Ok(None) => find_other(server, *kind, name).await,
             Err(error) if kind.is_none() && error.is_forbidden() => {
@@ -190,11 +185,7 @@ fn missing_pod_advice(workload: &Workload, namespace: &str) -> String {
 }
 
 /// Reads the Job itself, if it requests slots as a whole.
-async fn read_job(
-    server: &Server,
-    name: &str,
-    priority_max: Option<i32>,
-) -> Result<RequestInfo, PodFallback> {
+async fn read_job(server: &Server, name: &str) -> Result<RequestInfo, PodFallback> {
     let found = requests::api(&server.client, HolderKind::Job, Some(&server.namespace));
     let object = apiserver::get_opt(&found, name)
         .await
@@ -214,7 +205,7 @@ async fn read_job(
     }
 
     let classes = jobs::classes(&server.client).await;
-    jobs::read(&object, &classes, priority_max).map_err(|_| PodFallback::Unknown)
+    jobs::read(&object, &classes).map_err(|_| PodFallback::Unknown)
 }
 
 /// Returns the condition with which a Job has finished.
@@ -247,7 +238,7 @@ pub(super) async fn finished_whole_job(server: &Server, pod: &RequestInfo) -> Op
     if pod.has_request || owner.kind != "Job" {
         return None;
     }
-    let job = read_job(server, &owner.name, None).await.ok()?;
+    let job = read_job(server, &owner.name).await.ok()?;
     request::is_terminal(&job.phase).then_some(job)
 }
 
@@ -279,11 +270,10 @@ impl Relevance {
 async fn read_workload(
     server: &Server,
     workload: &Workload,
-    priority_max: Option<i32>,
 ) -> Result<(RequestInfo, Option<String>), CliError> {
     let namespace = &server.namespace;
     let fallback = match workload.kind {
-        "Job" => match read_job(server, &workload.name, priority_max).await {
+        "Job" => match read_job(server, &workload.name).await {
             Ok(job) => return Ok((job, None)),
             Err(fallback) => fallback,
         },
@@ -294,7 +284,7 @@ async fn read_workload(
     let mut waiting = 0_usize;
     let mut best: Option<(Relevance, RequestInfo)> = None;
     let visit = |object: DynamicObject| {
-        let Ok(pod) = pods::read(&object, priority_max) else {
+        let Ok(pod) = pods::read(&object) else {
             return;
         };
         // Tekton's affinity assistant would hide a run's tasks, or that they have no pods.
@@ -409,12 +399,11 @@ fn parse_name(text: &str) -> Result<(Option<HolderKind>, &str), CliError> {
 async fn read_named(
     server: &Server,
     (kind, name): (Option<HolderKind>, &str),
-    priority_max: Option<i32>,
 ) -> Result<Option<RequestInfo>, CliError> {
     let namespace = &server.namespace;
     let pod = match kind {
         Some(HolderKind::Claim | HolderKind::Job) => Ok(None),
-        Some(HolderKind::Pod) | None => read_pod(server, name, priority_max).await,
+        Some(HolderKind::Pod) | None => read_pod(server, name).await,
     };
 
     // A pod that cannot be read may still exist, so the error is reported unless a claim is found.
@@ -430,7 +419,7 @@ async fn read_named(
     if kind != Some(HolderKind::Pod) {
         let api = requests::api(&server.client, HolderKind::Claim, Some(namespace));
         match apiserver::get_opt(&api, name).await {
-            Ok(Some(object)) => return Ok(Some(claims::read(object, priority_max))),
+            Ok(Some(object)) => return Ok(Some(claims::read(object))),
             Ok(None) => {}
             Err(source) => {
                 let what = format!("failed to read claim {namespace}/{name}");
@@ -523,17 +512,13 @@ async fn find_other(
     )))
 }
 
-async fn read_pod(
-    server: &Server,
-    name: &str,
-    priority_max: Option<i32>,
-) -> Result<Option<RequestInfo>, CliError> {
+async fn read_pod(server: &Server, name: &str) -> Result<Option<RequestInfo>, CliError> {
     let namespace = &server.namespace;
     let api = requests::api(&server.client, HolderKind::Pod, Some(namespace));
     let read_error = |source| failed(format!("failed to read pod {namespace}/{name}"), source);
     let found = apiserver::get_opt(&api, name).await.map_err(read_error)?;
 
-    let request = found.map(|object| pods::read(&object, priority_max));
+    let request = found.map(|object| pods::read(&object));
     let invalid = |why| CliError::Unfinished(format!("pod {namespace}/{name} is invalid: {why}"));
     request.transpose().map_err(invalid)
 }

@@ -102,9 +102,9 @@ pub(crate) struct RequestInfo {
     pub(crate) view: RequestView,
     /// The display phase.
     pub(crate) phase: String,
-    /// Whether the request sets a priority above its default. Only the controller knows whether
-    /// that is allowed.
-    pub(crate) raises_priority: bool,
+    /// The requested priority, if it exceeds the default. A snapshot applies it to `view`, up to the
+    /// controller's maximum.
+    pub(crate) raised_priority: Option<i32>,
     /// Whether the object requests slots, locks or rate limits.
     pub(crate) has_request: bool,
     /// The holder description of a claim.

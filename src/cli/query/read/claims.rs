@@ -18,17 +18,16 @@ use crate::controller::translate;
 use crate::ledger::{ClaimPhase, HolderKind, RequestView};
 
 /// Parses a claim as the controller does.
-pub(crate) fn read(object: DynamicObject, priority_max: Option<i32>) -> RequestInfo {
+pub(crate) fn read(object: DynamicObject) -> RequestInfo {
     let holder = object.data["spec"]["holder"].as_str().map(printable);
     let reported = statement(&object.data["status"]);
-    let requested = object.data["spec"]["priority"].as_i64();
+    let requested = i32::deserialize(&object.data["spec"]["priority"]).ok();
     let health = Health::of_claim(&object);
 
-    let view = translate::claim(object, priority_max);
+    let view = translate::claim(object, None);
     RequestInfo {
         phase: phase(&view),
-        raises_priority: priority_max.is_none()
-            && requested.is_some_and(|requested| requested > i64::from(view.priority)),
+        raised_priority: requested.filter(|requested| *requested > view.priority),
         has_request: true,
         holder: holder.filter(|holder| !holder.is_empty()),
         workload: None,
@@ -74,12 +73,11 @@ fn phase(view: &RequestView) -> String {
 pub(crate) async fn list_relevant(
     client: &Client,
     namespace: Option<&str>,
-    priority_max: Option<i32>,
 ) -> Result<Vec<RequestInfo>, CliError> {
     let mut found = Vec::new();
     let api = requests::api(client, HolderKind::Claim, namespace);
     list_pages(&api, "slotclaims", ListParams::default(), |object| {
-        let claim = read(object, priority_max);
+        let claim = read(object);
         if request::affects_order(&claim.view) {
             found.push(claim);
         }

@@ -21,7 +21,7 @@ use crate::cli::args::Server;
 use crate::cli::command_line::{CommandLine, changes};
 use crate::cli::output::format;
 use crate::client::ServerClock;
-use crate::election::{self, Record};
+use crate::election::{self, LeaseObject, Record};
 use crate::ledger::{Micros, Reason};
 
 /// The label selector for the controller Deployment of any release. It also matches other products.
@@ -47,11 +47,28 @@ pub(crate) enum ControllerHealth {
     Unserved,
 }
 
+/// What the Lease of a release reports.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub(crate) struct Election {
+    pub(crate) health: ControllerHealth,
+    /// See [`LeaseObject::priority_max`].
+    priority_max: Option<i32>,
+}
+
+impl Election {
+    fn of(lease: Option<&LeaseObject>, clock: &ServerClock) -> Self {
+        Self {
+            health: evaluate_lease(lease.map(|lease| &lease.record), Micros(clock.micros())),
+            priority_max: lease.and_then(LeaseObject::priority_max),
+        }
+    }
+}
+
 /// The releases that are visible to the user.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Controllers {
-    /// The served namespaces (empty means all) and the health of each release.
-    releases: Vec<(Vec<String>, ControllerHealth)>,
+    /// The served namespaces (empty means all) and the election of each release.
+    releases: Vec<(Vec<String>, Election)>,
     /// Whether `releases` is complete, so that a namespace it does not cover is known to be
     /// unserved.
     is_complete: bool,
@@ -66,17 +83,17 @@ impl Controllers {
             .await
             .unwrap_or_default();
         if found.is_empty() {
-            let health = default_health(client, clock).await;
-            let health = health.ok().flatten().unwrap_or_default();
+            let election = default_election(client, clock).await;
+            let election = election.ok().flatten().unwrap_or_default();
             return Self {
-                releases: vec![(Vec::new(), health)],
+                releases: vec![(Vec::new(), election)],
                 is_complete: false,
             };
         }
 
         let releases = found.iter().map(|release| async {
-            let health = release.health(client, clock).await;
-            (release.namespaces(), health.unwrap_or_default())
+            let election = release.election(client, clock).await;
+            (release.namespaces(), election.unwrap_or_default())
         });
         Self {
             releases: join_all(releases).await,
@@ -86,15 +103,22 @@ impl Controllers {
 
     /// Returns the health of the release that serves `namespace`.
     pub(crate) fn health_of(&self, namespace: &str) -> ControllerHealth {
-        match self
-            .releases
-            .iter()
-            .find(|(served, _)| covers(served, namespace))
-        {
-            Some((_, health)) => health.clone(),
+        match self.election_of(namespace) {
+            Some(election) => election.health.clone(),
             None if self.is_complete => ControllerHealth::Unserved,
             None => ControllerHealth::Unknown,
         }
+    }
+
+    /// Returns the maximum priority that the leader for `namespace` has published.
+    pub(crate) fn priority_max(&self, namespace: &str) -> Option<i32> {
+        self.election_of(namespace)?.priority_max
+    }
+
+    fn election_of(&self, namespace: &str) -> Option<&Election> {
+        let mut releases = self.releases.iter();
+        let (_, election) = releases.find(|(served, _)| covers(served, namespace))?;
+        Some(election)
     }
 
     /// Returns the reasons why nothing is being granted in these namespaces.
@@ -216,26 +240,24 @@ fn is_controller(deployment: &Deployment) -> bool {
     has_chart_label(deployment) || variables.any(|variable| variable.name == CONTROLLER_VARIABLE)
 }
 
-/// Returns the health according to the Lease at its default location, if that exists.
-pub(crate) async fn default_health(
+/// Reads the Lease at its default location, if that exists.
+pub(crate) async fn default_election(
     client: &Client,
     clock: &ServerClock,
-) -> kube::Result<Option<ControllerHealth>> {
-    let record = lease(client, DEFAULT_LEASE.0, DEFAULT_LEASE.1).await?;
-    Ok(record.map(|record| evaluate_lease(Some(&record), Micros(clock.micros()))))
+) -> kube::Result<Option<Election>> {
+    let lease = lease(client, DEFAULT_LEASE.0, DEFAULT_LEASE.1).await?;
+    Ok(lease.map(|lease| Election::of(Some(&lease), clock)))
 }
 
 /// Reads an election Lease. Returns `None` if it does not exist or cannot be parsed.
-async fn lease(client: &Client, namespace: &str, name: &str) -> kube::Result<Option<Record>> {
+async fn lease(client: &Client, namespace: &str, name: &str) -> kube::Result<Option<LeaseObject>> {
     let kind = GroupVersionKind::gvk("coordination.k8s.io", "v1", "Lease");
     let resource = ApiResource::from_gvk(&kind);
     let leases: Api<DynamicObject> = Api::namespaced_with(client.clone(), namespace, &resource);
     let lease = apiserver::get_opt(&leases, name).await?;
 
     let lease = lease.and_then(|lease| serde_json::to_value(lease).ok());
-    Ok(lease
-        .and_then(|json| election::read(json).ok())
-        .map(|lease| lease.record))
+    Ok(lease.and_then(|json| election::read(json).ok()))
 }
 
 /// Derives the health from a Lease. Its holder is the leader if it renewed the Lease in time.
@@ -290,19 +312,19 @@ impl Release {
         (argument("--lease-namespace"), argument("--lease-name"))
     }
 
-    /// Reads the release's Lease and returns its health.
-    pub(crate) async fn health(
+    /// Reads the release's Lease.
+    pub(crate) async fn election(
         &self,
         client: &Client,
         clock: &ServerClock,
-    ) -> kube::Result<ControllerHealth> {
+    ) -> kube::Result<Election> {
         if self.argument("--leader-elect") == Some("false") {
-            return Ok(ControllerHealth::Unknown);
+            return Ok(Election::default());
         }
 
         let (namespace, name) = self.lease();
-        let record = lease(client, namespace, name).await?;
-        Ok(evaluate_lease(record.as_ref(), Micros(clock.micros())))
+        let lease = lease(client, namespace, name).await?;
+        Ok(Election::of(lease.as_ref(), clock))
     }
 
     /// Returns the value of a controller flag. If the flag is repeated, the last value wins, as in
@@ -330,9 +352,15 @@ impl Controllers {
     /// Creates releases with the given namespaces and health.
     pub(crate) fn for_test(releases: &[(&[&str], ControllerHealth)]) -> Self {
         let owned = |names: &[&str]| names.iter().map(|it| (*it).to_owned()).collect();
-        let releases = releases
-            .iter()
-            .map(|(names, health)| (owned(names), health.clone()));
+        let releases = releases.iter().map(|(names, health)| {
+            (
+                owned(names),
+                Election {
+                    health: health.clone(),
+                    priority_max: None,
+                },
+            )
+        });
         Self {
             releases: releases.collect(),
             is_complete: true,

@@ -33,12 +33,12 @@ pub(crate) fn next_run(cron_job: &DynamicObject) -> Option<RequestInfo> {
     let mut job = instantiate(cron_job, template)?;
     job.data["spec"]["suspend"] = true.into();
     if jobs::unmanaged_reason(&job).is_none() {
-        return jobs::read(&job, &jobs::PriorityValues::new(), None).ok();
+        return jobs::read(&job, &jobs::PriorityValues::new()).ok();
     }
 
     let mut pod = instantiate(cron_job, &template["spec"]["template"])?;
     pod.data["spec"]["schedulingGates"] = json!([{"name": names::GATE}]);
-    pods::read(&pod, None).ok().filter(|pod| pod.has_request)
+    pods::read(&pod).ok().filter(|pod| pod.has_request)
 }
 
 /// Returns the object that a template of `cron_job` would create, with Sluice's label.

@@ -88,7 +88,7 @@ async fn live_pods(
     let listed = list_as(&api, "pods", owned, |wire: PodWire| {
         let job = wire.metadata.labels.get(JOB_UID);
         let siblings = job.and_then(|uid| by_job.get_mut(uid.as_str()));
-        let pod = pods::read_wire(wire, None);
+        let pod = pods::read_wire(wire);
         if let Some(siblings) = siblings
             && pod.view.end() == End::Live
         {

@@ -58,13 +58,12 @@ pub(crate) fn starter(object: &DynamicObject) -> Option<ExternalController> {
 pub(crate) fn read(
     object: &DynamicObject,
     classes: &PriorityValues,
-    priority_max: Option<i32>,
 ) -> Result<RequestInfo, String> {
     let wire = wire(object)?;
     let class = &object.data["spec"]["template"]["spec"]["priorityClassName"];
     let own = classes.get(class.as_str().unwrap_or_default());
     let has_request = wire.left_alone().is_none();
-    let view = translate::job(wire, own.copied().unwrap_or(0), priority_max);
+    let view = translate::job(wire, own.copied().unwrap_or(0), None);
 
     let annotations = object.metadata.annotations.clone().unwrap_or_default();
     let requested = api::request::parse(&annotations)
@@ -74,8 +73,7 @@ pub(crate) fn read(
 
     Ok(RequestInfo {
         phase: phase(object, &view).to_owned(),
-        raises_priority: priority_max.is_none()
-            && requested.is_some_and(|requested| requested > view.priority),
+        raised_priority: requested.filter(|requested| *requested > view.priority),
         has_request,
         holder: None,
         workload: None,
@@ -155,7 +153,6 @@ fn abandon_reason(view: &RequestView) -> (Reason, &'static str) {
 pub(crate) async fn list_relevant(
     client: &Client,
     namespace: Option<&str>,
-    priority_max: Option<i32>,
 ) -> Result<Vec<RequestInfo>, CliError> {
     let params =
         ListParams::default().labels(&format!("{}={}", names::MANAGED, names::MANAGED_VALUE));
@@ -165,7 +162,7 @@ pub(crate) async fn list_relevant(
         if wire.is_finished() || wire.left_alone().is_some() {
             return None;
         }
-        read(&serde_json::from_str(text).ok()?, &classes, priority_max).ok()
+        read(&serde_json::from_str(text).ok()?, &classes).ok()
     };
 
     let mut found = Vec::new();

@@ -52,9 +52,9 @@ impl From<kube::Error> for ReadFailure {
 /// Parses an object as the controller does, except that a Job's PriorityClass is ignored.
 pub(crate) fn read(kind: HolderKind, object: &DynamicObject) -> Result<RequestInfo, String> {
     match kind {
-        HolderKind::Pod => pods::read(object, None),
-        HolderKind::Claim => Ok(claims::read(object.clone(), None)),
-        HolderKind::Job => jobs::read(object, &jobs::PriorityValues::new(), None),
+        HolderKind::Pod => pods::read(object),
+        HolderKind::Claim => Ok(claims::read(object.clone())),
+        HolderKind::Job => jobs::read(object, &jobs::PriorityValues::new()),
     }
 }
 

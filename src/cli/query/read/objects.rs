@@ -25,7 +25,7 @@ pub(super) struct Query<'a> {
     pub(super) server: &'a Server,
     /// The limits and locks whose queues must be complete. If there are none, all are.
     pub(super) keys: &'a BTreeSet<LimitKey>,
-    /// The controller's `--max-priority`.
+    /// The user's `--max-priority`.
     pub(super) priority_max: Option<i32>,
 }
 
@@ -45,7 +45,6 @@ impl Query<'_> {
                     server: self.server,
                     namespaces: &namespaces,
                     cluster_wide: reach == Reach::Cluster,
-                    priority_max: self.priority_max,
                 };
                 let requests = reader.all(&mut objects.visibility, &mut denials).await?;
                 objects.requests = requests.into_iter().map(Arc::new).collect();

@@ -14,20 +14,17 @@ use crate::controller::translate::{self, ParseGuard, PodStatusWire, PodWire};
 use crate::ledger::{HolderKind, RequestView};
 
 /// Parses a pod as the controller does.
-pub(crate) fn read(
-    object: &DynamicObject,
-    priority_max: Option<i32>,
-) -> Result<RequestInfo, String> {
+pub(crate) fn read(object: &DynamicObject) -> Result<RequestInfo, String> {
     let value = serde_json::to_value(object).map_err(|error| error.to_string())?;
     let wire = serde_json::from_value(value).map_err(|error| error.to_string())?;
     Ok(RequestInfo {
         is_annotated_later: is_annotated_later(object),
-        ..read_wire(wire, priority_max)
+        ..read_wire(wire)
     })
 }
 
 /// Like [`read`], but for an already deserialized pod. Used by callers that read thousands of pods.
-pub(crate) fn read_wire(wire: PodWire, priority_max: Option<i32>) -> RequestInfo {
+pub(crate) fn read_wire(wire: PodWire) -> RequestInfo {
     let meta = &wire.metadata;
     let has_request = names::ASKING_ANNOTATIONS
         .iter()
@@ -56,12 +53,11 @@ pub(crate) fn read_wire(wire: PodWire, priority_max: Option<i32>) -> RequestInfo
     let other_gates = wire.other_gates().map(str::to_owned).collect();
     let health = Health::of(&wire);
 
-    let view = translate::pod(wire, priority_max);
+    let view = translate::pod(wire, None);
     let requested = requested.and_then(|spec| spec.priority);
     RequestInfo {
         phase: display_phase(phase, &view),
-        raises_priority: priority_max.is_none()
-            && requested.is_some_and(|requested| requested > view.priority),
+        raised_priority: requested.filter(|requested| *requested > view.priority),
         has_request,
         holder: None,
         workload,
@@ -129,7 +125,6 @@ fn unscheduled(status: &PodStatusWire) -> Option<String> {
 pub(crate) async fn list_relevant(
     client: &Client,
     namespace: Option<&str>,
-    priority_max: Option<i32>,
     notes: &mut Vec<String>,
 ) -> Result<Vec<RequestInfo>, CliError> {
     let params = ListParams::default()
@@ -139,7 +134,7 @@ pub(crate) async fn list_relevant(
     let mut found = Vec::new();
     let api = requests::api(client, HolderKind::Pod, namespace);
     list_as(&api, "pods", params, |object: ParseGuard<PodWire>| {
-        let pod = object.read().map(|wire| read_wire(wire, priority_max));
+        let pod = object.read().map(read_wire);
         match pod {
             Ok(pod) if request::affects_order(&pod.view) => found.push(pod),
             Ok(_) => {}

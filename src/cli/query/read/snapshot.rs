@@ -18,6 +18,7 @@ use crate::cli::query::model::leases;
 use crate::cli::query::model::lock_names::LockNames;
 use crate::cli::query::model::request::{RequestInfo, affects_order};
 use crate::cli::query::model::visibility::{Coverage, HiddenRequests, Listing, Visibility};
+use crate::controller::translate::effective_priority;
 use crate::ledger::{
     Admits, ClaimOptions, Command, Ledger, LimitKey, LimitKind, LimitObject, MemoryBounds, Micros,
     Name, Now, Options, RequestState, Tick, Uid,
@@ -68,6 +69,37 @@ pub(crate) struct Observed {
     pub(crate) visibility: Visibility,
     /// The time of the read, on the server's clock.
     pub(crate) now: Micros,
+    /// The user's `--max-priority`, which overrides the value in the Lease.
+    pub(crate) priority_max: Option<i32>,
+}
+
+impl Observed {
+    /// Raises the priorities of requests as far as their controller allows. Adds a note if that is unknown.
+    fn raise_priorities(&mut self) {
+        let mut is_order_uncertain = false;
+        for request in &mut self.requests {
+            let Some(raised) = request.raised_priority else {
+                continue;
+            };
+            let namespace = request.view.namespace.as_str();
+            let max = self
+                .priority_max
+                .or(self.controllers.priority_max(namespace));
+            is_order_uncertain |= max.is_none() && !request.view.is_gate_open();
+
+            let view = &mut Arc::make_mut(request).view;
+            view.priority = effective_priority(view.priority, Some(raised), max);
+        }
+
+        if is_order_uncertain {
+            self.visibility.notes.push(
+                "some requests set a higher priority than their PriorityClass (or than 0, for a \
+                 claim); the order shown ignores this unless you pass the controller's \
+                 --max-priority"
+                    .to_owned(),
+            );
+        }
+    }
 }
 
 /// The cluster state at one point in time.
@@ -99,7 +131,8 @@ pub(crate) struct Snapshot {
 
 impl Snapshot {
     /// Loads the objects into a new ledger.
-    pub(crate) fn new(observed: Observed) -> Self {
+    pub(crate) fn new(mut observed: Observed) -> Self {
+        observed.raise_priorities();
         let limits: BTreeMap<LimitKey, LimitObject> = observed
             .limits
             .into_iter()

@@ -104,17 +104,7 @@ impl Snapshot {
         observed.requests.extend(extra.into_iter().map(Arc::new));
         observed.controllers = controllers;
         observed.now = Micros(server.clock.micros());
-
-        let is_uncertain =
-            |request: &Arc<RequestInfo>| request.raises_priority && !request.view.is_gate_open();
-        if observed.requests.iter().any(is_uncertain) {
-            observed.visibility.notes.push(
-                "some requests set a higher priority than their PriorityClass (or than 0, for a \
-                 claim); the order shown ignores this unless you pass the controller's \
-                 --max-priority"
-                    .to_owned(),
-            );
-        }
+        observed.priority_max = query.priority_max;
         Ok(Self::new(observed))
     }
 

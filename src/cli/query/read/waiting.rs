@@ -16,7 +16,6 @@ pub(crate) async fn requested_namespaces(server: &Server) -> BTreeSet<Name> {
         server,
         namespaces: &BTreeSet::from([server.namespace.clone()]),
         cluster_wide: false,
-        priority_max: None,
     };
     let requests = reader
         .all(&mut Visibility::default(), &mut Denials::default())
@@ -37,8 +36,6 @@ pub(super) struct Reader<'a> {
     pub(super) namespaces: &'a BTreeSet<String>,
     /// Whether requests in all other namespaces are relevant too.
     pub(super) cluster_wide: bool,
-    /// The controller's `--max-priority`.
-    pub(super) priority_max: Option<i32>,
 }
 
 impl Reader<'_> {
@@ -125,11 +122,10 @@ impl Reader<'_> {
         notes: &mut Vec<String>,
     ) -> Result<Vec<RequestInfo>, CliError> {
         let client = &self.server.client;
-        let priority_max = self.priority_max;
         match kind {
-            HolderKind::Pod => pods::list_relevant(client, namespace, priority_max, notes).await,
-            HolderKind::Claim => claims::list_relevant(client, namespace, priority_max).await,
-            HolderKind::Job => jobs::list_relevant(client, namespace, priority_max).await,
+            HolderKind::Pod => pods::list_relevant(client, namespace, notes).await,
+            HolderKind::Claim => claims::list_relevant(client, namespace).await,
+            HolderKind::Job => jobs::list_relevant(client, namespace).await,
         }
     }
 }
@@ -179,7 +175,6 @@ mod tests {
                 server: &server(unknown),
                 namespaces: &["team".to_owned()].into(),
                 cluster_wide: false,
-                priority_max: None,
             };
             let mut visibility = Visibility::default();
             let found = reader.all(&mut visibility, &mut Denials::default()).await;

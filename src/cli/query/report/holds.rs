@@ -138,7 +138,7 @@ mod tests {
 
     #[test]
     fn hold_summary_has_user_reason_and_applicable_end_time() {
-        let summary = |claim| Hold::of(&claims::read(claim, None), NOW).map(|it| it.summary(NOW));
+        let summary = |claim| Hold::of(&claims::read(claim), NOW).map(|it| it.summary(NOW));
         let hold = || fixtures::hold("h", "14:10:00");
         let end = local_time::format(Micros(NOW.0 + 4 * 3_600_000_000), NOW);
         assert_eq!(

@@ -13,6 +13,7 @@ pub(crate) mod template;
 mod text;
 
 use std::borrow::Cow;
+use std::sync::Arc;
 
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -214,6 +215,8 @@ pub(crate) fn explain(pod: &RequestInfo, snapshot: &Snapshot) -> Explanation {
     diagnosis.facts.extend(pod.unknown_annotation.clone());
 
     let view = &pod.view;
+    // Only the snapshot's copy has a raised priority.
+    let loaded = snapshot.requests.get(&view.uid).map_or(pod, Arc::as_ref);
     let (user, until) = holds::user_and_end(Some(pod), snapshot.now);
     let full = snapshot
         .cause(&view.uid)
@@ -254,7 +257,7 @@ pub(crate) fn explain(pod: &RequestInfo, snapshot: &Snapshot) -> Explanation {
         user,
         until,
         since: format::time(view.arrival),
-        priority: view.priority,
+        priority: loaded.view.priority,
         limits: limit_details(pod, snapshot),
         holds: full.map_or_else(Vec::new, |key| holds::of_limit(snapshot, &key)),
         own_hold: Hold::of(pod, snapshot.now),

@@ -312,7 +312,7 @@ fn explanations_include_hold_user_and_end_time() {
     let found = snapshot(&[gpu], &[pod.clone(), hold.clone()]);
     let until = "2026-11-21T14:10:00Z";
 
-    let own = explain(&claims::read(hold, None), &found);
+    let own = explain(&claims::read(hold), &found);
     own.assert_status(State::Held, "SlotsGranted", "");
     let own = json!(own);
     assert_eq!(
@@ -402,7 +402,7 @@ fn request_in_a_label_is_reported() {
 /// Explains a claim in a cluster that contains `objects`.
 fn explain_claim(objects: &[DynamicObject], claim: DynamicObject) -> Explanation {
     let found = snapshot(objects, std::slice::from_ref(&claim));
-    let read = claims::read(claim, None);
+    let read = claims::read(claim);
     explain(&read, &found)
 }
 
@@ -455,14 +455,15 @@ fn claim_is_explained_in_every_phase() {
 fn controller_message_is_used_as_fallback() {
     let free = limit("gpu", json!({"slots": 1}), &[]);
     let pod = waiting("pod", 1, slots("gpu"));
-    let event = |reason: &str| request::Statement::new(reason, "message from the controller");
+    let event = |reason: &str| (reason.to_owned(), "message from the controller".to_owned());
     let status = |found: &Snapshot| {
         let explanation = explain(&fixtures::pod(&pod), found);
         (explanation.reason.into_owned(), explanation.message)
     };
     for (reason, counts) in [("AbortRefused", true), ("WaitingForSlots", false)] {
         let mut found = snapshot(std::slice::from_ref(&free), std::slice::from_ref(&pod));
-        found.events.insert("uid-pod".into(), event(reason).into());
+        let statement = request::Statement::new(reason, &event(reason).1);
+        found.events.insert("uid-pod".into(), statement.into());
         assert_eq!(status(&found) == event(reason), counts, "{reason}");
         fixtures::restrict(&mut found, &[("team", Listing::Denied)]);
         assert_eq!(status(&found), event(reason));

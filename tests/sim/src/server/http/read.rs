@@ -181,7 +181,8 @@ fn named(name: &str) -> Value {
 }
 
 fn lease_manifest(lease: &LeaseObject) -> Value {
-    let mut object = sluice::election::manifest("default", "sluice", Some(lease), &lease.record);
+    let mut object =
+        sluice::election::manifest("default", "sluice", Some(lease), &lease.record, None);
     object["metadata"]["uid"] = json!("lease");
     object
 }
