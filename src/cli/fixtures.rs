@@ -12,8 +12,7 @@ use crate::cli::live::live_snapshot::LiveSnapshot;
 use crate::cli::query::model::request::RequestInfo;
 use crate::cli::query::model::visibility::{Coverage, HiddenRequests, Listing, Part, Visibility};
 use crate::cli::query::read::snapshot::{Observed, Snapshot};
-use crate::cli::query::read::{claims, jobs, pods};
-use crate::controller::translate;
+use crate::cli::query::read::{claims, jobs, limits, pods};
 use crate::ledger::{LimitObject, Micros};
 
 /// The current time in tests: 2026-11-21T10:10:00Z.
@@ -166,7 +165,7 @@ pub(crate) fn held_limit(claim: &str) -> DynamicObject {
 /// Parses a limit or lock as the controller does.
 pub(crate) fn read(object: &DynamicObject) -> LimitObject {
     let kind = kind::parse(&object.types.as_ref().unwrap().kind).unwrap();
-    translate::limit(kind, object.clone())
+    limits::read(kind, object.clone(), NOW)
 }
 
 pub(crate) fn pod(object: &DynamicObject) -> RequestInfo {

@@ -18,6 +18,7 @@ use crate::api::key::{Key, QualifiedKey};
 use crate::api::worker;
 use crate::cli::error::CliError;
 use crate::cli::output::table::printable;
+use crate::convert;
 use crate::ledger::{LimitKey, LimitKind};
 
 /// Parses a KEY argument. Does not check that the limit or lock exists.
@@ -59,7 +60,7 @@ pub(crate) fn parse(text: &str, is_lock: bool, namespace: &str) -> Result<LimitK
 
 /// Returns the limit or lock that serves `key`.
 pub(crate) fn of(kind: LimitKind, namespace: &str, key: &Key) -> LimitKey {
-    LimitKey::new(kind, namespace.into(), key.object_name().into())
+    convert::limit_key(kind, namespace.into(), &key.object_name())
 }
 
 /// Formats arguments that identify a limit or lock regardless of the current namespace:
@@ -90,7 +91,7 @@ mod tests {
             ("gpu", "limit team/gpu"),
             ("gpu:worker-1", "limit team/gpu:worker-1"),
             ("gpu--worker-1", "limit team/gpu:worker-1"),
-            ("ops/gpu:big_co", "limit ops/gpu:big-co-4322f781"),
+            ("ops/gpu:big_co", "limit ops/gpu:big_co"),
             ("licences/matlab", "limit licences/matlab"),
             ("licences/gpu--a", "limit licences/gpu:a"),
             ("climit/gpu", "limit team/gpu"),
@@ -109,6 +110,8 @@ mod tests {
             let displayed = parse(text, false, "team").unwrap().to_string();
             assert_eq!(displayed, expected, "{text}");
         }
+        let worker = parse("ops/gpu:big_co", false, "team").unwrap();
+        assert_eq!(worker.name.as_str(), "gpu--big-co-4322f781");
         let lock = parse("ops/deploy", true, "team").unwrap();
         assert_eq!(lock.to_string(), "lock ops/deploy");
         assert_eq!(qualified_args(&lock), "lock/deploy -n ops");

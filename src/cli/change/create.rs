@@ -287,7 +287,7 @@ async fn ensure_not_in_family(server: &Server, target: &LimitKey) -> Result<(), 
 fn check_options(arguments: &Arguments, target: &LimitKey) -> Result<(), String> {
     let key = target.short();
     // Only a family maps the names of workers, so no request could name such a limit.
-    let written = crate::api::worker::with_names(&target.text());
+    let written = target.label();
     Key::parse(&written).map_err(|cause| format!("invalid limit {written}: {cause}"))?;
 
     match target.kind {

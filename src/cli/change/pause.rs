@@ -13,11 +13,11 @@ use serde_json::{Value, json};
 use self::drain::Drain;
 use crate::api::duration::parse_timeout;
 use crate::api::slot_names::MAX_PAUSE_REASON_LENGTH;
+use crate::cli::args::lock_name;
 use crate::cli::args::{Scope, Server, TargetArgs};
 use crate::cli::command_line::changes;
 use crate::cli::error::CliError;
 use crate::cli::output;
-use crate::cli::query::model::lock_names::LockNames;
 use crate::cli::query::read::loaded::LoadedLimit;
 use crate::cli::query::read::{family, limits};
 use crate::cli::query::report::{mode, named_slots};
@@ -194,7 +194,7 @@ async fn resume_limit(
 }
 
 fn label(key: &LimitKey, object: &DynamicObject) -> String {
-    LockNames::of(key, object).label(key)
+    lock_name::annotated(key, kube::ResourceExt::annotations(object)).to_string()
 }
 
 fn mode_of(object: &DynamicObject) -> &str {

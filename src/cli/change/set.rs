@@ -7,7 +7,6 @@ use kube::api::DynamicObject;
 use serde_json::{Value, json};
 
 use crate::api::names::{MANUAL_SLOTS, PARENT_SLOTS};
-use crate::api::worker;
 use crate::cli::args::{Scope, Server, TargetArgs};
 use crate::cli::command_line::{CommandLine, changes};
 use crate::cli::error::CliError;
@@ -251,10 +250,7 @@ fn describe_change(loaded: &LoadedLimit, before: Option<i64>, slots: i32) -> Str
             .is_some_and(|owner| owner.manual_slots.is_some());
         let held = leases::held(worker);
         if !is_overridden && !is_scaled && exceeds(held, slots) {
-            exceeding.push(format!(
-                "{held} in {}",
-                worker::with_names(&worker.key.text())
-            ));
+            exceeding.push(format!("{held} in {}", worker.key.label()));
         }
     }
 

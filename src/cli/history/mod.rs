@@ -13,14 +13,14 @@ use std::time::Duration;
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
 
+use crate::cli::args::lock_name;
 use crate::cli::args::moment::{self, Moment, Occurrence};
 use crate::cli::args::{Namespace, Scope};
 use crate::cli::error::CliError;
 use crate::cli::output::format::{Time, counted, timestamp};
 use crate::cli::output::{self, Format, Output};
-use crate::cli::query::model::lock_names::LockNames;
 use crate::cli::query::read::limits;
-use crate::ledger::{LimitKind, Micros};
+use crate::ledger::{LimitKey, LimitKind, Micros};
 use log::Log;
 use reader::{Counts, ENTRY_BYTES_MAX, InputError, Reader};
 use selection::Selection;
@@ -105,7 +105,7 @@ pub(crate) async fn run(mut arguments: Arguments) -> Result<(), CliError> {
     let zone = moment::local_zone()?;
 
     let mut reader = Reader::new(Log::new(selection.clone()));
-    let mut names = LockNames::default();
+    let mut names = Vec::new();
     let mut notes = read(&arguments, &mut reader, &mut names).await?;
     let (log, counts) = reader.finish();
     notes.extend(skipped(counts));
@@ -133,9 +133,9 @@ pub(crate) async fn run(mut arguments: Arguments) -> Result<(), CliError> {
     let mut view = View::new(&history, period, arguments.holder.as_deref());
     view.notes = notes;
     if let Some(name) = selection.lock_name() {
-        for limit in &history.limits {
-            names.record_name(&limit.key, name);
-        }
+        let namespaces = history.limits.iter().map(|limit| &limit.key.namespace);
+        names
+            .extend(namespaces.filter_map(|namespace| lock_name::hashed(name, namespace.as_str())));
     }
     view.add_lock_names(&names);
 
@@ -180,11 +180,11 @@ fn resolve(
 }
 
 /// Reads the files, or else standard input, or else the controllers' logs. Returns notes about logs
-/// that could not be read. In the last case, adds the names of the existing locks to `names`.
+/// that could not be read. In the last case, adds the keys of the existing locks to `names`.
 async fn read(
     arguments: &Arguments,
     reader: &mut Reader,
-    names: &mut LockNames,
+    names: &mut Vec<LimitKey>,
 ) -> Result<Vec<String>, CliError> {
     let namespace = arguments.controller_namespace.as_deref();
     let stdin = [OsString::from("-")];
@@ -196,7 +196,8 @@ async fn read(
             let clock = &server.clock;
             let scope = arguments.scope.explicit_namespace();
             // Without permission to list the locks, their keys are displayed.
-            let _ = limits::list_named(client, clock, LimitKind::Lock, scope, names).await;
+            let locks = limits::list(client, clock, LimitKind::Lock, scope).await;
+            names.extend(locks.into_iter().flatten().map(|lock| lock.key));
             return cluster::read(&server.client, namespace, reader).await;
         }
         _ if namespace.is_some() => {

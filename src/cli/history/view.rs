@@ -1,6 +1,6 @@
 //! Applies `--at`, `--since`, `--until` and `--holder` to a history. The types are the JSON output.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Serialize;
 
@@ -8,7 +8,6 @@ use super::log::{End, History, Interval, LimitHistory, SECOND};
 use super::usage::Capacity;
 use crate::api::key::quoted;
 use crate::cli::output::format::Time;
-use crate::cli::query::model::lock_names::LockNames;
 use crate::ledger::{LimitKey, LimitKind, Micros};
 
 /// The period that the user selected.
@@ -162,12 +161,13 @@ impl<'a> View<'a> {
     }
 
     /// Adds the names of the hashed locks in this view. The log has only their keys.
-    pub(super) fn add_lock_names(&mut self, names: &LockNames) {
+    pub(super) fn add_lock_names(&mut self, locks: &[LimitKey]) {
+        let locks: BTreeSet<&LimitKey> = locks.iter().collect();
         let named = self
             .limits
             .iter()
             .map(|summary| summary.limit)
-            .filter_map(|limit| Some((limit.to_string(), names.get(limit.0)?)));
+            .filter_map(|limit| Some((limit.to_string(), locks.get(limit.0)?.alias()?.to_owned())));
         self.lock_names.extend(named);
     }
 

@@ -10,7 +10,6 @@ use crate::cli::error::CliError;
 use crate::cli::output::format;
 use crate::cli::output::table::{Columns, Tone, printable, styled};
 use crate::cli::output::{self, Format, Output};
-use crate::cli::query::model::lock_names::LockNames;
 use crate::cli::query::read::controller_health::read_warnings;
 use crate::cli::query::read::loaded::LoadedLimit;
 use crate::cli::query::report::mode::{self, Inactive};
@@ -105,14 +104,13 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), CliError> {
 fn details(loaded: &LoadedLimit, inactive: Option<&Inactive>) -> Details {
     let limit = &loaded.limit;
     let spec = loaded.object.data["spec"].clone();
-    let names = LockNames::of(&limit.key, &loaded.object);
     let status = limit.status.read();
     let conditions = status
         .into_iter()
         .flat_map(|status| status.conditions.iter());
 
     Details {
-        row: rows::named_limit(limit, &names),
+        row: rows::limit(limit),
         spec,
         last_token: status.map_or(0, |status| status.last_token.0),
         coming_back: coming_back(limit),
@@ -132,7 +130,7 @@ fn details(loaded: &LoadedLimit, inactive: Option<&Inactive>) -> Details {
             .collect(),
         workers: loaded.workers.iter().map(rows::limit).collect(),
         inactive: inactive
-            .map(|inactive| inactive.message(&loaded.label()))
+            .map(|inactive| inactive.message(&limit.key.to_string()))
             .into_iter()
             .chain(mode::paused_workers(limit))
             .collect(),
@@ -206,12 +204,7 @@ fn text(details: &Details, target: &LimitKey) -> String {
         out.push_str(&format!("\n{}\n", workers.trim_end()));
     }
 
-    // The row has the name that the user wrote, which can differ from the key.
-    let command = |verb| {
-        CommandLine::sluice(verb)
-            .arg(format::short(row.kind, &row.key))
-            .namespace(&target.namespace)
-    };
+    let command = |verb| CommandLine::sluice(verb).target(target);
     let hint = format!(
         "\nrun `{}` to list the holders, or `{}` to list the queue",
         command("holders"),

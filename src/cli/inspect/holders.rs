@@ -131,7 +131,7 @@ fn print(
     }
 
     if flags.is_text() && holders.is_empty() {
-        flags.print_empty(format!("{} has no holders", loaded.label()))?;
+        flags.print_empty(format!("{} has no holders", loaded.limit.key))?;
     } else {
         let names = holders
             .iter()

@@ -7,7 +7,6 @@ use crate::cli::command_line::changes;
 use crate::cli::error::CliError;
 use crate::cli::output::list::ListOutput;
 use crate::cli::output::{self, List};
-use crate::cli::query::model::lock_names::LockNames;
 use crate::cli::query::read::controller_health::Controllers;
 use crate::cli::query::read::{limits, waiting};
 use crate::cli::query::report::{named_slots, rows};
@@ -41,7 +40,6 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), CliError> {
     let server = arguments.scope.open().await?;
     let namespace = (!arguments.all_namespaces).then_some(server.namespace.as_str());
 
-    let mut names = LockNames::default();
     let selector = arguments.selector.as_deref();
     let params = ListParams {
         label_selector: arguments.selector.clone(),
@@ -55,15 +53,11 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), CliError> {
             kind,
             namespace,
             params.clone(),
-            &mut names,
         );
         found.extend(listed.await?);
     }
     found.sort_by_key(|limit| (limit.key.namespace.clone(), limit.key.clone()));
-    let items: Vec<rows::LimitRow> = found
-        .iter()
-        .map(|limit| rows::named_limit(limit, &names))
-        .collect();
+    let items: Vec<rows::LimitRow> = found.iter().map(rows::limit).collect();
 
     let controllers = Controllers::read(&server.client, &server.clock).await;
     let mut notes = controllers.warnings(items.iter().map(|row| row.namespace.as_str()));

@@ -6,7 +6,6 @@ use std::collections::BTreeSet;
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use crate::api::worker;
 use crate::cli::args::{Scope, TargetArgs};
 use crate::cli::error::CliError;
 use crate::cli::output::format;
@@ -126,8 +125,8 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), CliError> {
     let (server, key) = arguments.named.open(&arguments.scope).await?;
     let snapshot = Snapshot::read_queue(&server, &key, arguments.max_priority).await?;
     let waiters = snapshot.waiters(&key);
-    let mut items = queue(&snapshot, &waiters);
-    let label = snapshot.lock_names.label(&key);
+    let items = queue(&snapshot, &waiters);
+    let label = snapshot.aliased(&key).to_string();
     if snapshot.unread(&key) == Some(Unread::Denied) {
         return Err(CliError::Missing(format!(
             "permission denied reading {key}; ask a cluster administrator for the sluice-viewer role in namespace {}",
@@ -155,10 +154,6 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), CliError> {
         }
 
         output::print_notes(halted_note(&snapshot, &key, &label).as_slice());
-        // A message can be the controller's text from an event or a claim, which has only the key.
-        for item in &mut items {
-            item.brief = snapshot.lock_names.substitute(&item.brief);
-        }
         notes.extend(holds::lines(
             &holds::of_limit(&snapshot, &key),
             snapshot.now,
@@ -232,7 +227,7 @@ fn row(snapshot: &Snapshot, waiter: &Waiter, status: RequestStatus) -> QueueRow 
         namespace: waiter.namespace.to_string(),
         name: waiter.name.to_string(),
         uid: waiter.uid.to_string(),
-        key: waiter.limit.short(),
+        key: format::short(waiter.limit.kind.word(), &waiter.limit.text()),
         holder: request.and_then(|request| request.holder.clone()),
         user: holds::user_and_end(request.map(|request| &**request), snapshot.now).0,
         owner: request.and_then(|request| request.owner.clone()),
@@ -288,11 +283,10 @@ fn narrow_table(now: Micros, key: &LimitKey, rows: &[Row<'_>], width: usize) -> 
 
 /// Returns all columns before BLOCKED-BY.
 fn columns<'a, 'b>(now: Micros, key: &LimitKey, rows: &'a [Row<'b>]) -> Columns<'a, Row<'b>> {
-    let short_key = key.short();
     let has_other_namespaces = rows
         .iter()
         .any(|(item, _)| item.namespace != key.namespace.as_str());
-    let has_other_keys = rows.iter().any(|(item, _)| item.key != short_key);
+    let has_other_keys = rows.iter().any(|(_, waiter)| waiter.limit != *key);
     let has_overtakable = rows
         .iter()
         .any(|(item, _)| item.overtakable != Overtakable::default());
@@ -308,9 +302,7 @@ fn columns<'a, 'b>(now: Micros, key: &LimitKey, rows: &'a [Row<'b>]) -> Columns<
         .column("NAME", |(item, waiter)| {
             request::short(waiter.kind, &item.name)
         })
-        .column_if(has_other_keys, "KEY", |(item, _)| {
-            worker::with_names(&item.key)
-        })
+        .column_if(has_other_keys, "KEY", |(_, waiter)| waiter.limit.label())
         .column("WANTS", |(_, waiter)| {
             waiter.amount.map(format::amount).unwrap_or_default()
         })
@@ -324,7 +316,7 @@ fn columns<'a, 'b>(now: Micros, key: &LimitKey, rows: &'a [Row<'b>]) -> Columns<
 }
 
 fn blocked_by(item: &QueueRow) -> String {
-    format!("{}: {}", item.reason, worker::with_names(&item.brief))
+    format!("{}: {}", item.reason, item.brief)
 }
 
 fn tone(item: &QueueRow) -> Tone {

@@ -11,7 +11,6 @@ use super::history::History;
 use super::rates::ObservedLimit;
 use super::shared_limits::SharedLimits;
 use crate::cli::api_error;
-use crate::cli::query::model::lock_names::LockNames;
 use crate::cli::query::model::request::{RequestInfo, Statement};
 use crate::cli::query::read::controller_health::Controllers;
 use crate::cli::query::read::events::Events;
@@ -95,15 +94,6 @@ impl ObjectCache {
             .values()
             .chain(self.claims.values())
             .chain(self.jobs.values())
-    }
-
-    /// Returns the names of all hashed locks.
-    pub(super) fn lock_names(&self) -> LockNames {
-        let mut names = LockNames::default();
-        for lock in self.locks.values().chain(self.shared.limits()) {
-            names.extend(&lock.name);
-        }
-        names
     }
 
     /// Returns the reason why the cache has not been updated since `fresh_at`, if it is stale.

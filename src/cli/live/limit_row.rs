@@ -122,7 +122,7 @@ pub(super) fn limit_row(
         kind: key.kind.word(),
         namespace: key.namespace.to_string(),
         key: key.text(),
-        label: cluster.lock_names.display_key(key),
+        label: cluster.aliased(key).label(),
         missing: usage == Usage::Missing,
         slots,
         in_use,

@@ -163,7 +163,6 @@ impl LiveSnapshot {
         cache.shared.extend_coverage(&mut visibility.limits);
 
         let limits = cache.limits_at(now);
-        let lock_names = cache.lock_names();
         let labels = cache
             .labels
             .iter()
@@ -194,7 +193,6 @@ impl LiveSnapshot {
 
         let cluster = Snapshot::new(Observed {
             limits,
-            lock_names,
             labels,
             requests,
             events,

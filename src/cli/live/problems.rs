@@ -149,16 +149,14 @@ fn pauses(snapshot: &LiveSnapshot, is_selected: &dyn Fn(&Name) -> bool) -> Vec<P
 
     let mut problems = Vec::new();
     for (key, (pause, blocked)) in groups {
-        let label = cluster.lock_names.label(&key);
         let requests = format::counted(blocked.requests, "request");
         let predicate = format!("{}, and blocks {requests}", pause.state());
         problems.push(ProblemRow {
             kind: ProblemKind::Pause,
             headline: None,
-            // The name of a lock is a user's text, and the page turns parts of a message into commands.
             message: format!("{key} {predicate}"),
-            summary: format!("{label} {predicate}"),
-            who: label,
+            summary: format!("{key} {predicate}"),
+            who: key.to_string(),
             first: limit_link(&key, Time(pause.since.unwrap_or(blocked.since))),
             reason: blocked.reason.to_owned(),
             remedy: run(&pause.command()),

@@ -1,21 +1,18 @@
 //! Extrapolates rate limit usage. A status holds the usage at the time it was written, so the
 //! refill since then is computed here.
 
-use crate::cli::query::model::lock_names::LockNames;
 use crate::cli::query::read::limits;
 use crate::ledger::{GrantedLease, LimitObject, Micros};
 
 /// A limit or lock, and the time at which it was observed.
 pub(crate) struct ObservedLimit {
     limit: LimitObject,
-    /// The name, if this is a hashed lock.
-    pub(super) name: LockNames,
     at: Micros,
 }
 
 impl ObservedLimit {
-    pub(crate) fn new(limit: LimitObject, name: LockNames, at: Micros) -> Self {
-        Self { limit, name, at }
+    pub(crate) fn new(limit: LimitObject, at: Micros) -> Self {
+        Self { limit, at }
     }
 
     /// Returns the limit as it was observed.

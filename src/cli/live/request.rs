@@ -67,11 +67,7 @@ pub(super) fn request_detail(snapshot: &LiveSnapshot, request: &RequestInfo) -> 
         how,
         owner: request.owner.clone().or_else(|| request.holder.clone()),
         brief,
-        lines: answer
-            .message_lines()
-            .iter()
-            .map(|line| cluster.lock_names.substitute(line))
-            .collect(),
+        lines: answer.message_lines(),
         text: text.lines().map(str::to_owned).collect(),
         requested: answer
             .limits

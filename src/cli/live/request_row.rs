@@ -227,18 +227,14 @@ pub(super) fn queue(snapshot: &LiveSnapshot, limit: &LimitKey) -> (Vec<RequestRo
             status.phase == RequestPhase::Waiting && !status.reason.is_capacity() && !is_own_pause;
         let mut notes = notes(&snapshot.cluster, waiter, limit, overtakable);
         if !has_other_cause && let Some(other) = other_limit {
-            notes.push(format!(
-                "waiting for {}",
-                snapshot.cluster.lock_names.label(&other)
-            ));
+            notes.push(format!("waiting for {other}"));
         }
         let row = RequestRow {
             slots,
             mode,
             place: position.map(|position| position.to_string()),
             note: (!notes.is_empty()).then(|| notes.join(", ")),
-            message: has_other_cause
-                .then(|| snapshot.cluster.lock_names.substitute(&status.message)),
+            message: has_other_cause.then_some(status.message),
             ..RequestRow::of(request, snapshot.cluster.now)
         };
         groups.push(WaiterGroup {
@@ -267,7 +263,7 @@ fn notes(
 ) -> Vec<String> {
     let mut notes = Vec::new();
     if waiter.limit != *limit {
-        notes.push(cluster.lock_names.display_key(&waiter.limit));
+        notes.push(waiter.limit.label());
     }
     if waiter.priority != 0 {
         notes.push(format!("priority {}", waiter.priority));
@@ -308,7 +304,7 @@ pub(super) fn found(snapshot: &LiveSnapshot, request: &RequestInfo) -> RequestRo
     };
 
     RequestRow {
-        state: Some(snapshot.cluster.lock_names.substitute(&state)),
+        state: Some(state),
         ..RequestRow::of(request, snapshot.cluster.now)
     }
 }

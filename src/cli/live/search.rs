@@ -34,7 +34,7 @@ pub(super) fn search(snapshot: &LiveSnapshot, text: &str, namespace: Option<&str
     let in_scope = |of: &Name| namespace.is_none_or(|namespace| namespace == of.as_str());
 
     let selection = Selection::new(snapshot, namespace);
-    let is_match = |key: &LimitKey| has(&names_of_limit(snapshot, key));
+    let is_match = |key: &LimitKey| has(&names_of_limit(key));
     let mut limits: Vec<&LimitKey> = snapshot
         .cluster
         .limits
@@ -43,7 +43,7 @@ pub(super) fn search(snapshot: &LiveSnapshot, text: &str, namespace: Option<&str
         .chain(&selection.unread)
         .filter(|key| is_match(key))
         .collect();
-    limits.sort_by_cached_key(|key| snapshot.cluster.lock_names.display_key(key) != text);
+    limits.sort_by_cached_key(|key| key.label() != text);
 
     let mut requests: Vec<&RequestInfo> = snapshot
         .cluster
@@ -96,8 +96,8 @@ fn query_forms(text: &str) -> Vec<String> {
         .collect()
 }
 
-fn names_of_limit(snapshot: &LiveSnapshot, key: &LimitKey) -> Vec<String> {
-    let names = [snapshot.cluster.lock_names.display_key(key), key.text()];
+fn names_of_limit(key: &LimitKey) -> Vec<String> {
+    let names = [key.label(), key.text()];
     let prefixes = [key.namespace.as_str(), key.kind.word()];
     names
         .into_iter()

@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use super::rates::ObservedLimit;
 use super::watches::Live;
-use crate::cli::query::model::lock_names::LockNames;
 use crate::cli::query::model::visibility::{Coverage, Part};
 use crate::cli::query::read::limits::has_namespace_selector;
 use crate::cli::query::read::shared;
@@ -43,17 +42,9 @@ impl Live {
 
     async fn poll(&self, part: &Part) {
         let listed = shared::read(&self.client, &self.clock, part).await;
-        let observed = listed.map(|(limits, names)| {
-            limits
-                .into_iter()
-                .map(|limit| {
-                    let mut name = LockNames::default();
-                    if let Some(text) = names.get(&limit.key) {
-                        name.record_name(&limit.key, &text);
-                    }
-                    ObservedLimit::new(limit, name, self.now())
-                })
-                .collect()
+        let observed = listed.map(|limits| {
+            let observe = |limit| ObservedLimit::new(limit, self.now());
+            limits.into_iter().map(observe).collect()
         });
         self.cache.lock().shared.record(part, observed);
     }

@@ -22,6 +22,7 @@ use crate::cli::query::read::snapshot::{LimitLookup, Unread};
 use crate::cli::query::report::mode::Inactive;
 use crate::cli::query::report::named_slots::{self, PausedName};
 use crate::cli::query::report::rows::{self, PausedWorker};
+use crate::convert;
 use crate::ledger::{
     HolderKind, LimitKey, LimitKind, LimitObject, Micros, Name, SEGMENT_SEPARATOR,
 };
@@ -43,7 +44,7 @@ impl Route {
     pub(crate) fn object(kind: &str, namespace: &str, name: &str) -> Option<Self> {
         let limit = |kind| {
             let name = name.replace(':', SEGMENT_SEPARATOR);
-            Self::Limit(LimitKey::new(kind, namespace.into(), name.into()))
+            Self::Limit(convert::limit_key(kind, namespace.into(), &name))
         };
         let request = |kind| Self::Request(kind, namespace.into(), name.into());
         Some(match kind {
@@ -229,9 +230,6 @@ fn all(snapshot: &LiveSnapshot, namespace: Option<&str>) -> All {
     let is_unused = limits.is_empty() && idle.is_empty() && arrivals.is_empty();
     let mut trouble = problems(snapshot, &watched_holders(snapshot), namespace);
     trouble.truncate(ROWS_MAX);
-    for problem in &mut trouble {
-        problem.message = cluster.lock_names.substitute(&problem.message);
-    }
     All {
         waiting: arrivals.len(),
         unqueued,
@@ -248,7 +246,7 @@ fn all(snapshot: &LiveSnapshot, namespace: Option<&str>) -> All {
 fn without_object(snapshot: &LiveSnapshot, key: &LimitKey, namespace: Option<&str>) -> View {
     let cluster = &snapshot.cluster;
     let (queue, more_waiting) = request_row::queue(snapshot, key);
-    let label = cluster.lock_names.label(key);
+    let label = key.to_string();
     let usage = cluster.usage(key);
     let mut message = match usage {
         Usage::Missing => format!("{label} does not exist"),
@@ -272,10 +270,7 @@ fn without_object(snapshot: &LiveSnapshot, key: &LimitKey, namespace: Option<&st
     if let Usage::Unread(_) = usage
         && let Some(statement) = cluster.statement_about(key)
     {
-        message = format!(
-            "{}; {message}",
-            cluster.lock_names.substitute(&statement.message)
-        );
+        message = format!("{}; {message}", statement.message);
     }
 
     View::Limit(Box::new(Limit {
@@ -311,9 +306,7 @@ fn limit(snapshot: &LiveSnapshot, object: &LimitObject) -> Limit {
     for worker in &workers {
         let mut worker_holders = request_row::holders(snapshot, worker);
         for holder in &mut worker_holders {
-            holder
-                .note
-                .get_or_insert_with(|| cluster.lock_names.display_key(&worker.key));
+            holder.note.get_or_insert_with(|| worker.key.label());
         }
         holders.extend(worker_holders);
     }

@@ -11,9 +11,9 @@ use super::rates::ObservedLimit;
 use super::request::RequestDetail;
 use super::request_row::RequestRow;
 use super::views::{All, Limit, Route, View, commands, view};
+use crate::api::names::LOCK_NAME;
 use crate::cli::fixtures::{self, NOW, limit, live_snapshot, lock, waiting};
 use crate::cli::query::model::leases;
-use crate::cli::query::model::lock_names::LockNames;
 use crate::cli::query::model::request::Statement;
 use crate::cli::query::model::visibility::Listing;
 use crate::cli::query::read::controller_health::{ControllerHealth, Controllers};
@@ -359,7 +359,7 @@ fn rate_limit_usage_decreases_with_refill() {
         &[],
     );
     api.data["status"]["level"] = json!({"units": 50_000, "unitsPerSlot": 10_000});
-    let observed = ObservedLimit::new(fixtures::read(&api), LockNames::default(), NOW);
+    let observed = ObservedLimit::new(fixtures::read(&api), NOW);
     let used = |seconds: u64| leases::used(&observed.as_of(Micros(NOW.0 + seconds * 1_000_000)));
     assert_eq!([0, 9, 10, 25, 90].map(used), [5, 5, 4, 3, 0]);
 }
@@ -488,8 +488,12 @@ fn hashed_lock_is_displayed_and_found_by_its_name() {
     let name = "feature/ABC\n12";
     let key = crate::cli::args::lock_name::hashed(name, "team").unwrap();
     let pod = waiting("deploy", 1, json!({"sluice.dev/locks": key.text()}));
-    let mut snapshot = live_snapshot(&[lock(key.name.as_str(), json!({}), &[])], &[pod]);
-    snapshot.cluster.lock_names.record_name(&key, name);
+    let mut lock = lock(key.name.as_str(), json!({}), &[("holder", "Exclusive")]);
+    lock.metadata.annotations = Some([(LOCK_NAME.to_owned(), name.to_owned())].into());
+    let snapshot = live_snapshot(&[lock], &[pod]);
+    let message = why(&snapshot, "deploy").answer.message;
+    let held = r#"lock "feature/ABC\n12" in namespace team is held"#;
+    assert!(message.starts_with(held), "{message}");
     let row = all(&snapshot).limits.remove(0);
     assert_eq!((row.label.as_str(), &row.key), (name, &key.text()));
     let detail = why(&snapshot, "deploy").answer.limits.remove(0);

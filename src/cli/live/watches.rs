@@ -22,11 +22,10 @@ use super::rates::ObservedLimit;
 use super::server_health;
 use crate::api::{ConcurrencyLimit, Lock, SlotClaim, names};
 use crate::cli::api_error::is_forbidden;
-use crate::cli::args::connection;
 use crate::cli::args::{Scope, Server};
+use crate::cli::args::{connection, lock_name};
 use crate::cli::error::{CliError, failed};
 use crate::cli::objects::PAGE_SIZE;
-use crate::cli::query::model::lock_names::LockNames;
 use crate::cli::query::model::visibility::{Coverage, HiddenRequests, Listing, Part, Visibility};
 use crate::cli::query::read::controller_health::Controllers;
 use crate::cli::query::read::{claims, events, jobs, limits, pods};
@@ -262,10 +261,9 @@ impl Live {
             move |wire: ParseGuard<LimitWire>| {
                 let wire = wire.read().ok()?;
                 let annotations = wire.annotations().clone();
-                let limit = limit_of(kind, wire);
-                let mut name = LockNames::default();
-                name.record(&limit.key, &annotations);
-                Some(ObservedLimit::new(limit, name, Micros(clock.micros())))
+                let mut limit = limit_of(kind, wire);
+                limit.key = lock_name::annotated(&limit.key, &annotations);
+                Some(ObservedLimit::new(limit, Micros(clock.micros())))
             }
         };
 

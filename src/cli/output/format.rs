@@ -70,8 +70,7 @@ pub(crate) fn slot_names(names: &[String]) -> String {
 /// as in `lock/production`.
 pub(crate) fn short(kind: &str, name: &str) -> String {
     match kind {
-        "limit" => crate::api::worker::with_names(name),
-        "pod" => name.to_owned(),
+        "limit" | "pod" => name.to_owned(),
         _ => format!("{kind}/{name}"),
     }
 }

@@ -14,7 +14,7 @@ use crate::api::claim::LimitReference;
 #[cfg(feature = "cli")]
 use crate::api::granted::GrantedKind;
 use crate::api::names;
-use crate::convert::limit_reference;
+use crate::convert;
 use crate::ledger::{BlockingPods, LimitKey, LimitKind, Shortage};
 #[cfg(feature = "cli")]
 use crate::ledger::{SEGMENT_SEPARATOR, Workload};
@@ -60,7 +60,7 @@ pub(crate) fn old_pods_annotation(pods: &BlockingPods) -> String {
     let wire = OldPodsWire {
         kind: pods.workload.kind.to_string(),
         name: pods.workload.name.to_string(),
-        limit: limit_reference(&pods.limit),
+        limit: convert::limit_reference(&pods.limit),
         shortage: pods.shortage,
     };
     serde_json::json!(wire).to_string()
@@ -72,10 +72,10 @@ pub(crate) fn read_related(related: ObjectReference) -> Option<LimitKey> {
     let kind = [LimitKind::Limit, LimitKind::Lock]
         .into_iter()
         .find(|kind| related.kind.as_deref() == Some(api_kind(*kind)))?;
-    Some(LimitKey::new(
+    Some(convert::limit_key(
         kind,
         related.namespace?.into(),
-        related.name?.into(),
+        &related.name?,
     ))
 }
 
@@ -101,7 +101,7 @@ pub(crate) fn referenced_limit(reference: &LimitReference) -> LimitKey {
         GrantedKind::Lock => LimitKind::Lock,
     };
     let name = reference.key.replace(':', SEGMENT_SEPARATOR);
-    LimitKey::new(kind, reference.namespace.as_str().into(), name.into())
+    convert::limit_key(kind, reference.namespace.as_str().into(), &name)
 }
 
 #[cfg(all(test, feature = "cli"))]

@@ -12,9 +12,9 @@ use super::parse_guard::{MetaWire, Wire};
 use super::pod::version;
 use super::status;
 use crate::api::{names, worker};
-use crate::convert::{limit_spec, lock_spec};
+use crate::convert::{limit_key, limit_spec, lock_spec};
 use crate::ledger::{
-    ExternalUsage, LimitKey, LimitKind, LimitObject, LimitSpec, Micros, Name, Owner, Parsed, Uid,
+    ExternalUsage, LimitKind, LimitObject, LimitSpec, Micros, Name, Owner, Parsed, Uid,
 };
 
 /// Maximum number of uids read from the release annotation.
@@ -73,7 +73,7 @@ pub(crate) fn limit_of(kind: LimitKind, wire: LimitWire) -> LimitObject {
         worker::unmatched_setting(&meta.name, family.label.as_str(), overrides).map(Arc::from)
     });
     LimitObject {
-        key: LimitKey::new(kind, namespace.clone(), meta.name.as_str().into()),
+        key: limit_key(kind, namespace.clone(), &meta.name),
         uid: meta.uid.as_str().into(),
         version: version(&meta.resource_version),
         generation: meta.generation,
@@ -236,7 +236,7 @@ mod tests {
             manual_slots: None,
             is_overridden: true,
         };
-        let key = LimitKey::new(LimitKind::Limit, "ns".into(), "gpu--w".into());
+        let key = limit_key(LimitKind::Limit, "ns".into(), "gpu--w");
         let manifest = child_manifest(&key, &family, &spec);
         let child = limit(LimitKind::Limit, serde_json::from_value(manifest).unwrap());
         assert_eq!(child.spec, Parsed::Read(spec));

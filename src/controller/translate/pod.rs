@@ -15,11 +15,11 @@ use crate::api::granted::{AttemptText, Granted as GrantedRecord, GrantedLease as
 use crate::api::request::{Amount as ApiAmount, IfMissing, MentionKind, OnTimeout, RequestSpec};
 use crate::api::worker;
 use crate::api::{names, request};
-use crate::convert::slot_names;
+use crate::convert::{limit_key, slot_names};
 use crate::ledger::{
-    Amount, Attempt, Gates, Granted, GrantedLease, InvalidRequest, Labels, LimitKey, LimitKind,
-    Mention, Micros, Name, ParsedRequest, Progress, RequestText, RequestView, Span, Token, Version,
-    Via, WorkerLabels,
+    Amount, Attempt, Gates, Granted, GrantedLease, InvalidRequest, Labels, LimitKind, Mention,
+    Micros, Name, ParsedRequest, Progress, RequestText, RequestView, Span, Token, Version, Via,
+    WorkerLabels,
 };
 
 /// Converts a pod to a request. `priority_max` is the highest priority that an annotation can
@@ -199,13 +199,13 @@ fn gates(gates: &[GateWire]) -> Gates {
 
 fn wants(spec: &RequestSpec, namespace: &Name) -> ParsedRequest {
     let mentions = spec.mentions.iter().map(|mention| Mention {
-        limit: LimitKey::new(
+        limit: limit_key(
             limit_kind(mention.kind()),
             mention
                 .namespace
                 .as_deref()
                 .map_or_else(|| namespace.clone(), Name::from),
-            mention.key.object_name().into(),
+            &mention.key.object_name(),
         ),
         amount: amount(mention.amount),
     });
@@ -252,10 +252,10 @@ fn granted(text: &str) -> Option<Granted> {
 pub(super) fn lease_granted(lease: &ApiLease) -> Option<GrantedLease> {
     let mention = lease.mention().ok()?;
     Some(GrantedLease {
-        limit: LimitKey::new(
+        limit: limit_key(
             limit_kind(mention.kind()),
             lease.namespace.as_str().into(),
-            mention.key.object_name().into(),
+            &mention.key.object_name(),
         ),
         limit_uid: lease.uid.as_str().into(),
         amount: amount(mention.amount),

@@ -223,10 +223,10 @@ fn qualified(field: &str, text: &str) -> Result<QualifiedKey, String> {
 
 fn mention(kind: LimitKind, of: Option<String>, key: &Key, own: &Name, amount: Amount) -> Mention {
     Mention {
-        limit: LimitKey::new(
+        limit: super::limit_key(
             kind,
             of.map_or_else(|| own.clone(), Name::from),
-            key.object_name().into(),
+            &key.object_name(),
         ),
         amount,
     }

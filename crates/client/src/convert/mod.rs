@@ -6,14 +6,31 @@
 mod claim;
 mod limit;
 
+use std::borrow::Cow;
+
 use jiff::Timestamp;
-use sluice_core::Micros;
+use sluice_api::worker;
+use sluice_core::{LimitKey, LimitKind, Micros, Name};
 
 pub use claim::{
     api_via, claim_grant, claim_mentions, claim_view, claim_wants, limit_reference, seconds,
     wants_of,
 };
 pub use limit::{api_decay, api_slot_names, decay, limit_spec, lock_spec, slot_names};
+
+/// Returns the key of the object `name`. Messages display a mapped worker by its name.
+pub fn limit_key(kind: LimitKind, namespace: Name, name: &str) -> LimitKey {
+    let key = LimitKey::new(kind, namespace, name.into());
+    match key.parent() {
+        Some((family, segment))
+            if kind == LimitKind::Limit
+                && let Cow::Owned(worker) = worker::name(segment.as_str()) =>
+        {
+            key.with_alias(&format!("{}:{worker}", family.text()))
+        }
+        _ => key,
+    }
+}
 
 /// Converts a time of the ledger. One after the year 9999 becomes the last valid time.
 pub fn timestamp(time: Micros) -> Timestamp {

@@ -2,6 +2,7 @@
 
 use std::cmp::Ordering;
 use std::fmt;
+use std::hash::{Hash, Hasher};
 use std::ops::{Deref, Range};
 use std::sync::Arc;
 
@@ -43,6 +44,34 @@ pub struct LimitKeyParts {
     pub namespace: Name,
     /// The name of the object: the key's segments joined by `--`.
     pub name: Name,
+    alias: Alias,
+}
+
+/// The user's own spelling of a key that contains a hash: the name of a lock on demand, or a family
+/// with the name of its worker. It determines the key, so comparisons ignore it.
+#[derive(Eq)]
+struct Alias(Option<Name>);
+
+impl PartialEq for Alias {
+    fn eq(&self, _: &Self) -> bool {
+        true
+    }
+}
+
+impl Ord for Alias {
+    fn cmp(&self, _: &Self) -> Ordering {
+        Ordering::Equal
+    }
+}
+
+impl PartialOrd for Alias {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+impl Hash for Alias {
+    fn hash<H: Hasher>(&self, _: &mut H) {}
 }
 
 impl Deref for LimitKey {
@@ -69,6 +98,9 @@ impl PartialOrd for LimitKey {
     }
 }
 
+/// The number of characters of a lock's name that a message displays.
+const LOCK_NAME_DISPLAYED_MAX: usize = 64;
+
 /// The separator between a key's segments in an object name.
 pub const SEGMENT_SEPARATOR: &str = "--";
 
@@ -79,7 +111,28 @@ impl LimitKey {
             kind,
             namespace,
             name,
+            alias: Alias(None),
         }))
+    }
+
+    /// Returns the same key, which messages display as `alias`.
+    pub fn with_alias(&self, alias: &str) -> Self {
+        Self(Arc::new(LimitKeyParts {
+            kind: self.kind,
+            namespace: self.namespace.clone(),
+            name: self.name.clone(),
+            alias: Alias(Some(alias.into())),
+        }))
+    }
+
+    /// Returns the user's own spelling, unescaped, if it is known and differs from the key.
+    pub fn alias(&self) -> Option<&str> {
+        self.alias.0.as_ref().map(Name::as_str)
+    }
+
+    /// Returns the [alias](Self::alias), or else the [text](Self::text).
+    pub fn label(&self) -> String {
+        self.alias().map_or_else(|| self.text(), str::to_owned)
     }
 
     /// Returns the key of this family's limit for `worker`.
@@ -169,10 +222,11 @@ impl LimitKey {
         Self::new(kind, self.namespace.clone(), self.name.clone())
     }
 
-    /// Returns the command-line notation without the namespace, such as `gpu` or `lock/deploy`.
+    /// Returns the command-line notation without the namespace, such as `gpu` or `lock/deploy`. A
+    /// lock's alias is omitted, because it may need quoting.
     pub fn short(&self) -> String {
         match self.kind {
-            LimitKind::Limit => self.text(),
+            LimitKind::Limit => self.label(),
             LimitKind::Lock => format!("lock/{}", self.text()),
         }
     }
@@ -186,7 +240,15 @@ impl LimitKey {
 impl fmt::Display for LimitKey {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         let kind = self.kind.word();
-        write!(formatter, "{kind} {}/{}", self.namespace, self.text())
+        let namespace = &self.namespace;
+        match (self.kind, self.alias()) {
+            (LimitKind::Lock, Some(name)) => {
+                let start: String = name.chars().take(LOCK_NAME_DISPLAYED_MAX).collect();
+                let start = if start == name { start } else { start + "…" };
+                write!(formatter, "lock {start:?} in namespace {namespace}")
+            }
+            _ => write!(formatter, "{kind} {namespace}/{}", self.label()),
+        }
     }
 }
 
@@ -207,5 +269,21 @@ mod tests {
         assert_eq!(child.name.as_str(), "gpu--worker-1");
         assert_eq!(child.text(), "gpu:worker-1");
         assert_eq!(child.parent(), Some((family, "worker-1".into())));
+    }
+
+    #[test]
+    fn alias_changes_only_the_display() {
+        let long = format!("lock \"{}…\" in namespace ns", "é".repeat(64));
+        for (kind, alias, displayed) in [
+            (LimitKind::Limit, "gpu:big_co", "limit ns/gpu:big_co"),
+            (LimitKind::Lock, "a\"\n", r#"lock "a\"\n" in namespace ns"#),
+            (LimitKind::Lock, &"é".repeat(65), &long),
+        ] {
+            let key = LimitKey::new(kind, "ns".into(), "hashed".into());
+            let aliased = key.with_alias(alias);
+            assert_eq!(aliased.to_string(), displayed);
+            assert_eq!((&aliased, aliased.text()), (&key, key.text()));
+            assert!(aliased.cmp(&key).is_eq());
+        }
     }
 }

@@ -127,10 +127,11 @@ impl Limits {
         matches.filter(move |namesake| namesake.namespace != own)
     }
 
-    /// Returns the interned copy of `key`, which is cheaper to compare.
+    /// Returns the interned copy of `key`, which is cheaper to compare, unless that would lose its alias.
     pub(crate) fn intern_key(&self, key: &LimitKey) -> LimitKey {
         self.by_key
             .get_key_value(key)
+            .filter(|_| key.alias().is_none())
             .map_or(key, |(interned, _)| interned)
             .clone()
     }

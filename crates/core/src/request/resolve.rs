@@ -125,7 +125,6 @@ enum Target<'a> {
     /// A worker that the key names, and whose limit does not exist yet.
     NamedWorker {
         family: LimitKey,
-        worker: Name,
     },
 }
 
@@ -142,8 +141,8 @@ impl<'a> Target<'a> {
         }
         match (spec, parent) {
             (Some(spec), _) => spec.family.as_ref().map_or(Self::Plain, Self::Family),
-            (None, Some((family, worker))) if context.limits.family(&family).is_some() => {
-                Self::NamedWorker { family, worker }
+            (None, Some((family, _))) if context.limits.family(&family).is_some() => {
+                Self::NamedWorker { family }
             }
             (None, _) => Self::Plain,
         }
@@ -249,11 +248,11 @@ impl Resolver {
                 }
                 key
             }
-            Target::NamedWorker { family, worker } => {
+            Target::NamedWorker { family } => {
                 if !context.serves(&family, &view.namespace) {
                     return Err(Cause::Forbidden(family));
                 }
-                self.resolve_worker(&family, &worker, context)
+                self.resolve_worker(&family, referenced.clone(), context)
             }
         }
     }
@@ -266,20 +265,23 @@ impl Resolver {
         label: &Name,
         context: &Context,
     ) -> Result<LimitKey, Cause> {
-        let value = view.labels.get(label.as_str()).map(Name::from);
-        self.labels.push((label.clone(), value));
+        let value = view.labels.get(label.as_str());
+        self.labels.push((label.clone(), value.map(Name::from)));
 
         let worker = worker_of(family, label, view)?;
-        self.resolve_worker(family, &worker, context)
+        let mut key = family.child(&worker);
+        if let Some(name) = value.filter(|name| *name != worker.as_str()) {
+            key = key.with_alias(&format!("{}:{name}", family.text()));
+        }
+        self.resolve_worker(family, key, context)
     }
 
     fn resolve_worker(
         &mut self,
         family: &LimitKey,
-        worker: &Name,
+        key: LimitKey,
         context: &Context,
     ) -> Result<LimitKey, Cause> {
-        let key = family.child(worker);
         self.referenced.insert(key.clone());
         if context.limits.is_name_taken(&key, family) {
             return Err(Cause::NameTaken(key));

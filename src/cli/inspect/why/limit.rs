@@ -12,7 +12,6 @@ use crate::cli::output::table::printable;
 use crate::cli::output::{self, Output};
 use crate::cli::query::model::diagnosis::Diagnosis;
 use crate::cli::query::model::leases;
-use crate::cli::query::model::lock_names::LockNames;
 use crate::cli::query::model::request::HolderInfo;
 use crate::cli::query::read::controller_health::{ControllerHealth, Controllers};
 use crate::cli::query::read::loaded::LoadedLimit;
@@ -47,7 +46,7 @@ pub(super) async fn run(
 ) -> Result<(), CliError> {
     let loaded = LoadedLimit::read(server, key).await?;
     let now = Micros(server.clock.micros());
-    let label = loaded.label();
+    let label = loaded.limit.key.to_string();
     let holders = loaded.holders();
 
     let controllers = Controllers::read(&server.client, &server.clock).await;
@@ -89,7 +88,7 @@ pub(super) async fn run(
         kind: kind::resource(key.kind).kind,
         namespace: row.namespace,
         name: row.name,
-        lock_name: LockNames::of(key, &loaded.object).get(key),
+        lock_name: row.lock_name,
         reason,
         message: diagnosis.to_string(),
         holds: holds::among(claims.values().flatten(), now),

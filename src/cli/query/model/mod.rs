@@ -5,13 +5,11 @@
 //! - [`health`]: the problem of a holder that has terminated, cannot start, or is on a node that is
 //!   not ready. [`stall_remedy`]: how to free its slots.
 //! - [`leases`]: the holders and the usage of a limit or lock.
-//! - [`lock_names`]: the names of locks that were created on demand.
 //! - [`visibility`]: the data that the user does not have permission to read.
 
 pub(crate) mod diagnosis;
 pub(crate) mod health;
 pub(crate) mod leases;
-pub(crate) mod lock_names;
 pub(crate) mod request;
 pub(crate) mod stall_remedy;
 pub(crate) mod visibility;

@@ -63,7 +63,7 @@ impl Snapshot {
             .or_else(|| self.only_candidate(uid, gap.as_ref()?));
         Wait {
             reason: statement.map_or(computed, |statement| statement.reason),
-            limit: limit.cloned(),
+            limit: limit.map(|key| self.aliased(key).clone()),
             statement,
             gap,
         }

@@ -10,6 +10,7 @@ use super::limits;
 use crate::cli::args::Server;
 use crate::cli::error::CliError;
 use crate::controller::translate;
+use crate::convert;
 use crate::ledger::{FamilyRef, LimitKey, LimitKind, LimitObject, Name};
 
 /// The family of a per-worker limit.
@@ -47,6 +48,12 @@ pub(crate) async fn family(
             object,
             worker: Name::from(&*crate::api::worker::name(worker.as_str())),
         }))
+}
+
+/// Returns the key of a family's worker, with its alias.
+pub(crate) fn worker_key(family: &LimitKey, segment: &Name) -> LimitKey {
+    let key = family.child(segment);
+    convert::limit_key(key.kind, key.namespace.clone(), key.name.as_str())
 }
 
 /// Reads a limit or lock. For a worker that has no limit, returns the one that its family would create.

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use k8s_openapi::api::core::v1::Namespace;
-use kube::Client;
 use kube::api::{Api, DynamicObject, ListParams, Patch, PatchParams};
+use kube::{Client, ResourceExt as _};
 use serde_json::Value;
 
 use crate::api::{ConcurrencyLimitSpec, worker};
@@ -17,7 +17,6 @@ use crate::cli::command_line::{CommandLine, changes};
 use crate::cli::error::{CliError, failed};
 use crate::cli::objects::list_pages;
 use crate::cli::output::format;
-use crate::cli::query::model::lock_names::LockNames;
 use crate::cli::query::model::request;
 use crate::cli::query::model::workload::Workload;
 use crate::client::ServerClock;
@@ -36,7 +35,10 @@ pub(crate) fn api(client: &Client, target: &LimitKey) -> Api<DynamicObject> {
 /// Parses a limit or lock, refilling a rate limit up to `now`.
 pub(crate) fn read(kind: LimitKind, object: DynamicObject, now: Micros) -> LimitObject {
     let elapsed = written_at(&object).map_or(Span(0), |at| now.since(at));
-    advance(translate::limit(kind, object), elapsed)
+    let annotations = object.annotations().clone();
+    let mut limit = translate::limit(kind, object);
+    limit.key = lock_name::annotated(&limit.key, &annotations);
+    advance(limit, elapsed)
 }
 
 /// Returns the time of the last status write. The status has no such field, but the API server
@@ -71,28 +73,16 @@ pub(crate) async fn list(
     kind: LimitKind,
     namespace: Option<&str>,
 ) -> Result<Vec<LimitObject>, CliError> {
-    list_named(client, clock, kind, namespace, &mut LockNames::default()).await
+    list_selected(client, clock, kind, namespace, ListParams::default()).await
 }
 
-/// Like [`list`], but also adds the names of hashed locks to `names`.
-pub(crate) async fn list_named(
-    client: &Client,
-    clock: &ServerClock,
-    kind: LimitKind,
-    namespace: Option<&str>,
-    names: &mut LockNames,
-) -> Result<Vec<LimitObject>, CliError> {
-    list_selected(client, clock, kind, namespace, ListParams::default(), names).await
-}
-
-/// Like [`list_named`], but lists only the objects that match the selectors of `params`.
+/// Like [`list`], but lists only the objects that match the selectors of `params`.
 pub(crate) async fn list_selected(
     client: &Client,
     clock: &ServerClock,
     kind: LimitKind,
     namespace: Option<&str>,
     params: ListParams,
-    names: &mut LockNames,
 ) -> Result<Vec<LimitObject>, CliError> {
     let resource = kind::resource(kind);
     let api = connection::api(client, &resource, namespace);
@@ -103,12 +93,7 @@ pub(crate) async fn list_selected(
     .await?;
 
     let now = Micros(clock.micros());
-    let limits = objects.into_iter().map(|object: DynamicObject| {
-        let annotations = object.metadata.annotations.clone().unwrap_or_default();
-        let limit = read(kind, object, now);
-        names.record(&limit.key, &annotations);
-        limit
-    });
+    let limits = objects.into_iter().map(|object| read(kind, object, now));
     Ok(limits.collect())
 }
 
@@ -118,18 +103,8 @@ pub(crate) async fn list_both(
     clock: &ServerClock,
     namespace: Option<&str>,
 ) -> Result<Vec<LimitObject>, CliError> {
-    list_both_named(client, clock, namespace, &mut LockNames::default()).await
-}
-
-/// Like [`list_both`], but also adds the names of hashed locks to `names`.
-pub(crate) async fn list_both_named(
-    client: &Client,
-    clock: &ServerClock,
-    namespace: Option<&str>,
-    names: &mut LockNames,
-) -> Result<Vec<LimitObject>, CliError> {
     let mut found = list(client, clock, LimitKind::Limit, namespace).await?;
-    found.extend(list_named(client, clock, LimitKind::Lock, namespace, names).await?);
+    found.extend(list(client, clock, LimitKind::Lock, namespace).await?);
     Ok(found)
 }
 
@@ -239,8 +214,7 @@ pub(crate) async fn explain_missing(server: &Server, target: &LimitKey) -> (Abse
         format!("run `{list}` to list limits and locks, or `{create}` to create it")
     };
 
-    let written = worker::with_names(&target.to_string());
-    let error = CliError::Missing(format!("{written} does not exist; {remedy}"));
+    let error = CliError::Missing(format!("{target} does not exist; {remedy}"));
     (absence, error)
 }
 

@@ -12,7 +12,6 @@ use super::{family, limits};
 use crate::cli::args::Server;
 use crate::cli::error::CliError;
 use crate::cli::query::model::leases;
-use crate::cli::query::model::lock_names::LockNames;
 use crate::ledger::{Lease, LimitKey, LimitKind, LimitObject, Micros};
 
 /// A limit or lock, and the limits of its workers if it is a family.
@@ -80,11 +79,6 @@ impl LoadedLimit {
             .into_iter()
             .map(leases::held)
             .fold(0, u64::saturating_add)
-    }
-
-    /// Returns the name of the limit or lock for a message.
-    pub(crate) fn label(&self) -> String {
-        LockNames::of(&self.limit.key, &self.object).label(&self.limit.key)
     }
 }
 

@@ -93,7 +93,7 @@ impl Query<'_> {
     ) -> Result<(), CliError> {
         let Server { client, clock, .. } = self.server;
         if reach > Reach::Namespaces {
-            match limits::list_both_named(client, clock, None, &mut objects.lock_names).await {
+            match limits::list_both(client, clock, None).await {
                 Err(error) if error.is_forbidden() => {}
                 found => {
                     objects.limits = found?;
@@ -137,9 +137,8 @@ impl Query<'_> {
         let Server { client, clock, .. } = self.server;
         for part in parts {
             let listing = match shared::read(client, clock, &part).await {
-                Ok((limits, names)) => {
+                Ok(limits) => {
                     objects.limits.extend(limits);
-                    objects.lock_names.extend(&names);
                     Listing::Read
                 }
                 Err(error) if error.is_forbidden() => {

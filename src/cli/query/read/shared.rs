@@ -13,7 +13,6 @@ use kube::api::{Api, ListParams};
 use super::limits;
 use crate::apiserver;
 use crate::cli::error::CliError;
-use crate::cli::query::model::lock_names::LockNames;
 use crate::cli::query::model::visibility::{Coverage, Part};
 use crate::client::ServerClock;
 use crate::controller::translate::label_map;
@@ -53,12 +52,12 @@ pub(crate) fn parts<'a>(
     parts
 }
 
-/// Lists the limits and locks of one part, with the names of its hashed locks.
+/// Lists the limits and locks of one part.
 pub(crate) async fn read(
     client: &Client,
     clock: &ServerClock,
     part: &Part,
-) -> Result<(Vec<LimitObject>, LockNames), CliError> {
+) -> Result<Vec<LimitObject>, CliError> {
     let params = match part {
         Part::Namespace(_) | Part::Kind(..) => ListParams::default(),
         Part::Named(key) => ListParams::default().fields(&format!("metadata.name={}", key.name)),
@@ -66,13 +65,11 @@ pub(crate) async fn read(
     let namespace = Some(part.namespace().as_str());
 
     let mut found = Vec::new();
-    let mut names = LockNames::default();
     for kind in part.kinds() {
-        let listed =
-            limits::list_selected(client, clock, kind, namespace, params.clone(), &mut names);
+        let listed = limits::list_selected(client, clock, kind, namespace, params.clone());
         found.extend(listed.await?);
     }
-    Ok((found, names))
+    Ok(found)
 }
 
 /// Reads the labels of one namespace, which a Role in that namespace permits. Without them, the

@@ -15,7 +15,6 @@ use super::events::Events;
 use super::loaded;
 use super::reach::root;
 use crate::cli::query::model::leases;
-use crate::cli::query::model::lock_names::LockNames;
 use crate::cli::query::model::request::{RequestInfo, affects_order};
 use crate::cli::query::model::visibility::{Coverage, HiddenRequests, Listing, Visibility};
 use crate::controller::translate::effective_priority;
@@ -59,7 +58,6 @@ impl Unread {
 #[derive(Clone, Default)]
 pub(crate) struct Observed {
     pub(crate) limits: Vec<LimitObject>,
-    pub(crate) lock_names: LockNames,
     pub(crate) labels: Labels,
     /// The pods, claims and Jobs. Of two versions of one object, the later entry counts.
     pub(crate) requests: Vec<Arc<RequestInfo>>,
@@ -106,8 +104,6 @@ impl Observed {
 pub(crate) struct Snapshot {
     pub(super) ledger: Ledger,
     pub(crate) limits: BTreeMap<LimitKey, LimitObject>,
-    /// The names of the hashed locks among `limits`.
-    pub(crate) lock_names: LockNames,
     /// The time of the read, on the server's clock.
     pub(crate) now: Micros,
     /// The health of the controllers.
@@ -157,7 +153,6 @@ impl Snapshot {
         let mut snapshot = Self {
             ledger: dry_run(&limits, &requests, &leased, observed.labels, observed.now),
             limits,
-            lock_names: observed.lock_names,
             now: observed.now,
             controllers: observed.controllers,
             visibility: observed.visibility,
@@ -217,6 +212,11 @@ impl Snapshot {
             Some(Listing::Denied) => LimitLookup::Unread(Unread::Denied),
             None => LimitLookup::Unread(Unread::NotRead),
         }
+    }
+
+    /// Returns `key` with its alias, if its limit or lock was read.
+    pub(crate) fn aliased<'a>(&'a self, key: &'a LimitKey) -> &'a LimitKey {
+        self.limits.get(key).map_or(key, |limit| &limit.key)
     }
 
     /// Returns why it is unknown whether a limit or lock exists, if it is.

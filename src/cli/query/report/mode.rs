@@ -10,6 +10,7 @@ use crate::api::worker;
 use crate::cli::args::Server;
 use crate::cli::command_line::{CommandLine, changes};
 use crate::cli::output::format;
+use crate::cli::query::read::family::worker_key;
 use crate::cli::query::read::snapshot::Snapshot;
 use crate::cli::query::read::{limits, loaded};
 use crate::controller::translate;
@@ -58,7 +59,7 @@ impl Inactive {
         let reason = family.spec.read()?.worker_pause(worker)?;
         let status = family.status.read();
         Some(Self {
-            key: family.key.child(worker),
+            key: worker_key(&family.key, worker),
             mode: Mode::Paused,
             since: status.and_then(|status| status.paused_workers.get(worker).copied()),
             reason: (!reason.is_empty()).then(|| reason.to_string()),

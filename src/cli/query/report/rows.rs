@@ -11,7 +11,6 @@ use crate::cli::output::format::{self, Time};
 use crate::cli::output::list::ObjectName;
 use crate::cli::output::table::{Cell, Columns, Tone};
 use crate::cli::query::model::leases;
-use crate::cli::query::model::lock_names::LockNames;
 use crate::cli::query::model::request::{self, HolderInfo, RequestInfo};
 use crate::cli::query::read::controller_health::ControllerHealth;
 use crate::ledger::{
@@ -197,8 +196,8 @@ pub(crate) fn limit(limit: &LimitObject) -> LimitRow {
         namespace: limit.key.namespace.to_string(),
         key: limit.key.text(),
         name: limit.key.name.to_string(),
-        lock_name: None,
-        label: LockNames::default().display_key(&limit.key),
+        lock_name: lock_name(&limit.key),
+        label: limit.key.label(),
         worker: parent.map(|(_, segment)| crate::api::worker::name(segment.as_str()).into_owned()),
         slots: slots(limit),
         rate: spec
@@ -252,13 +251,10 @@ fn family_total(limit: &LimitObject) -> Option<u64> {
     status.taken.or(u64::try_from(status.in_use).ok())
 }
 
-/// Like [`limit`], with the name of a hashed lock.
-pub(crate) fn named_limit(object: &LimitObject, names: &LockNames) -> LimitRow {
-    LimitRow {
-        lock_name: names.get(&object.key),
-        label: names.display_key(&object.key),
-        ..limit(object)
-    }
+/// Returns the name with which a lock was created on demand, if its key is a hash.
+pub(crate) fn lock_name(key: &LimitKey) -> Option<String> {
+    let name = key.alias().filter(|_| key.kind == LimitKind::Lock)?;
+    Some(name.to_owned())
 }
 
 /// Returns whether a lock on demand is only awaiting its deletion. There can be one for each customer, so

@@ -27,7 +27,7 @@ use crate::cli::query::read::questions::Usage;
 use crate::cli::query::read::snapshot::Snapshot;
 use crate::cli::query::report::holds::{self, Hold};
 use crate::cli::query::report::overtaking::{Overtakable, is_blocked_by_holders};
-use crate::cli::query::report::{named_slots, suggest};
+use crate::cli::query::report::{named_slots, rows, suggest};
 use crate::ledger::{Amount, HolderKind, LimitKey, Micros, Reason};
 use classify::{classify, entries};
 pub(crate) use rollout::StuckRollout;
@@ -338,6 +338,7 @@ fn limit_details(pod: &RequestInfo, snapshot: &Snapshot) -> Vec<LimitDetail> {
     }
 
     let detail = |(key, amount): (LimitKey, Amount)| {
+        let key = snapshot.aliased(&key).clone();
         let usage = snapshot.usage(&key);
         let (in_use, of) = match usage {
             Usage::Known { in_use, slots, .. } => (Some(in_use), slots),
@@ -354,7 +355,7 @@ fn limit_details(pod: &RequestInfo, snapshot: &Snapshot) -> Vec<LimitDetail> {
             kind: key.kind.word(),
             namespace: key.namespace.to_string(),
             key: key.text(),
-            lock_name: snapshot.lock_names.get(&key),
+            lock_name: rows::lock_name(&key),
             slots,
             slot_names: lease.map(named_slots::held).unwrap_or_default(),
             mode,

@@ -31,25 +31,23 @@ pub(crate) fn text(
     out.push('\n');
     for line in explanation.lines(snapshot.now) {
         // Writing to a String cannot fail.
-        let _ = writeln!(out, "{}", printable(&snapshot.lock_names.substitute(&line)));
+        let _ = writeln!(out, "{}", printable(&line));
     }
 
     if !explanation.limits.is_empty() {
-        let _ = write!(out, "\n{}", limit_table(explanation, snapshot));
+        let _ = write!(out, "\n{}", limit_table(explanation));
     }
     out
 }
 
 /// Renders the limits and locks of a request.
-fn limit_table(explanation: &Explanation, snapshot: &Snapshot) -> String {
+fn limit_table(explanation: &Explanation) -> String {
     let limits = &explanation.limits;
     let has_names = limits.iter().any(|row| !row.slot_names.is_empty());
 
     Columns::new(limits)
         .column("NAMESPACE", |row| row.namespace.as_str())
-        .column("KEY", |row| {
-            format::short(row.kind, &snapshot.lock_names.display_key(&row.limit))
-        })
+        .column("KEY", |row| format::short(row.kind, &row.limit.label()))
         .column("WANTS", |row| match row.slots {
             Some(slots) => slots.to_string(),
             None => row.mode.clone().unwrap_or_default(),
