@@ -19,7 +19,7 @@ use crate::cli::command_line::changes;
 use crate::cli::error::CliError;
 use crate::cli::output;
 use crate::cli::query::read::loaded::LoadedLimit;
-use crate::cli::query::read::{family, limits};
+use crate::cli::query::read::{family, limits, missing};
 use crate::cli::query::report::{mode, named_slots};
 use crate::controller::translate;
 use crate::ledger::LimitKey;
@@ -105,7 +105,7 @@ pub(crate) async fn pause(arguments: PauseArgs) -> Result<(), CliError> {
             pause_limit(&server, &key, &object, reason).await?;
             label(&key, &object)
         }
-        (None, None) => return Err(limits::missing(&server, &key).await),
+        (None, None) => return Err(missing::error(&server, &key).await),
     };
 
     if arguments.wait {
@@ -130,7 +130,7 @@ pub(crate) async fn resume(arguments: ResumeArgs) -> Result<(), CliError> {
     match (family, object) {
         (Some(family), own) => workers::resume(&server, &key, own, &family).await,
         (None, Some(object)) => resume_limit(&server, &key, &object).await,
-        (None, None) => Err(limits::missing(&server, &key).await),
+        (None, None) => Err(missing::error(&server, &key).await),
     }
 }
 

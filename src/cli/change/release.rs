@@ -31,7 +31,7 @@ use crate::cli::output::format;
 use crate::cli::poll;
 use crate::cli::query::model::{leases, request};
 use crate::cli::query::read::loaded::LoadedLimit;
-use crate::cli::query::read::{limits, lookup, released, requests};
+use crate::cli::query::read::{lookup, missing, released, requests};
 use crate::cli::query::report::named_slots;
 use crate::controller::translate;
 use crate::ledger::{Amount, End, HolderKind, Lease, LimitKey, LimitObject, Name, Uid};
@@ -383,7 +383,7 @@ async fn wait(
     deadline: Instant,
 ) -> Result<(), CliError> {
     let free = poll::poll_until(deadline, async || {
-        let object = poll::retry(deadline, async || limits::get(server, target).await).await?;
+        let object = poll::retry(deadline, async || missing::get(server, target).await).await?;
         ensure_same_limit(target, limit_uid, &object)?;
         let limit = translate::limit(target.kind, object);
         let holds = leases::entries(&limit).any(|(lease, _)| lease.uid == holder.uid);

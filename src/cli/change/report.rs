@@ -16,7 +16,7 @@ use crate::api::names;
 use crate::cli::args::{Scope, Server, TargetArgs};
 use crate::cli::error::CliError;
 use crate::cli::output;
-use crate::cli::query::read::{family, limits};
+use crate::cli::query::read::{family, limits, missing};
 use crate::controller::translate;
 use crate::ledger::{LimitKey, LimitKind, SlotCount};
 
@@ -158,14 +158,14 @@ async fn report(
     target: &LimitKey,
     command: &[OsString],
 ) -> Result<Count, CliError> {
-    let object = limits::get(server, target).await?;
+    let object = missing::get(server, target).await?;
     ensure_reportable(target, &object)?;
 
     let counted_at = Timestamp::now();
     let uses = script::run(command).await?;
     // Read the holders after the script has run, since its output may include a pod that started in
     // the meantime.
-    let object = limits::get(server, target).await?;
+    let object = missing::get(server, target).await?;
     let holders = holders::read(server, &translate::limit(target.kind, object.clone())).await?;
 
     let all = uses

@@ -14,8 +14,8 @@ use crate::cli::output;
 use crate::cli::output::format;
 use crate::cli::query::model::leases;
 use crate::cli::query::read::family::{self, Family};
-use crate::cli::query::read::limits;
 use crate::cli::query::read::loaded::LoadedLimit;
+use crate::cli::query::read::{limits, missing};
 use crate::cli::query::report::mode::Inactive;
 use crate::cli::query::report::named_slots;
 use crate::controller::translate;
@@ -116,7 +116,7 @@ async fn slots(server: &Server, target: &LimitKey, slots: i32) -> Result<(), Cli
         return worker_slots(server, target, object, &family, slots).await;
     }
     let Some(object) = object else {
-        return Err(limits::missing(server, target).await);
+        return Err(missing::error(server, target).await);
     };
     ensure_enough_names(target, &object, slots)?;
 

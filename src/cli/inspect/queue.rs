@@ -13,7 +13,7 @@ use crate::cli::output::list::ListOutput;
 use crate::cli::output::table::{Cell, Columns, Tone, printable};
 use crate::cli::output::{self, List, wrap};
 use crate::cli::query::model::request;
-use crate::cli::query::read::limits;
+use crate::cli::query::read::missing;
 use crate::cli::query::read::snapshot::{Snapshot, Unread};
 use crate::cli::query::report::mode::Inactive;
 use crate::cli::query::report::overtaking::Overtakable;
@@ -136,7 +136,7 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), CliError> {
     // A missing limit is an error only if no request is waiting for it.
     if items.is_empty() && !snapshot.limits.contains_key(&key) && snapshot.family_of(&key).is_none()
     {
-        return Err(limits::missing(&server, &key).await);
+        return Err(missing::error(&server, &key).await);
     }
 
     let mut notes = snapshot.controllers.warnings([key.namespace.as_str()]);

@@ -4,7 +4,7 @@
 //! description on the page of a worker or a family therefore states which workers the command affects.
 
 use crate::cli::command_line::{CommandLine, changes};
-use crate::cli::query::read::loaded;
+use crate::cli::query::read::family::family_key;
 use crate::ledger::{LimitKey, LimitKind, LimitObject, LimitSpec, Mode};
 
 /// The position of a limit or lock in a family.
@@ -18,7 +18,7 @@ enum Role {
 pub(super) fn change_commands(object: &LimitObject) -> Vec<(String, String)> {
     let key = &object.key;
     let spec = object.spec.read();
-    let role = match loaded::family_key(object) {
+    let role = match family_key(object) {
         Some(family) => Role::Worker { family },
         None if spec.is_some_and(|spec| spec.family.is_some()) => Role::Family,
         None => Role::Standalone,

@@ -453,10 +453,10 @@ impl Ledger {
         })
     }
 
-    /// Returns `true` if the message about a missing limit or lock suggests what a request in
-    /// `namespace` meant, instead of advising to create it.
-    pub fn has_suggestion(&self, missing: &LimitKey, namespace: &Name) -> bool {
-        self.context.suggestion(missing, namespace).is_some()
+    /// Returns the hint about what a request in `namespace` meant by a missing limit or lock. It
+    /// replaces the advice to create that.
+    pub fn suggestion(&self, missing: &LimitKey, namespace: &Name) -> Option<String> {
+        self.context.suggestion(missing, namespace)
     }
 
     /// Returns `true` if a limit or lock admits requests from this namespace.

@@ -13,7 +13,8 @@ use crate::cli::error::{CliError, with_exit_code};
 use crate::cli::exit;
 use crate::cli::query::read::controller_health::read_warnings;
 use crate::cli::query::read::family;
-use crate::cli::query::read::limits::{self, Absence};
+use crate::cli::query::read::limits;
+use crate::cli::query::read::missing::{self, Absence};
 use crate::client::{AcquireError, Advice, TryAcquireError};
 use crate::ledger::{LimitKey, LimitKind, Reason};
 
@@ -153,7 +154,7 @@ async fn describe_missing(server: &Server, request: &ValidatedRequest) -> Option
             return Some(format!("{target} does not exist, but {advice}"));
         }
 
-        let (absence, error) = limits::explain_missing(server, &target).await;
+        let (absence, error) = missing::explain(server, &target).await;
         return match absence {
             Absence::Mistaken => Some(error.to_string()),
             Absence::Everywhere => {

@@ -14,7 +14,7 @@ use crate::cli::command_line::{CommandLine, changes};
 use crate::cli::error::CliError;
 use crate::cli::output;
 use crate::cli::query::model::leases;
-use crate::cli::query::read::{family, limits};
+use crate::cli::query::read::{family, limits, missing};
 use crate::cli::query::report::named_slots;
 use crate::controller::translate;
 use crate::ledger::{LimitKey, LimitKind, LimitObject};
@@ -100,7 +100,7 @@ impl PauseTarget {
                 Some(family.worker.to_string()),
             ),
             (None, Some(own)) => (key.clone(), own.clone(), None),
-            (None, None) => return Err(limits::missing(server, &key).await),
+            (None, None) => return Err(missing::error(server, &key).await),
         };
 
         let spec = limits::typed_spec(&store, &object)?;

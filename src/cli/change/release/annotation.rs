@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use crate::api::names;
 use crate::cli::args::Server;
 use crate::cli::error::CliError;
-use crate::cli::query::read::{limits, pods};
+use crate::cli::query::read::{limits, missing, pods};
 use crate::controller::translate::RELEASES_MAX;
 use crate::ledger::{LimitKey, Uid};
 
@@ -23,7 +23,7 @@ pub(super) async fn annotate(
 ) -> Result<(), CliError> {
     let mut retries = 0_u32;
     loop {
-        let object = limits::get(server, target).await?;
+        let object = missing::get(server, target).await?;
         super::ensure_same_limit(target, limit_uid, &object)?;
         let before = pods::annotation(&object, names::RELEASE).unwrap_or_default();
         let Some(value) = updated_value(before, holder, present).map_err(CliError::Unfinished)?

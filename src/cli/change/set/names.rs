@@ -13,7 +13,7 @@ use crate::cli::error::CliError;
 use crate::cli::output::{self, format};
 use crate::cli::query::model::leases;
 use crate::cli::query::read::loaded::LoadedLimit;
-use crate::cli::query::read::{family, limits};
+use crate::cli::query::read::{family, limits, missing};
 use crate::cli::query::report::named_slots;
 use crate::ledger::Name;
 
@@ -59,7 +59,7 @@ pub(super) async fn run(arguments: Arguments) -> Result<(), CliError> {
         )));
     }
     let Some(object) = object else {
-        return Err(limits::missing(&server, &target).await);
+        return Err(missing::error(&server, &target).await);
     };
 
     let mut spec = limits::typed_spec(&target, &object)?;

@@ -116,13 +116,6 @@ impl Snapshot {
         self.wait(uid).gap.is_some() || self.may_miss_back_off(uid)
     }
 
-    /// Returns whether the message about a request's missing limit suggests what it meant.
-    pub(crate) fn has_suggestion(&self, uid: &Uid, missing: &LimitKey) -> bool {
-        self.requests
-            .get(uid)
-            .is_some_and(|request| self.ledger.has_suggestion(missing, &request.view.namespace))
-    }
-
     fn statement(&self, uid: &Uid) -> Option<&Statement> {
         let event = self.events.get(uid).and_then(|events| events.of_wait());
         let status = self.requests.get(uid)?.reported.as_ref();

@@ -50,6 +50,13 @@ pub(crate) async fn family(
         }))
 }
 
+/// Returns the key of the family that created a limit, or `None` if it is not a worker's limit.
+pub(crate) fn family_key(limit: &LimitObject) -> Option<LimitKey> {
+    limit.owner.as_ref()?;
+    let (family, _) = limit.key.parent()?;
+    Some(family)
+}
+
 /// Returns the key of a family's worker, with its alias.
 pub(crate) fn worker_key(family: &LimitKey, segment: &Name) -> LimitKey {
     let key = family.child(segment);

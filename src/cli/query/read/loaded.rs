@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 
 use kube::api::DynamicObject;
 
-use super::{family, limits};
+use super::{family, limits, missing};
 use crate::cli::args::Server;
 use crate::cli::error::CliError;
 use crate::cli::query::model::leases;
@@ -26,7 +26,7 @@ impl LoadedLimit {
     /// Reads a limit or lock and its workers. If it does not exist, the error includes a suggestion.
     pub(crate) async fn read(server: &Server, key: &LimitKey) -> Result<Self, CliError> {
         let Some(object) = family::find_or_derive(server, key).await? else {
-            return Err(limits::missing(server, key).await);
+            return Err(missing::error(server, key).await);
         };
         Self::with_workers(server, key.kind, object).await
     }
@@ -43,7 +43,7 @@ impl LoadedLimit {
         if limits::is_family(&object) {
             let namespace = Some(limit.key.namespace.as_str());
             workers = limits::list(&server.client, &server.clock, kind, namespace).await?;
-            workers.retain(|worker| family_key(worker).as_ref() == Some(&limit.key));
+            workers.retain(|worker| family::family_key(worker).as_ref() == Some(&limit.key));
         }
         Ok(Self {
             object,
@@ -80,13 +80,6 @@ impl LoadedLimit {
             .map(leases::held)
             .fold(0, u64::saturating_add)
     }
-}
-
-/// Returns the key of the family that created a limit, or `None` if it is not a worker's limit.
-pub(crate) fn family_key(limit: &LimitObject) -> Option<LimitKey> {
-    limit.owner.as_ref()?;
-    let (family, _) = limit.key.parent()?;
-    Some(family)
 }
 
 #[cfg(test)]

@@ -5,7 +5,7 @@
 //! - [`cron_jobs`]: the request of a CronJob's next run.
 //! - [`events`]: the controller's events.
 //! - [`limits`], [`family`]: limits and locks, and the family of a per-worker limit.
-//!   [`loaded`]: a limit together with its workers.
+//!   [`loaded`]: a limit together with its workers. [`missing`]: the error for one that does not exist.
 //! - [`controller_health`]: whether a leader is elected, and which namespaces it serves.
 //!   [`controller_rollout`]: whether its replicas run the current pod template.
 //! - [`snapshot`]: everything that determines grant order, loaded into a dry-run ledger.
@@ -27,6 +27,7 @@ pub(crate) mod jobs;
 pub(crate) mod limits;
 pub(crate) mod loaded;
 pub(crate) mod lookup;
+pub(crate) mod missing;
 pub(crate) mod objects;
 pub(crate) mod pods;
 pub(crate) mod questions;

@@ -237,6 +237,11 @@ impl Snapshot {
         self.ledger.serves(key, namespace)
     }
 
+    /// Returns a hint about what a request in `namespace` meant by a missing limit or lock.
+    pub(crate) fn suggestion(&self, missing: &LimitKey, namespace: &Name) -> Option<String> {
+        self.ledger.suggestion(missing, namespace)
+    }
+
     /// Returns where a running pod without a lease will be counted.
     pub(crate) fn uncounted(&self, uid: &Uid) -> Uncounted {
         self.ledger.uncounted(uid).unwrap_or_default()

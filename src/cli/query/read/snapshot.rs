@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use super::controller_health::Controllers;
 use super::events::Events;
-use super::loaded;
+use super::family::family_key;
 use super::reach::root;
 use crate::cli::query::model::leases;
 use crate::cli::query::model::request::{RequestInfo, affects_order};
@@ -172,7 +172,7 @@ impl Snapshot {
     fn find_workers(&self) -> BTreeMap<LimitKey, Vec<LimitKey>> {
         let mut workers: BTreeMap<LimitKey, Vec<LimitKey>> = BTreeMap::new();
         for limit in self.limits.values() {
-            if let Some(family) = loaded::family_key(limit) {
+            if let Some(family) = family_key(limit) {
                 workers.entry(family).or_default().push(limit.key.clone());
             }
         }

@@ -10,9 +10,9 @@ use crate::api::worker;
 use crate::cli::args::Server;
 use crate::cli::command_line::{CommandLine, changes};
 use crate::cli::output::format;
-use crate::cli::query::read::family::worker_key;
+use crate::cli::query::read::family::{family_key, worker_key};
+use crate::cli::query::read::limits;
 use crate::cli::query::read::snapshot::Snapshot;
-use crate::cli::query::read::{limits, loaded};
 use crate::controller::translate;
 use crate::ledger::{LimitKey, LimitObject, Micros, Mode, Name};
 
@@ -40,7 +40,7 @@ impl Inactive {
             return None;
         }
         Some(Self {
-            key: loaded::family_key(limit).unwrap_or_else(|| limit.key.clone()),
+            key: family_key(limit).unwrap_or_else(|| limit.key.clone()),
             mode: spec.mode,
             since: limit.mode_since(),
             reason: spec.pause_reason.as_deref().map(str::to_owned),
@@ -76,7 +76,7 @@ impl Inactive {
     pub(crate) fn in_snapshot(snapshot: &Snapshot, key: &LimitKey) -> Option<Self> {
         let own = snapshot.limits.get(key);
         let family = match own {
-            Some(own) => loaded::family_key(own),
+            Some(own) => family_key(own),
             None => key.parent().map(|(family, _)| family),
         };
         match family.and_then(|family| snapshot.limits.get(&family)) {
@@ -87,7 +87,7 @@ impl Inactive {
 
     /// Like [`Self::of`], but a worker is described from its family if the user can read it.
     pub(crate) async fn read(server: &Server, limit: &LimitObject) -> Option<Self> {
-        let Some(key) = loaded::family_key(limit) else {
+        let Some(key) = family_key(limit) else {
             return Self::of(limit);
         };
         match limits::find(server, &key).await {

@@ -13,7 +13,7 @@ use crate::cli::query::read::basis::Gap;
 use crate::cli::query::read::controller_health::{
     ControllerHealth, is_controller_absent, no_leader_message, unserved_message,
 };
-use crate::cli::query::read::limits::ELSEWHERE;
+use crate::cli::query::read::missing::ELSEWHERE;
 use crate::cli::query::read::snapshot::{Snapshot, Unread};
 use crate::ledger::bounds::COUNTED_WITHIN;
 use crate::ledger::{
@@ -186,11 +186,10 @@ fn reported(
 /// States what is known about a request despite a gap.
 fn unknown(snapshot: &Snapshot, uid: &Uid, status: RequestStatus, gap: &Gap) -> RequestStatus {
     const NO_EVENT: &str = "no readable event has a reason";
-    let arrival = snapshot
-        .requests
-        .get(uid)
-        .map(|request| request.view.arrival);
-    let is_new = arrival.is_none_or(|arrival| snapshot.now.since(arrival) < COUNTED_WITHIN);
+    let view = snapshot.requests.get(uid).map(|request| &request.view);
+    let is_new = view.is_none_or(|view| snapshot.now.since(view.arrival) < COUNTED_WITHIN);
+    let has_suggestion =
+        |key| view.is_some_and(|view| snapshot.suggestion(key, &view.namespace).is_some());
 
     let (reason, message) = match gap {
         Gap::Limit(key, Unread::Denied) if is_new => {
@@ -218,7 +217,7 @@ fn unknown(snapshot: &Snapshot, uid: &Uid, status: RequestStatus, gap: &Gap) -> 
             Reason::Pending,
             format!("{key} has free slots, but other requests may be ahead"),
         ),
-        Gap::Search(missing) if snapshot.has_suggestion(uid, missing) => return status,
+        Gap::Search(missing) if has_suggestion(missing) => return status,
         Gap::Search(missing) => return maybe_elsewhere(status, missing),
     };
     with_reason(&status, reason, &message)
