@@ -105,6 +105,13 @@ pub(super) fn read_failure(check: &'static str, error: &CliError) -> Finding {
     }
 }
 
+/// Returns a message suffix that names the only namespace that was checked.
+pub(super) fn scope_clause(only: Option<&str>) -> String {
+    only.map_or_else(String::new, |namespace| {
+        format!(" in namespace {namespace}")
+    })
+}
+
 /// Joins the first [`NAMED_MAX`] names and appends a count of the rest.
 pub(super) fn join_truncated(names: &[String]) -> String {
     let first = names.iter().take(NAMED_MAX).cloned().collect::<Vec<_>>();

@@ -14,11 +14,11 @@ mod deployment;
 mod families;
 mod finding;
 mod holders;
-mod ignored_limits;
 mod placement;
 mod pod_rules;
 mod preflight;
 mod rbac;
+mod uncounted_pods;
 
 use kube::Client;
 
@@ -107,7 +107,11 @@ async fn check_installation(context: &CheckContext, namespace: Option<&str>) -> 
             .to_owned(),
     };
     let mut findings = vec![cluster_state::crds(context).await];
-    let snapshot = Snapshot::read_cluster(&server).await;
+    let (unlabelled, list_error) = match uncounted_pods::list_unlabelled(&server).await {
+        Ok(pods) => (pods, None),
+        Err(error) => (Vec::new(), Some(error)),
+    };
+    let snapshot = Snapshot::read_cluster(&server, unlabelled).await;
 
     match deployment::find(context, namespace).await {
         Ok(releases) => {
@@ -136,7 +140,9 @@ async fn check_installation(context: &CheckContext, namespace: Option<&str>) -> 
 
     match snapshot {
         Ok(snapshot) => {
-            findings.extend(cluster_state::limits_and_pods(context, &server, snapshot).await);
+            findings.extend(
+                cluster_state::limits_and_pods(context, &server, snapshot, list_error).await,
+            );
             findings.extend(cron_jobs::check(&server).await);
         }
         Err(error) => findings.push(read_failure("limits", &error)),

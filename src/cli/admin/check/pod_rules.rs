@@ -3,7 +3,6 @@
 //! Tested in `tests/it/policies/pod_rules`.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use kube::ResourceExt as _;
@@ -20,12 +19,10 @@ use crate::cli::command_line::CommandLine;
 use crate::cli::error::CliError;
 use crate::cli::objects::list_matching;
 use crate::cli::output::format;
-use crate::cli::query::model::request::RequestInfo;
-use crate::cli::query::model::visibility::Visibility;
-use crate::cli::query::read::snapshot::{self, Observed, Snapshot};
-use crate::cli::query::read::{objects, pods, requests};
+use crate::cli::query::read::snapshot::{self, Snapshot};
+use crate::cli::query::read::{objects, requests};
 use crate::controller::translate::MetaWire;
-use crate::ledger::{HolderKind, LimitKey, LimitKind, LimitObject, Micros, manual};
+use crate::ledger::{HolderKind, LimitKey, LimitKind, LimitObject, Uid, manual};
 use crate::webhook::PodRules;
 use crate::webhook::pod_rules::recorded;
 
@@ -44,10 +41,8 @@ struct Selectors {
 /// The pods of one rule.
 #[derive(Default)]
 struct RulePods {
-    /// The number of pods that record the rule.
-    matched: usize,
-    /// Those that are waiting.
-    waiting: Vec<Arc<RequestInfo>>,
+    /// The pods that record the rule.
+    matched: Vec<Uid>,
     /// The namespace and name of each running pod that the rule selects, but was not applied to.
     unmatched: Vec<(String, String)>,
 }
@@ -90,8 +85,7 @@ pub(super) async fn check(
         return vec![Finding::unknown(CHECK, found)];
     }
 
-    let limits = cluster.limits.values().cloned().collect();
-    evaluate_all(context, release, &rules, limits)
+    evaluate_all(context, release, &rules, cluster)
         .await
         .unwrap_or_else(|error| vec![read_failure(CHECK, &error)])
 }
@@ -100,22 +94,11 @@ async fn evaluate_all(
     context: &CheckContext,
     release: &Release,
     rules: &PodRules,
-    limits: Vec<LimitObject>,
+    snapshot: &Snapshot,
 ) -> Result<Vec<Finding>, CliError> {
     let labels = objects::labels(&context.client).await?;
     let mut pods = list_pods(context, release, &labels).await?;
-    let waiting = pods
-        .values()
-        .flat_map(|of_rule| of_rule.waiting.clone())
-        .collect();
-    let snapshot = Snapshot::new(Observed {
-        limits: limits.clone(),
-        labels,
-        requests: waiting,
-        visibility: Visibility::complete(),
-        now: Micros(context.clock.micros()),
-        ..Observed::default()
-    });
+    let limits: Vec<LimitObject> = snapshot.limits.values().cloned().collect();
 
     let mut findings = Vec::new();
     for (rule, entries) in rules.iter() {
@@ -132,7 +115,7 @@ async fn evaluate_all(
             rule,
             &missing(&mentions, &limits),
             &pods,
-            &snapshot,
+            snapshot,
         ));
         findings.extend(uncounted(rule, &mentions, &limits, &pods));
     }
@@ -183,11 +166,7 @@ async fn list_pods(
             .collect();
         for rule in &applied {
             let of_rule = all.entry((*rule).to_owned()).or_default();
-            of_rule.matched += 1;
-            let request = pods::read(&pod).ok().map(Arc::new);
-            of_rule
-                .waiting
-                .extend(request.filter(|request| !request.view.is_gate_open()));
+            of_rule.matched.extend(pod.uid().map(Uid::from));
         }
 
         let namespace = pod.namespace().unwrap_or_default();
@@ -303,7 +282,7 @@ fn kind(mention: &Mention) -> LimitKind {
 fn evaluate(rule: &str, missing: &[String], pods: &RulePods, snapshot: &Snapshot) -> Finding {
     let found = format!(
         "pod rule {rule} applies to {}",
-        format::counted(pods.matched, "pod")
+        format::counted(pods.matched.len(), "pod")
     );
     if !missing.is_empty() {
         return Finding::warning(
@@ -320,8 +299,8 @@ fn evaluate(rule: &str, missing: &[String], pods: &RulePods, snapshot: &Snapshot
         );
     }
 
-    let blocked = pods.waiting.iter().filter_map(|pod| {
-        let pod = &pod.view;
+    let blocked = pods.matched.iter().filter_map(|uid| {
+        let pod = &snapshot.requests.get(uid)?.view;
         let status = snapshot
             .computed_wait(&pod.uid)
             .filter(|status| status.needs_attention)?;

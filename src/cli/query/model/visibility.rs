@@ -146,6 +146,7 @@ fn join_with_and(words: &[&str]) -> String {
 
 impl Visibility {
     /// Returns the visibility of a caller that has read every limit, lock and request that it needs.
+    #[cfg(test)]
     pub(crate) fn complete() -> Self {
         Self {
             limits: Coverage::Cluster,

@@ -190,7 +190,7 @@ async fn members_check_lists_events_once_and_reads_a_bounded_number_of_namespace
         namespace: "team".to_owned(),
     };
 
-    Snapshot::read_cluster(&server).await.unwrap();
+    Snapshot::read_cluster(&server, Vec::new()).await.unwrap();
     let paths: Vec<String> = received.try_iter().collect();
     let count = |part: &str| paths.iter().filter(|path| path.contains(part)).count();
     assert_eq!(
@@ -222,7 +222,7 @@ async fn unrelated_locks_beside_a_shared_limit_cost_a_team_nothing() {
             .unwrap();
         let message = explain(&subject, &snapshot).message;
         assert!(message.starts_with("lock other/deploy"), "{message}");
-        Snapshot::read_cluster(&server).await.unwrap();
+        Snapshot::read_cluster(&server, Vec::new()).await.unwrap();
         bytes.push(sent.load(Ordering::Relaxed));
     }
     assert_eq!(bytes[0], bytes[1]);

@@ -70,13 +70,17 @@ impl Snapshot {
     }
 
     /// Reads everything that explains the requests of all namespaces, or else of the current one.
-    pub(crate) async fn read_cluster(server: &Server) -> Result<Self, CliError> {
+    /// `unlabelled` are the pods that its lists would omit.
+    pub(crate) async fn read_cluster(
+        server: &Server,
+        unlabelled: Vec<RequestInfo>,
+    ) -> Result<Self, CliError> {
         let query = Query {
             server,
             keys: &BTreeSet::new(),
             priority_max: None,
         };
-        let mut snapshot = Self::read_with(query, Reach::Cluster, Vec::new()).await?;
+        let mut snapshot = Self::read_with(query, Reach::Cluster, unlabelled).await?;
 
         let listed = snapshot.list_needed_events(server, |_| true).await;
         let others: BTreeMap<Uid, Name> = snapshot
