@@ -35,8 +35,11 @@ pub(crate) struct LiveLimitRow {
     pub(crate) rate: Option<String>,
     /// The number of requests that this limit or lock blocks, and that the view's total includes.
     pub(crate) blocked: usize,
+    /// How many of these only its status reports, because the user cannot list them.
+    pub(crate) unlisted: usize,
     /// The number of further requests that it blocks, in namespaces that the view omits.
     pub(crate) elsewhere: usize,
+    /// The arrival of the oldest request in `blocked`. Absent unless all are listed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) since: Option<Time>,
     pub(crate) disabled: bool,
@@ -111,13 +114,17 @@ pub(super) fn limit_row(
         _ => state,
     };
 
-    let (blocked, elsewhere): (Vec<_>, Vec<_>) = workers
-        .iter()
-        .map(|worker| &worker.key)
-        .chain([key])
-        .filter_map(|key| snapshot.waits.by_limit.get(key))
-        .flatten()
+    let (listed, omitted): (Vec<_>, Vec<_>) = snapshot
+        .waiting_for(key)
+        .into_iter()
         .partition(|request| is_counted(namespace, key, request));
+    let total = listed.len() + omitted.len() + snapshot.unlisted(key);
+    let is_own = namespace.is_none_or(|namespace| namespace == key.namespace.as_str());
+    let blocked = if is_own { total } else { listed.len() };
+    let since = listed
+        .iter()
+        .map(|request| Time(request.view.arrival))
+        .min();
     LiveLimitRow {
         kind: key.kind.word(),
         namespace: key.namespace.to_string(),
@@ -126,12 +133,10 @@ pub(super) fn limit_row(
         missing: usage == Usage::Missing,
         slots,
         in_use,
-        blocked: blocked.len(),
-        elsewhere: elsewhere.len(),
-        since: blocked
-            .iter()
-            .map(|request| Time(request.view.arrival))
-            .min(),
+        blocked,
+        unlisted: blocked - listed.len(),
+        elsewhere: total - blocked,
+        since: since.filter(|_| blocked == listed.len()),
         disabled: row.as_ref().is_some_and(|row| row.mode == Some("Disabled")),
         rate: row.and_then(|row| row.rate),
         state,

@@ -32,7 +32,7 @@ use crate::cli::query::report::explain::advice::Advice;
 use crate::cli::query::report::explain::deadlocks::Deadlocks;
 use crate::cli::query::report::explain::{State, StuckRollout};
 use crate::ledger::bounds::COUNTED_WITHIN;
-use crate::ledger::{HolderKind, LimitObject, Name, Uid};
+use crate::ledger::{HolderKind, LimitKey, LimitObject, Name, Uid};
 
 /// The minimum interval between snapshots.
 const INTERVAL_MIN: Duration = Duration::from_millis(500);
@@ -292,8 +292,26 @@ impl LiveSnapshot {
 
     /// Returns whether requests are waiting for a limit or lock, including those that were not read.
     pub(super) fn has_queue(&self, limit: &LimitObject) -> bool {
-        self.waits.by_limit.contains_key(&limit.key)
+        self.waits.blocking.contains(&limit.key)
             || limit.status.read().is_some_and(|status| status.waiting > 0)
+    }
+
+    /// Returns the listed requests that wait for a limit or lock, or for its workers.
+    pub(super) fn waiting_for(&self, key: &LimitKey) -> Vec<&Arc<RequestInfo>> {
+        let workers = self.cluster.worker_keys(key);
+        let queues = workers.iter().chain([key]);
+        queues
+            .filter_map(|key| self.waits.by_limit.get(key))
+            .flatten()
+            .collect()
+    }
+
+    /// Returns the number of further requests that its status counts.
+    pub(super) fn unlisted(&self, key: &LimitKey) -> usize {
+        match self.cluster.reported_waiting(key) {
+            0 => 0,
+            reported => reported.saturating_sub(self.waiting_for(key).len()),
+        }
     }
 
     pub(crate) fn new(mut cluster: Snapshot, history: History) -> Self {

@@ -27,7 +27,7 @@ use crate::ledger::{
 const ALL_REQUESTS: &str = "All waiting requests";
 
 /// The category of a problem.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
 pub(crate) enum ProblemKind {
     /// A paused limit, lock or slot name blocks requests.
     Pause,
@@ -49,7 +49,6 @@ pub(crate) enum ProblemKind {
 /// A problem that persists until a user acts.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 pub(crate) struct ProblemRow {
-    #[serde(skip)]
     pub(crate) kind: ProblemKind,
     pub(crate) who: String,
     /// The first affected request, or the affected limit.
@@ -129,27 +128,37 @@ pub(super) fn watched_holders(snapshot: &LiveSnapshot) -> Vec<Unhealthy> {
 /// Workers are folded into their family.
 fn pauses(snapshot: &LiveSnapshot, is_selected: &dyn Fn(&Name) -> bool) -> Vec<ProblemRow> {
     let cluster = &snapshot.cluster;
-    let mut groups: BTreeMap<LimitKey, (Inactive, BlockedRequests)> = BTreeMap::new();
+    let pause_of = |key: &LimitKey| {
+        Inactive::in_snapshot(cluster, key).filter(|pause| pause.mode == Mode::Paused)
+    };
+    let mut blocked: BTreeMap<LimitKey, usize> = BTreeMap::new();
     for (view, key) in cluster.waiting_requests() {
-        let Some(pause) = key.and_then(|key| Inactive::in_snapshot(cluster, &key)) else {
-            continue;
-        };
-        let is_visible = is_selected(&view.namespace) || is_selected(&pause.key.namespace);
-        let is_computed = || cluster.wait(&view.uid).is_computed();
-        if pause.mode != Mode::Paused || !is_visible || !is_computed() {
-            continue;
+        if let Some(pause) = key.as_ref().and_then(pause_of)
+            && (is_selected(&view.namespace) || is_selected(&pause.key.namespace))
+            && cluster.wait(&view.uid).is_computed()
+        {
+            *blocked.entry(pause.key).or_default() += 1;
         }
-
-        let group = groups.entry(pause.key.clone());
-        let reason = Reason::LimitPaused.as_str();
-        let (_, blocked) =
-            group.or_insert_with(|| (pause, BlockedRequests::of(view, reason, None)));
-        blocked.add(view);
+    }
+    for key in cluster
+        .limits
+        .keys()
+        .filter(|key| is_selected(&key.namespace))
+    {
+        // A paused family counts for its workers.
+        if pause_of(key).is_some_and(|pause| pause.key == *key)
+            && let unlisted @ 1.. = snapshot.unlisted(key)
+        {
+            *blocked.entry(key.clone()).or_default() += unlisted;
+        }
     }
 
     let mut problems = Vec::new();
-    for (key, (pause, blocked)) in groups {
-        let requests = format::counted(blocked.requests, "request");
+    for (key, count) in blocked {
+        let Some(pause) = pause_of(&key) else {
+            continue;
+        };
+        let requests = format::counted(count, "request");
         let predicate = format!("{}, and blocks {requests}", pause.state());
         problems.push(ProblemRow {
             kind: ProblemKind::Pause,
@@ -157,8 +166,8 @@ fn pauses(snapshot: &LiveSnapshot, is_selected: &dyn Fn(&Name) -> bool) -> Vec<P
             message: format!("{key} {predicate}"),
             summary: format!("{key} {predicate}"),
             who: key.to_string(),
-            first: limit_link(&key, Time(pause.since.unwrap_or(blocked.since))),
-            reason: blocked.reason.to_owned(),
+            first: limit_link(&key, Time(pause.since.unwrap_or(cluster.now))),
+            reason: Reason::LimitPaused.to_string(),
             remedy: run(&pause.command()),
             command: pause.command().to_string(),
         });
@@ -245,7 +254,7 @@ fn limit(snapshot: &LiveSnapshot, object: &LimitObject) -> Option<ProblemRow> {
         ));
     }
 
-    if !snapshot.waits.by_limit.contains_key(key) {
+    if !snapshot.waits.blocking.contains(key) && snapshot.unlisted(key) == 0 {
         return None;
     }
     let full = condition(object, "OverCommitted")?;

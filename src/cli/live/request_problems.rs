@@ -67,7 +67,8 @@ fn problem(cluster: &Snapshot, uid: &Uid) -> Option<GroupKey> {
         reason => reason.needs_attention(),
     };
     let limits = if is_reported && !matches!(wait.gap, Some(Gap::Search(_))) {
-        cluster.named_limits(uid)
+        let queue = cluster.queue_of(uid, &wait);
+        queue.map_or_else(|| cluster.named_limits(uid), |key| vec![key])
     } else {
         Vec::from_iter(wait.limit)
     };

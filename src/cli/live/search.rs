@@ -1,8 +1,10 @@
 //! Search for limits, pods, claims and Jobs by name, owner or kind, as in `job/render`.
 
+use std::collections::BTreeSet;
+
 use serde::Serialize;
 
-use super::limit_row::{LiveLimitRow, limit_row};
+use super::limit_row::{LiveLimitRow, is_counted, limit_row};
 use super::live_snapshot::LiveSnapshot;
 use super::request_row::{self, ROWS_MAX, RequestRow};
 use super::requested::Selection;
@@ -35,14 +37,21 @@ pub(super) fn search(snapshot: &LiveSnapshot, text: &str, namespace: Option<&str
 
     let selection = Selection::new(snapshot, namespace);
     let is_match = |key: &LimitKey| has(&names_of_limit(key));
-    let mut limits: Vec<&LimitKey> = snapshot
-        .cluster
-        .limits
-        .keys()
-        .filter(|key| selection.contains(key))
-        .chain(&selection.unread)
-        .filter(|key| is_match(key))
+    let cluster = &snapshot.cluster;
+    let selected = cluster.limits.keys().filter(|key| selection.contains(key));
+    // A missing limit has a page while requests wait for it.
+    let awaited = snapshot.waits.by_limit.iter().filter(|(key, requests)| {
+        requests
+            .iter()
+            .any(|request| is_counted(namespace, key, request))
+    });
+    let limits: BTreeSet<LimitKey> = selected
+        .flat_map(|key| cluster.worker_keys(key).into_iter().chain([key.clone()]))
+        .chain(awaited.map(|(key, _)| key.clone()))
+        .chain(selection.unread.iter().cloned())
+        .filter(is_match)
         .collect();
+    let mut limits = Vec::from_iter(limits);
     limits.sort_by_cached_key(|key| key.label() != text);
 
     let mut requests: Vec<&RequestInfo> = snapshot
@@ -64,7 +73,7 @@ pub(super) fn search(snapshot: &LiveSnapshot, text: &str, namespace: Option<&str
 
     let limits = limits
         .into_iter()
-        .map(|key| limit_row(snapshot, key, namespace));
+        .map(|key| limit_row(snapshot, &key, namespace));
     let requests = requests
         .into_iter()
         .map(|request| request_row::found(snapshot, request));
@@ -97,7 +106,7 @@ fn query_forms(text: &str) -> Vec<String> {
 }
 
 fn names_of_limit(key: &LimitKey) -> Vec<String> {
-    let names = [key.label(), key.text()];
+    let names = [key.label(), key.text(), key.name.to_string()];
     let prefixes = [key.namespace.as_str(), key.kind.word()];
     names
         .into_iter()

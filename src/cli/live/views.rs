@@ -14,8 +14,9 @@ use super::request::{RequestDetail, request_detail};
 use super::request_row::{self, ROWS_MAX, RequestRow};
 use super::requested::Selection;
 use super::search::{Matches, search};
+use crate::api::worker;
 use crate::cli::command_line::{CommandLine, changes};
-use crate::cli::output::format::Time;
+use crate::cli::output::format::{self, Time};
 use crate::cli::query::model::{leases, request};
 use crate::cli::query::read::questions::Usage;
 use crate::cli::query::read::snapshot::{LimitLookup, Unread};
@@ -43,7 +44,7 @@ impl Route {
     /// Returns the route of one object. `kind` is `limit`, `lock`, `pod`, `claim` or `job`.
     pub(crate) fn object(kind: &str, namespace: &str, name: &str) -> Option<Self> {
         let limit = |kind| {
-            let name = name.replace(':', SEGMENT_SEPARATOR);
+            let name = worker::with_segments(name).replace(':', SEGMENT_SEPARATOR);
             Self::Limit(convert::limit_key(kind, namespace.into(), &name))
         };
         let request = |kind| Self::Request(kind, namespace.into(), name.into());
@@ -81,7 +82,7 @@ pub(crate) struct All {
     /// The number of these that no row of `limits` counts: they are in no queue, their limit does not
     /// exist, or it is unknown which limit blocks them.
     pub(crate) unqueued: usize,
-    /// The time at which the oldest of these requests started waiting.
+    /// The time at which the oldest of these requests started waiting. Absent unless all are listed.
     pub(crate) since: Option<Time>,
     pub(crate) trouble: Vec<ProblemRow>,
     pub(crate) limits: Vec<LiveLimitRow>,
@@ -104,6 +105,8 @@ pub(crate) struct Limit {
     /// than `Active` or a stuck rollout.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) message: Option<String>,
+    /// Explains the figures that exceed the rows of holders and of waiting requests.
+    pub(crate) remarks: Vec<String>,
     /// The slot names, such as `amber, birch` or `0..3`. Only for a named limit.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) slot_names: Option<String>,
@@ -201,8 +204,9 @@ fn all(snapshot: &LiveSnapshot, namespace: Option<&str>) -> All {
     // Limits without a queue come last, sorted by name.
     limits.sort_by_cached_key(|row| {
         let name = (row.namespace.clone(), row.label.clone());
-        (row.since.is_none(), row.since, name)
+        (row.blocked == 0, row.since, name)
     });
+    let unlisted: usize = limits.iter().map(|row| row.unlisted).sum();
     let more = limits.len().saturating_sub(ROWS_MAX);
     limits.truncate(ROWS_MAX);
 
@@ -231,9 +235,13 @@ fn all(snapshot: &LiveSnapshot, namespace: Option<&str>) -> All {
     let mut trouble = problems(snapshot, &watched_holders(snapshot), namespace);
     trouble.truncate(ROWS_MAX);
     All {
-        waiting: arrivals.len(),
+        waiting: arrivals.len() + unlisted,
         unqueued,
-        since: arrivals.into_iter().min().map(Time),
+        since: arrivals
+            .into_iter()
+            .min()
+            .filter(|_| unlisted == 0)
+            .map(Time),
         trouble,
         create: is_unused.then(|| changes::create_example(namespace).to_string()),
         limits,
@@ -276,6 +284,7 @@ fn without_object(snapshot: &LiveSnapshot, key: &LimitKey, namespace: Option<&st
     View::Limit(Box::new(Limit {
         line: limit_row(snapshot, key, None),
         message: (usage != Usage::Missing).then_some(message),
+        remarks: Vec::new(),
         slot_names: None,
         paused_names: Vec::new(),
         paused_workers: Vec::new(),
@@ -318,10 +327,12 @@ fn limit(snapshot: &LiveSnapshot, object: &LimitObject) -> Limit {
         .flat_map(leases::entries);
     let more_holders = leases.count().saturating_sub(request_row::count(&holders));
 
-    let mut lines: Vec<LiveLimitRow> = workers
+    let mut lines: Vec<LiveLimitRow> = cluster
+        .worker_keys(&object.key)
         .iter()
-        .map(|worker| limit_row(snapshot, &worker.key, None))
+        .map(|worker| limit_row(snapshot, worker, None))
         .collect();
+    let more_workers = lines.len().saturating_sub(ROWS_MAX);
     lines.sort_by_key(|line| (Reverse(line.blocked), line.since));
     lines.truncate(ROWS_MAX);
 
@@ -351,6 +362,7 @@ fn limit(snapshot: &LiveSnapshot, object: &LimitObject) -> Limit {
 
     Limit {
         message,
+        remarks: remarks(cluster.usage(&object.key), &line),
         slot_names: (!row.slot_names.is_empty()).then(|| named_slots::summary(&row.slot_names)),
         paused_names: row.paused_names,
         paused_workers: row.paused_workers,
@@ -358,7 +370,7 @@ fn limit(snapshot: &LiveSnapshot, object: &LimitObject) -> Limit {
         past,
         per_worker: row.per_worker,
         workers: lines,
-        more_workers: workers.len().saturating_sub(ROWS_MAX),
+        more_workers,
         holders,
         more_holders,
         queue,
@@ -366,4 +378,21 @@ fn limit(snapshot: &LiveSnapshot, object: &LimitObject) -> Limit {
         changes: change_commands(object),
         line,
     }
+}
+
+fn remarks(usage: Usage, row: &LiveLimitRow) -> Vec<String> {
+    let mut remarks = Vec::new();
+    if let Usage::Known { external, .. } = usage
+        && external > 0
+    {
+        let slots = format::counted(external, "slot");
+        remarks.push(format!("this includes {slots} in use outside Sluice"));
+    }
+    if row.unlisted > 0 {
+        let requests = format::counted(row.unlisted, "waiting request");
+        remarks.push(format!(
+            "this includes {requests} that you do not have permission to list"
+        ));
+    }
+    remarks
 }

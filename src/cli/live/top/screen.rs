@@ -394,6 +394,7 @@ fn limit_lines(limit: &Limit, width: u16) -> Vec<Text<'static>> {
         .slot_names
         .iter()
         .map(|names| Text::raw(format!("names: {names}")));
+    let remarks = limit.remarks.iter().cloned().map(Text::raw);
     let notable = notable
         .iter()
         .map(|line| Text::styled(printable(line), Color::Yellow));
@@ -401,7 +402,7 @@ fn limit_lines(limit: &Limit, width: u16) -> Vec<Text<'static>> {
         .message
         .iter()
         .map(|message| Text::styled(truncate(message, usize::from(width)), Color::Yellow));
-    message.chain(names).chain(notable).collect()
+    message.chain(remarks).chain(names).chain(notable).collect()
 }
 
 /// Returns an upper bound on the number of lines of `text` when wrapped at `width`.

@@ -133,6 +133,11 @@ pub(crate) struct RequestInfo {
 }
 
 impl RequestInfo {
+    /// Returns whether the request's gate is closed, and it has not finished.
+    pub(crate) fn is_waiting(&self) -> bool {
+        !self.view.is_gate_open() && !is_terminal(&self.phase)
+    }
+
     /// Iterates over the limits and locks that the request names or was granted.
     pub(crate) fn limit_keys(&self) -> impl Iterator<Item = &LimitKey> {
         let granted = self.view.granted.iter();

@@ -4,10 +4,11 @@
 //! [`basis`](super::basis) has the cause of a wait. Tested in `live/views_tests.rs` and
 //! `tests/it/cli/views`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::basis::Wait;
+use super::family::worker_key;
 use super::snapshot::{LimitLookup, Snapshot, Unread};
 use crate::cli::query::model::leases;
 use crate::cli::query::model::request::{RequestInfo, Statement};
@@ -36,10 +37,13 @@ pub(crate) enum Usage {
 /// The waiting requests. Each appears exactly once.
 #[derive(Default)]
 pub(crate) struct Waits {
-    /// The requests that each limit or lock blocks, as its `status.waiting` counts them.
+    /// The requests that each limit or lock blocks, as its `status.waiting` counts them. One that the dry
+    /// run would grant is waiting too, and counts for its first limit.
     pub(crate) by_limit: BTreeMap<LimitKey, Vec<Arc<RequestInfo>>>,
     /// The requests that are in no queue, or whose blocking limit is unknown.
     pub(crate) unqueued: Vec<Arc<RequestInfo>>,
+    /// The keys of `by_limit` that are the cause of a wait.
+    pub(crate) blocking: BTreeSet<LimitKey>,
 }
 
 impl Snapshot {
@@ -75,40 +79,76 @@ impl Snapshot {
         self.ledger.waiting_requests()
     }
 
-    /// Assigns each waiting request to the limit or lock that blocks it.
+    /// Assigns each request whose gate is closed to a limit or lock.
     pub(crate) fn waits(&self) -> Waits {
-        let waiting = self
-            .ledger
-            .waiting_requests()
-            .filter_map(|(view, _)| self.requests.get(&view.uid));
-        // The ledger would grant these, but only because it lacks objects.
-        let held_back = self.requests.values().filter(|request| {
-            self.is_granting(&request.view.uid) && self.wait(&request.view.uid).gap.is_some()
-        });
-
         let mut waits = Waits::default();
-        for request in waiting.chain(held_back).map(Arc::clone) {
-            match self.queue_of(&request.view.uid) {
-                Some(key) => waits.by_limit.entry(key).or_default().push(request),
-                None => waits.unqueued.push(request),
-            }
+        for request in self
+            .requests
+            .values()
+            .filter(|request| request.is_waiting())
+        {
+            let uid = &request.view.uid;
+            let wait = self.wait(uid);
+            let blocking = self.queue_of(uid, &wait);
+            waits.blocking.extend(blocking.clone());
+
+            let requests = match blocking.or_else(|| self.first_free_limit(uid, &wait)) {
+                Some(key) => waits.by_limit.entry(key).or_default(),
+                None => &mut waits.unqueued,
+            };
+            requests.push(Arc::clone(request));
         }
         waits
     }
 
-    /// Returns the limit or lock that counts a request as waiting. A family counts for a worker that
-    /// has no limit, or whose limit was not read.
-    pub(crate) fn queue_of(&self, uid: &Uid) -> Option<LimitKey> {
-        let Wait { reason, limit, .. } = self.wait(uid);
-        let key = limit.filter(|_| reason != Reason::NamespaceNotAllowed)?;
+    /// Returns the first limit or lock of a request that the dry run would grant.
+    fn first_free_limit(&self, uid: &Uid, wait: &Wait<'_>) -> Option<LimitKey> {
+        if wait.gap.is_some() || self.cause(uid).is_some() {
+            return None;
+        }
+        let mut keys = self.demand(uid).into_iter().map(|(key, _)| key);
+        keys.find(|key| self.limits.contains_key(key))
+    }
+
+    /// Returns the limit or lock that counts a blocked request. A family counts for a worker whose limit
+    /// was not read, or that has neither a limit nor a pause.
+    pub(crate) fn queue_of(&self, uid: &Uid, wait: &Wait<'_>) -> Option<LimitKey> {
+        let reason = wait.reason;
+        let key = wait
+            .limit
+            .clone()
+            .filter(|_| reason != Reason::NamespaceNotAllowed)?;
         let family = || self.family_of(&key).map(|family| family.key.clone());
         let counting = match self.limit(&key) {
             LimitLookup::Read(_) if reason == Reason::NameTaken => family(),
             LimitLookup::Read(_) => None,
+            LimitLookup::Absent if self.worker_pause(&key).is_some() => None,
             LimitLookup::Absent => family(),
             LimitLookup::Unread(_) => self.named_as(uid, &key),
         };
         Some(counting.unwrap_or(key))
+    }
+
+    /// Returns the number of waiting requests in a limit's status, if some of them may not have been
+    /// listed. Otherwise the status only lags behind the requests, so this returns 0.
+    pub(crate) fn reported_waiting(&self, key: &LimitKey) -> usize {
+        let status = self.limits.get(key).and_then(|limit| limit.status.read());
+        let status = status.filter(|_| self.may_have_hidden_requests(key));
+        status.map_or(0, |status| usize::try_from(status.waiting).unwrap_or(0))
+    }
+
+    /// Returns the keys of a family's workers that have a limit, or are paused individually.
+    pub(crate) fn worker_keys(&self, family: &LimitKey) -> BTreeSet<LimitKey> {
+        let spec = self.limits.get(family).and_then(|limit| limit.spec.read());
+        let section = spec.and_then(|spec| spec.family.as_ref());
+        let paused = section
+            .into_iter()
+            .flat_map(|section| section.paused.keys());
+        let idle = paused
+            .map(|worker| worker_key(family, worker))
+            .filter(|key| !self.limits.contains_key(key));
+        let existing = self.workers(family).map(|worker| worker.key.clone());
+        existing.chain(idle).collect()
     }
 
     /// Returns the controller's latest statement about a request that an unread limit or lock blocks.
@@ -176,6 +216,12 @@ impl Snapshot {
         })
     }
 
+    /// Returns the reason, which may be empty, if a worker is paused individually.
+    fn worker_pause(&self, key: &LimitKey) -> Option<&str> {
+        let family = self.family_of(key)?.spec.read()?;
+        Some(family.worker_pause(&key.parent()?.1)?)
+    }
+
     /// Returns the reason, which may be empty, if a limit, lock or worker is paused. A worker need not
     /// have a limit.
     pub(crate) fn pause_reason(&self, key: &LimitKey) -> Option<&str> {
@@ -184,8 +230,7 @@ impl Snapshot {
         let family = if is_worker { self.family_of(key) } else { None };
         let spec = family.or(own)?.spec.read()?;
 
-        let of_worker = family.and_then(|_| spec.worker_pause(&key.parent()?.1));
-        match of_worker {
+        match family.and_then(|_| self.worker_pause(key)) {
             Some(reason) => Some(reason),
             None => (spec.mode == Mode::Paused)
                 .then(|| spec.pause_reason.as_deref().unwrap_or_default()),

@@ -198,7 +198,7 @@ impl Snapshot {
     }
 
     /// Returns whether the ledger has started to grant a request. The controller need not have.
-    pub(super) fn is_granting(&self, uid: &Uid) -> bool {
+    fn is_granting(&self, uid: &Uid) -> bool {
         self.ledger.request_state(uid) == Some(RequestState::Granting)
     }
 
@@ -282,9 +282,12 @@ impl Snapshot {
     /// Returns whether the queue of `limit` may be incomplete because the user cannot read all
     /// requests, or all of their limits.
     pub(crate) fn is_partly_read(&self, limit: &LimitKey) -> bool {
-        if !self.incomplete_queues.is_empty() && self.incomplete_queues.contains(&root(limit)) {
-            return true;
-        }
+        self.may_have_hidden_requests(limit)
+            || (!self.incomplete_queues.is_empty() && self.incomplete_queues.contains(&root(limit)))
+    }
+
+    /// Returns whether `limit` may have requests that the user cannot list.
+    pub(super) fn may_have_hidden_requests(&self, limit: &LimitKey) -> bool {
         let spec = self.limits.get(limit).and_then(|limit| limit.spec.read());
         match self.visibility.hidden {
             HiddenRequests::Nothing => false,

@@ -161,8 +161,9 @@ function limitTable(title, kind, items, heading = "Limit", label = named) {
 /** One line per problem: its cause in bold, and a link to the page that has the details. */
 function troubles(items) {
   const cause = it => it.headline ?? it.message.slice(0, it.message.search(/[;:.] | \(|$/));
+  const isWait = it => it.kind !== "Holder" && !["limit", "lock"].includes(it.first.kind);
   const item = it => h("li", { "data-key": it.who + it.reason + cause(it) },
-    h("p", {}, h("b", {}, wrappable(cause(it))), " · ", h("a", { href: link(it.first) }, wrappable(it.who)), ", for ", age(it.first.since)));
+    h("p", {}, h("b", {}, wrappable(cause(it))), " · ", h("a", { href: link(it.first) }, wrappable(it.who)), isWait(it) ? ", waiting for " : ", for ", age(it.first.since)));
   return items.length > 0 && h("section.trouble", {}, h("h2", {}, "Needs attention"), h("ul", {}, items.map(item)));
 }
 
@@ -187,7 +188,7 @@ function idle(limits, isCalm) {
 function all({ limits, trouble, waiting, unqueued, since, create, more: rest, idle: idleLocks }) {
   limits = steady(limits);
   const queued = limits.filter(it => it.blocked || it.elsewhere), quiet = limits.filter(it => !queued.includes(it));
-  const title = waiting ? [`${waiting} waiting for slots, the longest for `, age(since)] : [limits.length + idleLocks ? "Nothing is waiting for slots" : "No limits or locks found"];
+  const title = waiting ? [`${waiting} waiting for slots`, since && [", the longest for ", age(since)]] : [limits.length + idleLocks ? "Nothing is waiting for slots" : "No limits or locks found"];
   return ["All limits", h("h1", {}, title), create && h("p", {}, "Create a limit with: ", command(create)),
     troubles(trouble), limitTable("With a queue", "busy", queued),
     unqueued > 0 && h("p.faint.unqueued", {}, `${unqueued} of the waiting requests ${unqueued === 1 ? "is" : "are"} in no known queue.`),
@@ -242,6 +243,8 @@ function slotNames(it) {
 
 const waiters = (queue, namesNamespace) => table("Waiting", "people.queue", queue, link, [["Place", row => h("td.place", {}, row.place ?? "–")], ["Who", who(namesNamespace)], [">Slots", amountCell], [">For", ageCell]]);
 
+const remarks = limit => limit.remarks.map(text => h("p.faint.note", {}, text, "."));
+
 /** Content that is one line until it is opened. */
 const folded = (key, summary, content) => h("details", { "data-key": key }, h("summary", {}, summary), content);
 
@@ -257,9 +260,9 @@ function family(limit, namesNamespace) {
   const queued = rest.filter(worker => worker.blocked).length;
   const summary = `${rest.length + limit.moreWorkers} ${first.length ? "more " : ""}workers${queued ? `, ${limit.moreWorkers ? "at least " : ""}${queued} with a queue` : " without a queue"}`;
   const holding = holders("Holding", limit.holders, namesNamespace);
-  return [h("p", {}, `${used(limit)} in use, ${limit.blocked} waiting`), workerTable("Workers with a queue", "busy", first),
+  return [h("p", {}, `${used(limit)} in use, ${limit.blocked} waiting`), remarks(limit), workerTable("Workers with a queue", "busy", first),
     limit.pausedWorkers.length > 0 && table("Paused workers", "paused", limit.pausedWorkers, paused => paused.worker, [
-      ["Worker", paused => h("th", { scope: "row" }, wrappable(paused.worker))],
+      ["Worker", paused => h("th", { scope: "row" }, h("a", { href: `${link(limit)}:${paused.worker}` }, wrappable(paused.worker)))],
       ["Reason", paused => h("td", {}, paused.reason)],
     ]),
     workers.length > unfoldedMax ? folded("workers", summary, restTable) : restTable,
@@ -274,7 +277,7 @@ function limit(it) {
   const shared = isShared(it.namespace, [...it.holders, ...it.queue]);
   // A limit that is missing or was not read has no history.
   if (it.past.length === 0) return [title, ...head, waiters(it.queue, shared), omitted];
-  const body = it.perWorker ? family(it, shared) : [past(it), slotNames(it), h("div.columns", { "data-key": "columns" }, holders("Holding", it.holders, shared), waiters(it.queue, shared))];
+  const body = it.perWorker ? family(it, shared) : [past(it), remarks(it), slotNames(it), h("div.columns", { "data-key": "columns" }, holders("Holding", it.holders, shared), waiters(it.queue, shared))];
   return [title, ...head,
     it.rate && h("p.rate", {}, `Rate limit: refills ${it.rate}${it.perWorker ? " for each worker" : ""}`), body, omitted,
     h("details", { "data-key": "changes" }, h("summary", {}, `Change this ${it.kind}`), h("dl", {}, it.changes.map(([what, how]) => [h("dt", {}, what), h("dd", {}, command(how))])))];
