@@ -9,6 +9,7 @@ use tokio::time::Instant;
 
 use super::history::History;
 use super::rates::ObservedLimit;
+use super::route::Route;
 use super::shared_limits::SharedLimits;
 use crate::cli::api_error;
 use crate::cli::query::model::request::{RequestInfo, Statement};
@@ -121,8 +122,8 @@ pub(super) struct DetailCache {
     pub(super) rollouts_inspected_at: Option<Instant>,
     /// Unmanaged pods, with the time at which they were read.
     pub(super) unmanaged: BTreeMap<ObjectKey, (Instant, Arc<RequestInfo>)>,
-    /// The time at which each search last looked up unmanaged pods.
-    pub(super) searched: BTreeMap<String, Instant>,
+    /// The time at which each route last looked up unmanaged pods.
+    pub(super) searched: BTreeMap<Route, Instant>,
 }
 
 impl DetailCache {
@@ -134,12 +135,19 @@ impl DetailCache {
             .map(|(_, request)| request)
     }
 
-    /// Returns the searches whose unmanaged pods are still visible.
-    pub(super) fn searched(&self) -> impl Iterator<Item = &String> {
+    /// Returns the routes whose unmanaged pods are still visible.
+    pub(super) fn searched(&self) -> impl Iterator<Item = &Route> {
         self.searched
             .iter()
             .filter(|(_, read_at)| read_at.elapsed() < UNMANAGED_TTL)
-            .map(|(text, _)| text)
+            .map(|(route, _)| route)
+    }
+
+    /// Records that a route's lookup has finished. Returns whether the views did not know that yet.
+    pub(super) fn record_search(&mut self, route: Route) -> bool {
+        let is_new = !self.searched().any(|known| *known == route);
+        self.searched.insert(route, Instant::now());
+        is_new
     }
 
     /// Stores the latest events. Returns whether any of them changed.
@@ -236,9 +244,7 @@ impl<T> Reflector<T> {
                 if is_forbidden(&error) {
                     cache.unlisted.remove(plural);
                 }
-                let message =
-                    format!("failed to watch {plural}, so they may be out of date: {error}");
-                cache.broken.insert(plural, message);
+                cache.broken.insert(plural, describe(&error));
             }
         }
         true
@@ -248,6 +254,15 @@ impl<T> Reflector<T> {
 /// Returns whether the server no longer has the version of a watch, as after each compaction of etcd.
 fn has_expired(error: &watcher::Error) -> bool {
     matches!(error, watcher::Error::WatchFailed(kube::Error::Api(status)) if status.code == 410)
+}
+
+fn describe(error: &watcher::Error) -> String {
+    match error {
+        watcher::Error::InitialListFailed(cause)
+        | watcher::Error::WatchStartFailed(cause)
+        | watcher::Error::WatchFailed(cause) => api_error::describe(cause),
+        other => other.to_string(),
+    }
 }
 
 fn is_forbidden(error: &watcher::Error) -> bool {
@@ -338,10 +353,7 @@ mod tests {
         let mut reflector = Reflector::new(&mut cache, "namespaces", |cache| &mut cache.labels);
         assert!(reflector.apply(&mut cache, Err(watcher::Error::NoResourceVersion)));
         let message = &cache.broken["namespaces"];
-        assert!(
-            message.starts_with("failed to watch namespaces"),
-            "{message}"
-        );
+        assert!(message.contains("resourceVersion"), "{message}");
         reflector.apply(&mut cache, Ok(Event::Init));
         assert!(cache.broken.is_empty());
     }

@@ -17,7 +17,7 @@ use tokio::time::Instant;
 
 use super::cache::{ObjectCache, ObjectKey};
 use super::live_snapshot::LiveSnapshot;
-use super::views::Route;
+use super::route::Route;
 use super::watches::Live;
 use crate::apiserver;
 use crate::cli::query::model::leases;
@@ -88,11 +88,7 @@ impl DetailLoader {
             Route::Search(text) => {
                 tokio::spawn(async move {
                     live.find(&text).await;
-                    live.update_cache(|cache| {
-                        let is_new = !cache.details.searched().any(|known| *known == text);
-                        cache.details.searched.insert(text, Instant::now());
-                        is_new
-                    });
+                    live.update_cache(|cache| cache.details.record_search(Route::Search(text)));
                 });
             }
             Route::All => {
@@ -244,7 +240,11 @@ impl Live {
             .flatten();
         match found {
             Some(pod) => self.store_unmanaged(vec![pod]),
-            None => self.update_cache(|cache| cache.details.unmanaged.remove(key).is_some()),
+            None => self.update_cache(|cache| {
+                let route = Route::Request(HolderKind::Pod, key.0.clone(), key.1.clone());
+                let is_new = cache.details.record_search(route);
+                cache.details.unmanaged.remove(key).is_some() || is_new
+            }),
         }
     }
 

@@ -15,6 +15,7 @@ use tokio::time::Instant;
 
 use super::cache::ObjectCache;
 use super::history::History;
+use super::route::Route;
 use super::watches::Live;
 use crate::cli::output::format;
 use crate::cli::query::model::diagnosis::Diagnosis;
@@ -54,8 +55,8 @@ pub(crate) struct LiveSnapshot {
     pub(crate) history: History,
     /// Advice about individual requests, with the state for which it was read.
     pub(crate) advice: BTreeMap<Uid, (State, Advice)>,
-    /// The searches whose lookup of unwatched pods has finished.
-    pub(crate) searched: BTreeSet<String>,
+    /// The routes whose lookup of unwatched pods has finished.
+    pub(crate) searched: BTreeSet<Route>,
     /// The holders that had a problem when they were last inspected.
     pub(crate) stuck: Vec<Unhealthy>,
     /// The rollouts that were deadlocked when they were last inspected.
@@ -154,7 +155,7 @@ impl LiveSnapshot {
 
         let mut notes = match &staleness {
             Some(Staleness::Stale(reason)) => vec![reason.clone()],
-            Some(Staleness::Partial(_)) => cache.broken.values().cloned().collect(),
+            Some(Staleness::Partial(_)) => watch_errors(&cache),
             None => Vec::new(),
         };
         notes.extend(cache.shared.errors().cloned());
@@ -356,6 +357,19 @@ fn staleness(cache: &ObjectCache) -> Option<Staleness> {
         .then(|| Staleness::Partial(format!("{} may be out of date", broken.join(", "))))
 }
 
+/// Returns one note for each distinct error of the watches.
+fn watch_errors(cache: &ObjectCache) -> Vec<String> {
+    let mut by_cause: BTreeMap<&String, Vec<&str>> = BTreeMap::new();
+    for (plural, cause) in &cache.broken {
+        by_cause.entry(cause).or_default().push(plural);
+    }
+    let describe = |(cause, kinds): (&String, Vec<&str>)| {
+        let kinds = kinds.join(", ");
+        format!("failed to watch {kinds}, so they may be out of date: {cause}")
+    };
+    by_cause.into_iter().map(describe).collect()
+}
+
 fn requests(cache: &ObjectCache) -> Vec<Arc<RequestInfo>> {
     // Watched pods come after individually read ones, so that their newer versions win.
     cache
@@ -364,4 +378,26 @@ fn requests(cache: &ObjectCache) -> Vec<Arc<RequestInfo>> {
         .chain(cache.requests())
         .cloned()
         .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use kube::runtime::watcher;
+
+    use super::*;
+    use crate::cli::live::cache::Reflector;
+
+    #[test]
+    fn expired_credentials_are_one_note() {
+        let mut cache = ObjectCache::default();
+        for plural in ["pods", "claims"] {
+            let status = serde_json::json!({"code": 401, "message": "Unauthorized"});
+            let error = kube::Error::Api(serde_json::from_value(status).unwrap());
+            Reflector::new(&mut cache, plural, |cache| &mut cache.pods)
+                .apply(&mut cache, Err(watcher::Error::WatchStartFailed(error)));
+        }
+        let expected = "failed to watch claims, pods, so they may be out of date: Unauthorized; \
+                        log in again, or select another context with --context";
+        assert_eq!(watch_errors(&cache), [expected]);
+    }
 }

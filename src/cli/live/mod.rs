@@ -6,7 +6,7 @@
 //! - [`live_snapshot`] loads the cache into a ledger, which computes queue order and wait reasons.
 //! - [`detail_loader`] reads additional data for the open view.
 //! - [`history`] samples each limit over the last hour.
-//! - [`views`] renders a snapshot as the overview, one limit, one [`request`] or the results of a
+//! - [`views`] renders a snapshot for a [`route`]: the overview, one limit, one [`request`] or the results of a
 //!   [`search`], using rows from [`limit_row`], [`request_row`] and [`problems`].
 //!   [`requested`] selects the limits of a namespace's views. [`change_commands`] are
 //!   the commands on the page of a limit.
@@ -25,6 +25,7 @@ pub(super) mod request;
 mod request_problems;
 pub(super) mod request_row;
 mod requested;
+pub(super) mod route;
 mod search;
 mod server_health;
 mod shared_limits;

@@ -8,6 +8,7 @@ use super::limit_row::{LiveLimitRow, is_counted, limit_row};
 use super::live_snapshot::LiveSnapshot;
 use super::request_row::{self, ROWS_MAX, RequestRow};
 use super::requested::Selection;
+use super::route::Route;
 use crate::cli::args::kind;
 use crate::cli::query::model::request::{self, RequestInfo};
 use crate::cli::query::model::workload::Workload;
@@ -61,6 +62,11 @@ pub(super) fn search(snapshot: &LiveSnapshot, text: &str, namespace: Option<&str
         .map(|request| &**request)
         .filter(|request| in_scope(&request.view.namespace) && has(&names(request)))
         .collect();
+    // The page links to the pods of an owner by its name, which can be part of another's.
+    let is_owned = |request: &&RequestInfo| request.owner.as_deref() == Some(text);
+    if requests.iter().any(is_owned) {
+        requests.retain(is_owned);
+    }
     requests.sort_by_key(|request| {
         let view = &request.view;
         let is_exact = text.rsplit('/').next() == Some(view.name.as_str());
@@ -81,7 +87,7 @@ pub(super) fn search(snapshot: &LiveSnapshot, text: &str, namespace: Option<&str
         limits: limits.collect(),
         requests: requests.collect(),
         more,
-        pending: !snapshot.searched.contains(text),
+        pending: !snapshot.searched.contains(&Route::Search(text.to_owned())),
     }
 }
 

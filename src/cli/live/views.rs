@@ -13,8 +13,8 @@ use super::problems::{ProblemRow, problems, watched_holders};
 use super::request::{RequestDetail, request_detail};
 use super::request_row::{self, ROWS_MAX, RequestRow};
 use super::requested::Selection;
+use super::route::Route;
 use super::search::{Matches, search};
-use crate::api::worker;
 use crate::cli::command_line::{CommandLine, changes};
 use crate::cli::output::format::{self, Time};
 use crate::cli::query::model::{leases, request};
@@ -23,41 +23,7 @@ use crate::cli::query::read::snapshot::{LimitLookup, Unread};
 use crate::cli::query::report::mode::Inactive;
 use crate::cli::query::report::named_slots::{self, PausedName};
 use crate::cli::query::report::rows::{self, PausedWorker};
-use crate::convert;
-use crate::ledger::{
-    HolderKind, LimitKey, LimitKind, LimitObject, Micros, Name, SEGMENT_SEPARATOR,
-};
-
-/// The location that a view displays.
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub(crate) enum Route {
-    /// All limits and locks.
-    #[default]
-    All,
-    Limit(LimitKey),
-    Request(HolderKind, Name, Name),
-    /// A search for objects whose name contains this string.
-    Search(String),
-}
-
-impl Route {
-    /// Returns the route of one object. `kind` is `limit`, `lock`, `pod`, `claim` or `job`.
-    pub(crate) fn object(kind: &str, namespace: &str, name: &str) -> Option<Self> {
-        let limit = |kind| {
-            let name = worker::with_segments(name).replace(':', SEGMENT_SEPARATOR);
-            Self::Limit(convert::limit_key(kind, namespace.into(), &name))
-        };
-        let request = |kind| Self::Request(kind, namespace.into(), name.into());
-        Some(match kind {
-            "limit" => limit(LimitKind::Limit),
-            "lock" => limit(LimitKind::Lock),
-            "pod" => request(HolderKind::Pod),
-            "claim" => request(HolderKind::Claim),
-            "job" => request(HolderKind::Job),
-            _ => return None,
-        })
-    }
-}
+use crate::ledger::{HolderKind, LimitKey, LimitObject, Micros, Name};
 
 /// The content of a view.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
@@ -144,7 +110,9 @@ pub(crate) fn view(snapshot: &LiveSnapshot, route: &Route, namespace: Option<&st
         },
         Route::Request(kind, namespace, name) => match snapshot.request(*kind, namespace, name) {
             Some(request) => View::Why(Box::new(request_detail(snapshot, request))),
-            None => gone(&format!("{} {namespace}/{name}", kind.word())),
+            None => View::Gone {
+                message: without_request(snapshot, *kind, namespace, name),
+            },
         },
     }
 }
@@ -181,10 +149,20 @@ pub(crate) fn commands(
     commands.iter().map(ToString::to_string).collect()
 }
 
-fn gone(object: &str) -> View {
-    View::Gone {
-        message: format!("{object} does not exist, or you do not have permission to read it"),
+/// Returns the message for a request that the snapshot lacks.
+fn without_request(
+    snapshot: &LiveSnapshot,
+    kind: HolderKind,
+    namespace: &Name,
+    name: &Name,
+) -> String {
+    let subject = format!("{} {namespace}/{name}", kind.word());
+    // The watch also drops a pod that finishes, so only a read shows that it is gone.
+    let route = Route::Request(kind, namespace.clone(), name.clone());
+    if kind == HolderKind::Pod && !snapshot.searched.contains(&route) {
+        return format!("reading {subject}…");
     }
+    format!("{subject} does not exist, or you do not have permission to read it")
 }
 
 fn all(snapshot: &LiveSnapshot, namespace: Option<&str>) -> All {

@@ -14,7 +14,8 @@ use crate::cli::live::limit_row::LiveLimitRow;
 use crate::cli::live::problems::ProblemKind;
 use crate::cli::live::request::RequestDetail;
 use crate::cli::live::request_row::{ROWS_MAX, RequestRow};
-use crate::cli::live::views::{Limit, Route, View};
+use crate::cli::live::route::Route;
+use crate::cli::live::views::{Limit, View};
 use crate::cli::output::format;
 use crate::cli::output::table::{printable, truncate};
 use crate::cli::query::report::rows;
@@ -188,13 +189,14 @@ impl Screen {
         };
 
         let omitted = self.omitted();
+        let footer = self.footer();
         let heights = [
             Constraint::Length(u16::try_from(lines).unwrap_or(u16::MAX)),
             Constraint::Length(1),
             Constraint::Length(u16::try_from(problems.len()).unwrap_or(0)),
             Constraint::Min(1),
             Constraint::Length(u16::from(omitted.is_some())),
-            Constraint::Length(1),
+            Constraint::Length(u16::try_from(footer.len()).unwrap_or(1)),
         ];
         let [first, head, problem_area, body, below, foot] =
             Layout::vertical(heights).areas(frame.area());
@@ -222,15 +224,22 @@ impl Screen {
             Some(View::Gone { .. }) | None => {}
         }
 
-        let (text, style) = match (&self.query, self.notes.first()) {
-            (Some(text), _) => (format!("search: {text}_"), Style::new()),
-            (None, Some(note)) => (printable(note), Style::new().fg(Color::Yellow)),
-            (None, None) => (
-                "Enter: open  Escape: back  /: search  q: quit".to_owned(),
-                Style::new().fg(Color::DarkGray),
-            ),
-        };
-        frame.render_widget(Text::styled(text, style), foot);
+        frame.render_widget(Paragraph::new(footer), foot);
+    }
+
+    /// Returns the search that is being typed, or else the first notes, or else the keys.
+    fn footer(&self) -> Vec<Text<'static>> {
+        if let Some(text) = &self.query {
+            return vec![Text::raw(format!("search: {text}_"))];
+        }
+        if self.notes.is_empty() {
+            let keys = "Enter: open  Escape: back  /: search  q: quit";
+            return vec![Text::styled(keys, Color::DarkGray)];
+        }
+        let notes = self.notes.iter().take(PROBLEMS_MAX);
+        notes
+            .map(|note| Text::styled(printable(note), Color::Yellow))
+            .collect()
     }
 
     /// Returns the line that counts the objects without a row, if there are any.

@@ -2,7 +2,7 @@
 
 use percent_encoding::percent_decode_str;
 
-use crate::cli::live::views::Route;
+use crate::cli::live::route::Route;
 
 /// The maximum length of a search query, in characters.
 const QUERY_CHARS_MAX: usize = 200;

@@ -15,6 +15,14 @@ function h(name, attributes, ...children) {
   if (classes.length) node.setAttribute("class", classes.join(" "));
   for (const [key, value] of Object.entries(attributes)) if (value) node.setAttribute(key, value);
   node.append(...children.flat(9).filter(it => it || it === 0));
+  // Rows can have equal keys, as when one pod holds two workers, but `morph` must tell them apart.
+  const repeats = new Map();
+  for (const { dataset } of node.children) {
+    const { key } = dataset;
+    if (!key) continue;
+    repeats.set(key, (repeats.get(key) ?? 0) + 1);
+    dataset.key = `${repeats.get(key)} ${key}`;
+  }
   return node;
 }
 
@@ -31,7 +39,7 @@ function morph(old, fresh) {
   const known = new Map([...old.children].map(node => [node.dataset.key, node]));
   children.forEach((child, at) => {
     const [there, key] = [old.childNodes[at], child.dataset?.key];
-    const same = key ? known.get(key) : there;
+    const same = key ? known.get(key) : there?.dataset?.key ? undefined : there;
     if (!same) old.insertBefore(child, there ?? null);
     else {
       if (same !== there) old.insertBefore(same, there ?? null);
@@ -303,15 +311,15 @@ function why(it) {
 }
 
 function found({ limits, requests, more: rest, pending }) {
-  const columns = [["Who", who(isShared(requests[0]?.namespace, requests))], ["State", it => h("td", {}, it.state)], [">Age", ageCell]];
+  const columns = [["Who", who(isShared(requests[0]?.namespace, requests))], ["State", it => h("td", {}, prose(it.state))], [">Age", ageCell]];
   const any = limits.length + requests.length > 0;
   return ["Search", h("h1", {}, any ? "Search results" : pending ? "Searching…" : "Nothing found"),
     !any && h("p", {}, "Search for limits and locks, and for the pods, claims, Jobs and Deployments that request them. To find any other pod, enter its full name."),
     limitTable("Limits", "quiet", limits),
-    requests.length > 0 && table("Pods and claims", "people", requests, link, columns), more(rest, "limits, pods or claims")];
+    requests.length > 0 && table("Pods and claims", "people.results", requests, link, columns), more(rest, "limits, pods or claims")];
 }
 
-const gone = it => ["Gone", h("h1", {}, it.message)];
+const gone = it => [it.message, h("h1", {}, it.message)];
 
 const views = { all, limit, why, found, gone };
 
@@ -381,6 +389,7 @@ function enter() {
 
 enter();
 let asked = new AbortController();
+let returnsTo = 0; // the scroll position of a page in the history, which applies once its data has arrived
 
 /** The view in the address. Other fragments, such as #main, mean all limits. */
 const route = () => location.hash.startsWith("#/") ? location.hash.slice(1) : "/";
@@ -399,11 +408,17 @@ async function follow() {
   asked.abort();
   const { signal } = asked = new AbortController();
   const view = route();
+  // A browser would resolve a search for ".." as a path.
+  const address = `view/${view.slice(1).replaceAll("/", "%2F")}`;
   while (!signal.aborted) {
     let lines;
     try {
-      const answer = await Promise.race([fetch(`view${view}`, { headers: { authorization: `Bearer ${token}` }, signal }), silence()]);
-      if (answer.status === 401) return stop(`${token ? "This link has expired" : "This browser has not stored the token"}. Open the link printed by sluice ui`);
+      const answer = await Promise.race([fetch(address, { headers: { authorization: `Bearer ${token}` }, signal }), silence()]);
+      if (answer.status === 401) {
+        const cause = token ? "This link has expired" : "This browser has not stored the token";
+        drawWithoutData(view, [cause, h("h1", {}, cause), h("p", {}, "Open the link printed by sluice ui.")]);
+        return stop(`${cause}. Open the link printed by sluice ui`);
+      }
       if (answer.headers.get("content-type") !== "application/x-ndjson") return drawWithoutData(view, nowhere());
       lines = answer.body.pipeThrough(new TextDecoderStream()).getReader();
       for (let text = "", read; !(read = await Promise.race([lines.read(), silence()])).done;) {
@@ -414,20 +429,26 @@ async function follow() {
         const data = JSON.parse(newest);
         drawn = view;
         show(data);
+        if (returnsTo) scrollTo(0, returnsTo);
+        returnsTo = 0;
         if (opens === view) openBest(data.shown);
       }
     } catch { /* reported below */ }
     lines?.cancel().catch(() => {});
     if (signal.aborted) return;
     stop(heard ? `No connection since ${clock(heard)}` : "No connection");
-    if (drawn !== view) drawWithoutData(view, ["No connection", h("h1", {}, "No connection to sluice ui"), h("p", {}, "This page appears when the command responds again.")]);
+    if (drawn !== view) drawWithoutData(view, ["No connection", h("h1", {}, "No connection to sluice ui"), h("p", {}, "If the command has exited, run it again and open its new link.")]);
     await new Promise(done => setTimeout(done, 1000));
   }
 }
 
 // ---- keys and clicks
 
-addEventListener("hashchange", () => { enter(); $("search").value = searched(); follow(); $("main").focus(); scrollTo(0, 0); });
+addEventListener("hashchange", () => { enter(); $("search").value = searched(); follow(); $("main").focus(); scrollTo(0, 0); returnsTo = history.state?.top; });
+history.scrollRestoration = "manual";
+const recordScroll = () => drawn === route() && !returnsTo && history.replaceState({ top: scrollY }, "");
+addEventListener("scrollend", recordScroll);
+addEventListener("click", recordScroll);
 document.addEventListener("visibilitychange", () => {
   if (document.hidden) return asked.abort();
   stop("Connecting…");
@@ -479,4 +500,5 @@ document.addEventListener("keydown", event => {
   if (next && (typing || links.includes(document.activeElement))) { event.preventDefault(); next.focus(); }
 });
 $("search").value = searched();
+returnsTo = history.state?.top;
 follow();
