@@ -131,7 +131,7 @@ pub use ledger::{
 pub use messages::StallLocation;
 pub use messages::{
     BlockingServices, Cause, NO_PODS, OldPods, Overtakers, Overtaking, Reason, RequestPhase,
-    RequestStatus, does_not_exist, is_missing, other_kind_exists, unread,
+    RequestStatus, does_not_exist, is_missing, other_kind_exists, unread, was_deleted,
 };
 #[doc(hidden)]
 pub use messages::{CONDITION_REASONS, CONDITION_TYPES, manual};

@@ -340,6 +340,11 @@ fn not_found(limit: &LimitKey, option: &str) -> String {
     )
 }
 
+/// Returns the message for a limit or lock that is known to have existed, so its name is correct.
+pub fn was_deleted(limit: &LimitKey) -> String {
+    format!("{limit} does not exist; it was deleted, and its requests wait until it is recreated")
+}
+
 /// Returns the statement that a limit or lock does not exist, without advice.
 pub fn does_not_exist(limit: &LimitKey) -> String {
     match limit.intended_family() {

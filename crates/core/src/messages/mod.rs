@@ -20,7 +20,7 @@ mod stall;
 mod text;
 mod waiting;
 
-pub use cause::{Cause, does_not_exist};
+pub use cause::{Cause, does_not_exist, was_deleted};
 pub(crate) use condition_names::SATURATED;
 pub use condition_names::{CONDITION_REASONS, CONDITION_TYPES};
 pub(crate) use conditions::{

@@ -13,6 +13,7 @@ use crate::limit::{Limit, Standing};
 use crate::messages::{
     Ahead, Cause, Holders, WaitContext, WaitMessage, explain, how_to_resume, in_namespace,
     misspelt, names_suffix, not_per_worker, other_kind, reason_suffix, retained_workers, too_large,
+    was_deleted,
 };
 
 /// The maximum number of names compared with a missing name. Bounded, because requests can
@@ -421,7 +422,9 @@ impl Context {
 
     /// Returns the message for a limit or lock that does not exist.
     fn explain_missing(&self, missing: &LimitKey, request: &RequestView) -> WaitMessage {
+        let tombstone = self.limits.get(missing).and_then(Limit::tombstone);
         let (text, other_kind_exists) = match self.suggestion(missing, &request.namespace) {
+            _ if tombstone.is_some() => (was_deleted(missing), Some(false)),
             Some(suggestion) => {
                 let is_other_kind = missing.meant_as_slots().is_none()
                     && self.is_usable(&missing.other_kind(), &request.namespace);

@@ -17,7 +17,7 @@ pub(super) enum Reach {
     Namespaces,
     /// Also all other limits and locks: an involved one is elsewhere, or is missing and needs a hint.
     AllLimits,
-    /// Also all other requests: an involved limit or lock is shared.
+    /// Also all other requests: an involved limit or lock is shared, or is missing in another namespace.
     Cluster,
 }
 
@@ -44,8 +44,16 @@ impl Reach {
         let is_known = |key: &LimitKey| {
             existing.contains_key(key) || key.parent().is_some_and(|(parent, _)| is_family(&parent))
         };
+        let lacks_shared_limit = |request: &Arc<RequestInfo>| {
+            request.named_keys().any(|key| {
+                key.namespace != request.view.namespace && involved.contains(key) && !is_known(key)
+            })
+        };
         if involved.iter().all(is_known) {
             Self::Namespaces
+        } else if requests.iter().any(lacks_shared_limit) {
+            // Only its holders show whether it was deleted.
+            Self::Cluster
         } else {
             Self::AllLimits
         }

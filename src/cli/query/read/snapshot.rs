@@ -20,7 +20,7 @@ use crate::cli::query::model::visibility::{Coverage, HiddenRequests, Listing, Vi
 use crate::controller::translate::effective_priority;
 use crate::ledger::{
     Admits, ClaimOptions, Command, Ledger, LimitKey, LimitKind, LimitObject, MemoryBounds, Micros,
-    Name, Now, Options, RequestState, Tick, Uid,
+    Name, Now, Options, RequestState, Tick, Uid, Via,
 };
 
 /// Labels by namespace.
@@ -123,6 +123,8 @@ pub(crate) struct Snapshot {
     incomplete_queues: BTreeSet<LimitKey>,
     /// The limits and locks on which the ledger has granted a request that has no stored lease.
     pub(super) dry_grants: BTreeSet<LimitKey>,
+    /// The limits, locks and families that have granted a request, and so are known to have existed.
+    grantors: BTreeSet<LimitKey>,
 }
 
 impl Snapshot {
@@ -162,10 +164,12 @@ impl Snapshot {
             labelled,
             incomplete_queues: BTreeSet::new(),
             dry_grants: BTreeSet::new(),
+            grantors: BTreeSet::new(),
         };
         snapshot.workers = snapshot.find_workers();
         snapshot.incomplete_queues = snapshot.find_incomplete_queues();
         snapshot.dry_grants = snapshot.find_dry_grants(&leased);
+        snapshot.grantors = snapshot.find_grantors();
         snapshot
     }
 
@@ -195,6 +199,26 @@ impl Snapshot {
             .flat_map(|uid| self.ledger.demand(uid))
             .map(|(key, _)| key)
             .collect()
+    }
+
+    fn find_grantors(&self) -> BTreeSet<LimitKey> {
+        let grants = self
+            .requests
+            .values()
+            .flat_map(|request| &request.view.granted);
+        let mut grantors = BTreeSet::new();
+        for lease in grants.flat_map(|granted| granted.leases.iter()) {
+            grantors.insert(lease.limit.clone());
+            if lease.via != Some(Via::Plain) {
+                grantors.extend(lease.limit.parent().map(|(family, _)| family));
+            }
+        }
+        grantors
+    }
+
+    /// Returns whether a limit or lock is absent, although it has granted a request.
+    pub(crate) fn was_deleted(&self, key: &LimitKey) -> bool {
+        matches!(self.limit(key), LimitLookup::Absent) && self.grantors.contains(key)
     }
 
     /// Returns whether the ledger has started to grant a request. The controller need not have.

@@ -17,8 +17,8 @@ use crate::cli::query::read::missing::ELSEWHERE;
 use crate::cli::query::read::snapshot::{Snapshot, Unread};
 use crate::ledger::bounds::COUNTED_WITHIN;
 use crate::ledger::{
-    LimitKey, LimitObject, Reason, RequestPhase, RequestStatus, StatusReader, Uid, does_not_exist,
-    unread,
+    Cause, LimitKey, LimitObject, Reason, RequestPhase, RequestStatus, StatusReader, Uid,
+    does_not_exist, unread, was_deleted,
 };
 
 /// Returns the status of a request, or `None` if the ledger does not know it because it was just
@@ -108,6 +108,12 @@ fn observed_status(
     controller_health: &ControllerHealth,
 ) -> Option<RequestStatus> {
     let status = reader.status(uid, |limit| !snapshot.is_partly_read(limit))?;
+    if let Some(Cause::NotFound(key)) = snapshot.cause(uid)
+        && snapshot.was_deleted(&key)
+    {
+        return Some(with_message(status, was_deleted(&key)));
+    }
+
     let wait = snapshot.wait(uid);
     Some(match (wait.statement, wait.gap) {
         (Some(statement), _) => reported(snapshot, uid, statement, wait.limit),
@@ -230,6 +236,10 @@ fn maybe_elsewhere(status: RequestStatus, missing: &LimitKey) -> RequestStatus {
         "{}; correct the name, or {ELSEWHERE}",
         does_not_exist(missing)
     );
+    with_message(status, message)
+}
+
+fn with_message(status: RequestStatus, message: String) -> RequestStatus {
     RequestStatus {
         brief: message.clone(),
         message,
