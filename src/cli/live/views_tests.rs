@@ -16,8 +16,9 @@ use crate::api::names::LOCK_NAME;
 use crate::cli::fixtures::{self, NOW, limit, live_snapshot, lock, waiting};
 use crate::cli::query::model::leases;
 use crate::cli::query::model::request::Statement;
-use crate::cli::query::model::visibility::Listing;
+use crate::cli::query::model::visibility::{Listing, Visibility};
 use crate::cli::query::read::controller_health::{ControllerHealth, Controllers};
+use crate::cli::query::read::snapshot::{Observed, Snapshot};
 use crate::cli::query::report::rows;
 use crate::ledger::{HolderKind, LimitKey, LimitKind, Micros};
 
@@ -624,7 +625,7 @@ fn request_for_several_unread_limits_is_not_blamed_on_a_guess() {
     ];
     let mut cluster = fixtures::snapshot(&[], &pods);
     for uid in ["uid-one", "uid-two"] {
-        let event = ("WaitingForSlots".to_owned(), "full".to_owned());
+        let event = Statement::new("WaitingForSlots", "full");
         cluster.events.insert(uid.into(), event.into());
     }
     fixtures::restrict(
@@ -695,4 +696,185 @@ fn pause_has_its_reason_also_for_a_worker_without_a_limit() {
         table.contains("busy (new driver), idle (new disk)"),
         "{table}"
     );
+}
+
+fn search(snapshot: &LiveSnapshot, text: &str) -> Vec<String> {
+    let View::Found(found) = view(snapshot, &Route::Search(text.to_owned()), None) else {
+        panic!("{text}");
+    };
+    let limits = found.limits.into_iter().map(|row| row.label);
+    limits
+        .chain(found.requests.into_iter().map(|row| row.name))
+        .collect()
+}
+
+/// Returns the view of a member of `team`, who cannot read the namespace `closed`.
+fn of_member(mut cluster: Snapshot) -> LiveSnapshot {
+    let listings = [("team", Listing::Read), ("closed", Listing::Denied)];
+    fixtures::restrict(&mut cluster, &listings);
+    LiveSnapshot::new(cluster, History::default())
+}
+
+#[test]
+fn request_that_would_be_granted_is_waiting_but_needs_no_attention() {
+    let gpu = limit("gpu", json!({"slots": 3}), &[("crashing", 1)]);
+    let mut crashing = waiting("crashing", 0, slots("gpu"));
+    fixtures::start(&mut crashing);
+    crashing.data["status"]["containerStatuses"] =
+        json!([{"name": "c", "state": {"waiting": {"reason": "CrashLoopBackOff"}}}]);
+    // A stuck holder is a problem only if the controller reports a queue.
+    for (status, has_problem) in [(0, false), (1, true)] {
+        let mut gpu = gpu.clone();
+        gpu.data["status"]["waiting"] = status.into();
+        let pods = [crashing.clone(), waiting("new", 10, slots("gpu"))];
+        let all = all(&live_snapshot(&[gpu], &pods));
+        assert_eq!(
+            (all.waiting, all.unqueued, all.limits[0].blocked),
+            (1, 0, 1)
+        );
+        assert_eq!(!all.trouble.is_empty(), has_problem, "{:?}", all.trouble);
+    }
+}
+
+#[test]
+fn status_has_the_total_only_of_a_queue_that_is_partly_listed() {
+    let shared = json!({"slots": 1, "allowedNamespaces": {"from": "All"}});
+    let mut limits = [
+        fixtures::paused_at_nine(limit("shared", shared, &[])),
+        limit("private", json!({"slots": 1}), &[]),
+    ];
+    for limit in &mut limits {
+        limit.data["status"]["waiting"] = 3.into();
+    }
+    let pods = [waiting("own", 1, slots("shared"))];
+    assert_eq!(all(&live_snapshot(&limits, &pods)).waiting, 1);
+
+    let snapshot = of_member(fixtures::snapshot(&limits, &pods));
+    let all = all(&snapshot);
+    assert_eq!((all.waiting, all.since), (3, None));
+    let [pause] = &all.trouble[..] else {
+        panic!("{:?}", all.trouble);
+    };
+    assert!(pause.message.ends_with("blocks 3 requests"), "{pause:?}");
+    let page = limit_view(&snapshot, "shared");
+    assert_eq!((page.line.blocked, page.queue.len()), (3, 1));
+    assert!(page.remarks[0].contains("2 waiting requests"), "{page:?}");
+}
+
+#[test]
+fn pause_of_an_unread_limit_is_one_problem() {
+    let pods = [
+        waiting("one", 1, slots("closed/db")),
+        waiting("two", 2, slots("closed/db, closed/gpu")),
+    ];
+    let mut cluster = fixtures::snapshot(&[], &pods);
+    let event = Statement {
+        limit: Some(LimitKey::new(
+            LimitKind::Limit,
+            "closed".into(),
+            "db".into(),
+        )),
+        ..Statement::new("LimitPaused", "paused")
+    };
+    for uid in ["uid-one", "uid-two"] {
+        cluster.events.insert(uid.into(), event.clone().into());
+    }
+    let problems = all(&of_member(cluster)).trouble;
+    let subjects: Vec<&str> = problems.iter().map(|problem| &*problem.who).collect();
+    assert_eq!(subjects, ["2 pods and claims in team"]);
+}
+
+#[test]
+fn order_has_a_note_unless_the_maximum_priority_is_known() {
+    let urgent = json!({"sluice.dev/slots": "gpu", "sluice.dev/priority": "5"});
+    let pods = [
+        waiting("routine", 1, slots("gpu")),
+        waiting("urgent", 2, urgent),
+    ];
+    for (priority_max, first, note) in [
+        (None, "routine", None),
+        (Some(3), "urgent", Some("priority 3")),
+    ] {
+        let gpu = limit("gpu", json!({"slots": 1}), &[("holder", 1)]);
+        let cluster = Snapshot::new(Observed {
+            limits: vec![fixtures::read(&gpu)],
+            requests: pods.iter().map(|pod| fixtures::pod(pod).into()).collect(),
+            visibility: Visibility::complete(),
+            now: NOW,
+            priority_max,
+            ..Observed::default()
+        });
+        let has_note = cluster.visibility.notes.concat().contains("--max-priority");
+        assert_eq!(has_note, priority_max.is_none());
+
+        let queue = limit_view(&LiveSnapshot::new(cluster, History::default()), "gpu").queue;
+        assert_eq!((&*queue[0].name, queue[0].note.as_deref()), (first, note));
+    }
+}
+
+#[test]
+fn worker_that_was_paused_while_idle_has_a_row_with_its_queue() {
+    let spec = json!({"slots": 1, "perWorker": {}, "pausedWorkers": {"big-co-4322f781": "disk"}});
+    let pods = [waiting("pod", 1, slots("gpu:big-co-4322f781"))];
+    let snapshot = live_snapshot(&[limit("gpu", spec, &[])], &pods);
+    let family = limit_view(&snapshot, "gpu");
+    let [row] = &family.workers[..] else {
+        panic!("{family:?}");
+    };
+    assert_eq!((&*row.label, &*row.state), ("gpu:big_co", "Paused"));
+    assert_eq!((row.blocked, family.line.blocked), (1, 1));
+    assert_eq!(search(&snapshot, "big_co"), ["gpu:big_co"]);
+}
+
+#[test]
+fn search_finds_object_names_missing_locks_and_exactly_one_owner() {
+    let limits = [
+        limit("gpu", json!({"slots": 1, "perWorker": {}}), &[]),
+        fixtures::worker("gpu--w1", json!({"slots": 1}), &[]),
+    ];
+    let pods = [
+        waiting("pod", 1, json!({"sluice.dev/locks": "door"})),
+        of_job("sim", "a", 1, "gpu"),
+        of_job("sim2", "b", 1, "gpu"),
+    ];
+    let snapshot = live_snapshot(&limits, &pods);
+    assert_eq!(search(&snapshot, "gpu--w1"), ["gpu:w1"]);
+    assert_eq!(search(&snapshot, "door"), ["door"]);
+    assert_eq!(search(&snapshot, "Job sim"), ["a"]);
+    assert_eq!(search(&snapshot, "sim"), ["a", "b"]);
+}
+
+#[test]
+fn pod_is_reported_as_missing_only_after_a_read() {
+    let mut snapshot = live_snapshot(&[], &[]);
+    let route = Route::Request(HolderKind::Pod, "team".into(), "a".into());
+    let is_missing = |snapshot: &LiveSnapshot| match view(snapshot, &route, None) {
+        View::Gone { message } => message.contains("does not exist"),
+        other => panic!("{other:?}"),
+    };
+    assert!(!is_missing(&snapshot));
+    snapshot.searched.insert(route.clone());
+    assert!(is_missing(&snapshot));
+}
+
+#[test]
+fn deleted_limit_is_not_explained_as_a_typo() {
+    let lease = json!({"kind": "ConcurrencyLimit", "namespace": "team", "key": "gpus", "uid": "u", "slots": 1, "token": 1});
+    let record = json!({"attempt": 0, "leases": [lease]}).to_string();
+    let mut holder = waiting(
+        "holder",
+        0,
+        json!({"sluice.dev/slots": "gpus", "sluice.dev/granted": record}),
+    );
+    fixtures::start(&mut holder);
+    let similar = [limit("gpu", json!({"slots": 1}), &[])];
+
+    let pods = [waiting("pod", 1, slots("gpus")), holder];
+    for (pods, expected) in [
+        (&pods[..1], "did you mean gpu?"),
+        (&pods[..], "it was deleted"),
+    ] {
+        let problem = all(&live_snapshot(&similar, pods)).trouble.remove(0);
+        assert!(problem.message.contains(expected), "{problem:?}");
+    }
 }

@@ -103,6 +103,50 @@ async fn page_updates_live_and_supports_keyboard_navigation() {
     fixture.finish().await;
 }
 
+#[tokio::test]
+async fn rows_search_and_scroll_position_survive_updates_and_navigation() {
+    let fixture = Fixture::new("ui-rows").await;
+    let spec = json!({"slots": 1, "perWorker": {}});
+    fixture.create_limit("pair", spec).await;
+    let long = "a".repeat(63);
+    fixture.create_granted_pod(&long, "pair:a, pair:b").await;
+    let page = serve(&fixture);
+    let browser = Browser::open();
+    browser.set_viewport(375, 300, false);
+    browser.navigate(&page.link);
+    let family = format!("location.hash = '#/limit/{}/pair'", fixture.namespace());
+    browser.run(&family);
+    let holders = ".people:not(.queue) .name";
+    wait_for_text(&fixture, &browser, holders, "pair:a\npair:b").await;
+
+    fixture
+        .pod(&format!("{long}b"))
+        .slots("pair:a")
+        .create()
+        .await;
+    wait_for_text(&fixture, &browser, ".queue", "aaab").await;
+    wait_for_text(&fixture, &browser, holders, "pair:a\npair:b").await;
+
+    let top = browser.run(
+        "const link = document.querySelector('.queue a');
+         link.scrollIntoView(); const top = scrollY; link.click(); return top",
+    );
+    assert_ne!(top, 0);
+    wait_for_text(&fixture, &browser, ".answer", "Next in the queue").await;
+    browser.run("history.back()");
+    wait_for_text(&fixture, &browser, ".queue", "aaab").await;
+    assert_eq!(browser.run("return scrollY"), top);
+
+    browser.run("location.hash = '#/find/..'");
+    wait_for_text(&fixture, &browser, "h1", "Nothing found").await;
+    browser.run("location.hash = '#/find/aaab'");
+    wait_for_text(&fixture, &browser, ".results", "is full").await;
+    let overflow = browser.run("return document.documentElement.scrollWidth - innerWidth");
+    assert!(overflow.as_i64().unwrap() <= 0, "{overflow}");
+    assert_eq!(browser.accessibility_violations(), [""; 0]);
+    fixture.finish().await;
+}
+
 /// A browser does not reload the page for a link that differs only in its fragment.
 #[tokio::test]
 async fn new_link_works_in_an_open_page() {
@@ -116,6 +160,7 @@ async fn new_link_works_in_an_open_page() {
     page.kill();
     let again = Page::open(&mut fixture.sluice_command(&format!("ui --port {port}"))).unwrap();
     wait_for_text(&fixture, &browser, "#live", "Open the link").await;
+    wait_for_text(&fixture, &browser, "h1", "This link has expired").await;
     browser.navigate(&again.link);
     wait_for_text(&fixture, &browser, "#live", "Live").await;
     fixture.finish().await;

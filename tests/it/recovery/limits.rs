@@ -20,7 +20,11 @@ async fn recreated_limits_adopt_their_holders() {
     fixture
         .wait_for_metric("sluice_gone_while_held_total")
         .await;
-    fixture.wait_for_event("c", "LimitNotFound").await;
+    let event = fixture.wait_for_event("c", "LimitNotFound").await;
+    for message in [event, fixture.run_sluice("why c")] {
+        assert!(message.contains("it was deleted"), "{message}");
+        assert!(!message.contains("correct the name"), "{message}");
+    }
     fixture.assert_gated("c").await;
     fixture.wait_for_running("a").await;
 

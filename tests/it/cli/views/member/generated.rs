@@ -1,5 +1,8 @@
 //! Compares the data of `sluice ui` with the output of `limits`, `queue` and `why` in generated
 //! clusters, at three permission levels, while pods are created, searched for and deleted.
+//!
+//! Also compares its counts with the gated pods: for the owner of the shared limits, after a rejected
+//! patch, and without a controller.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -13,7 +16,7 @@ use sluice_testenv::Page;
 
 use super::super::Differences;
 use super::super::live::view;
-use super::{Level, create_roles};
+use super::{Level, OURS, create_roles, start_system};
 use crate::support::{Fixture, PodFacts as _, TestNamespace, run_async};
 
 const SEEDS: [u64; 2] = [1, 2];
@@ -67,6 +70,10 @@ impl<'a> Session<'a> {
                 .kubeconfig_as(&format!("{level:?}"), &[])
                 .unwrap(),
         };
+        Self::open_with(team, level, kubeconfig)
+    }
+
+    fn open_with(team: &'a TestNamespace, level: Level, kubeconfig: PathBuf) -> Self {
         let line = format!("ui -n {}", team.namespace());
         let page = Page::open(&mut command(team, &kubeconfig, &line)).unwrap();
         Self {
@@ -143,9 +150,7 @@ impl<'a> Session<'a> {
         };
 
         found.equal(&name, &row["inUse"], &printed["inUse"]);
-        if self.level == Level::Administrator || row["namespace"] == self.team.namespace() {
-            found.equal(&name, &waiting, &printed["waiting"]);
-        }
+        found.equal(&name, &waiting, &printed["waiting"]);
 
         let key = format!("{}/{}", text(row, "namespace"), text(row, "key"));
         let flag = if row["kind"] == "lock" { "--lock" } else { "" };
@@ -180,6 +185,37 @@ impl<'a> Session<'a> {
         );
         for line in items(&shown["lines"]).filter_map(Value::as_str) {
             found.contains(&name, &copied.join("\n"), line);
+        }
+    }
+
+    /// Compares the overview and each limit's page with the gated pods of `namespaces`. Each pod must
+    /// request one limit.
+    async fn compare_counts(&self, namespaces: &[&TestNamespace], found: &Differences) {
+        let mut gated: BTreeMap<String, u64> = BTreeMap::new();
+        for namespace in namespaces {
+            for pod in namespace.list_pods().await {
+                if pod.is_gated() {
+                    let key = pod.annotations()["sluice.dev/slots"].clone();
+                    *gated.entry(key).or_default() += 1;
+                }
+            }
+        }
+        assert!(!gated.is_empty());
+
+        let name = format!("counts of {} as {:?}", self.team.namespace(), self.level);
+        let overview = view(&self.page, "").await;
+        let rows = items(&overview["limits"]).filter(|row| row["blocked"] != 0);
+        let rows = rows.map(|row| {
+            let key = format!("{}/{}", text(row, "namespace"), text(row, "key"));
+            (key, number(row, "blocked"))
+        });
+        found.equal(&name, &rows.collect(), &gated);
+        found.equal(&name, &number(&overview, "waiting"), &gated.values().sum());
+        for (key, count) in gated {
+            if key.starts_with(&format!("{}/", self.team.namespace())) {
+                let page = view(&self.page, &format!("limit/{key}")).await;
+                found.equal(&format!("{name}, {key}"), &number(&page, "blocked"), &count);
+            }
         }
     }
 
@@ -305,6 +341,76 @@ impl Cluster<'_> {
         }
     }
 
+    /// Replaces all pods with ones that each request one shared limit, and compares the page of its owner.
+    async fn compare_owner(&mut self, found: &Differences) {
+        for namespace in [self.team, self.other] {
+            namespace.run_kubectl("delete pods --all");
+        }
+        let owner = self.owner.namespace();
+        for number in 0..10 {
+            let namespace = self.random.choice([self.team, self.other]).unwrap();
+            let limit = self.random.choice(["db", "api", "gpu"]).unwrap();
+            let pod = namespace.pod(&format!("shared-{number}")).worker("b");
+            pod.slots(&format!("{owner}/{limit}")).create().await;
+        }
+
+        self.owner.run_kubectl(&format!(
+            "create role edit --verb=get,list,watch --resource=pods,events,jobs,{OURS}"
+        ));
+        self.owner
+            .run_kubectl("create rolebinding edit --role=edit --user=Owner");
+        let kubeconfig = self.owner.plane().kubeconfig_as("Owner", &[]).unwrap();
+        let session = Session::open_with(self.owner, Level::Member, kubeconfig);
+        let requesters = [self.team, self.other];
+        found
+            .eventually(async |found| session.compare_counts(&requesters, found).await)
+            .await;
+    }
+
+    /// Requires that the page and `queue` put a pod first that has raised its own priority.
+    async fn compare_urgent_pod(&self, sessions: &[Session<'_>], found: &Differences) {
+        let key = format!("{}/ordered", self.team.namespace());
+        self.team.create_limit("ordered", json!({"slots": 1})).await;
+        self.team.create_granted_pod("holder", &key).await;
+        self.team.pod("routine").slots(&key).create().await;
+        let urgent = self.team.pod("urgent").slots(&key);
+        urgent.annotation("sluice.dev/priority", "5").create().await;
+
+        for session in sessions {
+            let compare = async |found: &Differences| {
+                let page = view(&session.page, &format!("limit/{key}")).await;
+                let queue = session
+                    .json(&format!("queue {key} -n {}", self.team.namespace()))
+                    .await;
+                let name = format!("first request as {:?}", session.level);
+                found.equal(&name, &page["queue"][0]["name"], &json!("urgent"));
+                found.equal(&name, &queue["items"][0]["name"], &json!("urgent"));
+                found.mentions(&name, &queue["notes"].to_string(), "--max-priority", false);
+            };
+            found.eventually(compare).await;
+        }
+    }
+
+    /// Creates a pod whose slots are free, but whose opening patch a policy rejects.
+    async fn create_rejected_pod(&self) {
+        let policy = "object.metadata.name != 'rejected' || has(object.spec.schedulingGates)";
+        let policy = format!("object.metadata.name != 'holder' && ({policy})");
+        self.team.create_edit_policy("holder", &policy, "no").await;
+
+        self.team.create_limit("spare", json!({"slots": 3})).await;
+        let key = format!("{}/spare", self.team.namespace());
+        self.team.pod("rejected").slots(&key).create().await;
+        self.team.wait_for_event("rejected", "RevealRefused").await;
+    }
+
+    async fn compare_counts(&self, sessions: &[Session<'_>], found: &Differences) {
+        for session in sessions {
+            found
+                .eventually(async |found| session.compare_counts(&[self.team], found).await)
+                .await;
+        }
+    }
+
     async fn compare_overviews(&self, sessions: &[Session<'_>], found: &Differences) {
         let pods = self.team.list_pods().await;
         let gated = pods.iter().filter(|pod| pod.is_gated()).count();
@@ -327,8 +433,9 @@ impl Cluster<'_> {
 
 #[tokio::test]
 async fn page_agrees_with_the_commands_in_generated_clusters() {
-    let builder = Fixture::builder("generated").namespaces(3 * SEEDS.len());
-    let fixture = builder.on_api_server().await.start().await;
+    let system = start_system().await;
+    let builder = Fixture::builder("generated").beside(&system).controllers(0);
+    let fixture = builder.namespaces(3 * SEEDS.len()).start().await;
 
     for (index, seed) in SEEDS.into_iter().enumerate() {
         let [team, owner, other] =
@@ -363,5 +470,22 @@ async fn page_agrees_with_the_commands_in_generated_clusters() {
                 found.join("\n")
             );
         }
+
+        let found = Differences::default();
+        cluster.compare_owner(&found).await;
+        if index == SEEDS.len() - 1 {
+            cluster.compare_urgent_pod(&sessions, &found).await;
+            cluster.create_rejected_pod().await;
+            cluster.compare_counts(&sessions, &found).await;
+
+            system.kill_controllers();
+            for name in ["first", "second", "third", "fourth"] {
+                let key = format!("{}/spare", team.namespace());
+                team.pod(name).slots(&key).create().await;
+            }
+            cluster.compare_counts(&sessions, &found).await;
+        }
+        let found = found.0.into_inner().unwrap();
+        assert!(found.is_empty(), "seed {seed}:\n{}", found.join("\n"));
     }
 }

@@ -259,8 +259,8 @@ impl<'a> User<'a> {
         }
         found.equal(&name, &row(UNREQUESTED), &None);
         let waiting = row("wide").map(|row| json!([row["blocked"], row["elsewhere"]]));
-        let is_complete = self.level == Level::Administrator;
-        found.equal(&name, &waiting, &Some(json!([3, u64::from(is_complete)])));
+        let elsewhere = u64::from(self.reads_limits());
+        found.equal(&name, &waiting, &Some(json!([3, elsewhere])));
         found.equal(&name, &row("matlba"), &None);
         if self.reads_limits() {
             found.equal(
@@ -396,18 +396,24 @@ impl<'a> User<'a> {
     }
 }
 
-#[tokio::test]
-async fn team_gets_the_same_answers_at_every_permission_level() {
+/// Starts a controller whose Lease is where the chart puts it, and is readable by every user.
+async fn start_system() -> Fixture {
     let system = Fixture::builder("sluice-system").without_suffix();
     let system = system
         .everywhere()
         .leader_election()
         .flag("--lease-namespace=sluice-system")
-        .flag("--lease-name=sluice");
+        .flag("--lease-name=sluice")
+        .flag("--max-priority=10");
     let system = system.on_api_server().await.start().await;
     system.run_kubectl("create role lease --verb=get --resource=leases");
     system.run_kubectl("create rolebinding lease --role=lease --group=system:authenticated");
+    system
+}
 
+#[tokio::test]
+async fn team_gets_the_same_answers_at_every_permission_level() {
+    let system = start_system().await;
     let teams = Fixture::builder("member").beside(&system).controllers(0);
     let teams = teams.namespaces(3).start().await;
     let cluster = Cluster::create(&teams).await;
