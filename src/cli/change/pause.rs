@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use kube::api::DynamicObject;
 use serde_json::{Value, json};
+use tokio::time::Instant;
 
 use self::drain::Drain;
 use crate::api::duration::parse_timeout;
@@ -21,6 +22,7 @@ use crate::cli::output;
 use crate::cli::query::read::loaded::LoadedLimit;
 use crate::cli::query::read::{family, limits, missing};
 use crate::cli::query::report::{mode, named_slots};
+use crate::client::store::Retry;
 use crate::controller::translate;
 use crate::ledger::LimitKey;
 
@@ -89,13 +91,24 @@ fn parse_reason(reason: &str) -> Result<String, String> {
 
 pub(crate) async fn pause(arguments: PauseArgs) -> Result<(), CliError> {
     let reason = arguments.reason.as_deref();
-    let (server, key) = arguments.named.open(&arguments.scope).await?;
     if !arguments.slot_names.is_empty() {
+        let (server, key) = arguments.named.open(&arguments.scope).await?;
         return names::pause(&server, key, &arguments.slot_names, reason).await;
     }
 
-    let object = limits::find(&server, &key).await?;
-    let family = family::family(&server, &key, object.as_ref()).await?;
+    let started = Instant::now();
+    let read = || async {
+        let (server, key) = arguments.named.open(&arguments.scope).await?;
+        let object = limits::find(&server, &key).await?;
+        let family = family::family(&server, &key, object.as_ref()).await?;
+        Ok::<_, CliError>((server, key, object, family))
+    };
+    let (server, key, object, family) = if arguments.wait {
+        Retry::within(arguments.timeout).run(read).await?
+    } else {
+        read().await?
+    };
+
     let label = match (&family, object) {
         (Some(family), own) => {
             workers::pause(&server, &key, own, family, reason).await?;
@@ -114,7 +127,7 @@ pub(crate) async fn pause(arguments: PauseArgs) -> Result<(), CliError> {
             is_worker: family.is_some(),
             label,
         };
-        drain.wait(&server, arguments.timeout).await?;
+        drain.wait(&server, started, arguments.timeout).await?;
     }
     Ok(())
 }
@@ -150,6 +163,8 @@ async fn pause_limit(
     }
     let changed = limits::merge(server, key, object, patch).await?;
     if was_paused {
+        let previous = object.data["spec"]["pauseReason"].as_str();
+        output::print_notes(&Vec::from_iter(replaced_reason(&label, previous, reason)));
         return output::print_line(&format!("{label} is already paused"));
     }
 
@@ -191,6 +206,13 @@ async fn resume_limit(
     notes.extend(paused_names.map(|paused| format!("{paused}; use --name to resume them")));
     output::print_notes(&notes);
     Ok(())
+}
+
+/// Returns a note with the `previous` reason of a pause, if `new` replaces it.
+fn replaced_reason(label: &str, previous: Option<&str>, new: Option<&str>) -> Option<String> {
+    let (previous, new) = previous.zip(new)?;
+    (!previous.is_empty() && previous != new)
+        .then(|| format!("replaced the reason for the pause of {label}, which was {previous:?}"))
 }
 
 fn label(key: &LimitKey, object: &DynamicObject) -> String {

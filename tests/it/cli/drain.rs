@@ -4,8 +4,9 @@
 use serde_json::{Value, json};
 use sluice::api::names;
 
+use super::http_proxy::{Fault, HttpProxy};
 use crate::chart::helm::Helm;
-use crate::support::{Fixture, Output, run_async, run_to_exit};
+use crate::support::{Fixture, Output, ProxyResponse, run_async, run_to_exit};
 
 /// The exit code of `--wait` if its timeout expires.
 const TIMED_OUT: Option<i32> = Some(124);
@@ -139,7 +140,8 @@ async fn worker_without_a_limit_is_paused_by_its_own_name() {
     let paused = async || fixture.get_limit("gpu").await.spec()["pausedWorkers"].clone();
     assert_contains(&fixture.run_sluice("pause gpu:Big_co"), "is already paused");
     assert_eq!(paused().await, json!({"Big_co": "fan"}));
-    fixture.run_sluice("pause gpu:Big_co --reason disk");
+    let replaced = sluice(&fixture, "pause gpu:Big_co --reason disk");
+    assert_contains(&replaced.stderr, "which was \"fan\"");
     assert_eq!(paused().await, json!({"Big_co": "disk"}));
 
     // Resuming the family leaves the worker paused, and a worker cannot leave its family's pause.
@@ -160,6 +162,61 @@ async fn worker_without_a_limit_is_paused_by_its_own_name() {
         .await;
     fixture.run_sluice("resume gpu:Big_co");
     fixture.wait_for_granted("a").await;
+    fixture.finish().await;
+}
+
+#[tokio::test]
+async fn other_spelling_of_a_busy_machine_is_not_paused() {
+    let fixture = Fixture::new("cli-drain-similar").await;
+    let spec = json!({"slots": 1, "slotNames": ["0"], "perWorker": {}});
+    fixture.create_limit("gpu", spec).await;
+    run_pod(&fixture, "a", "node-1.example.com").await;
+    run_pod(&fixture, "b", "GPU_2").await;
+
+    for (arguments, active) in [
+        ("node-1 --wait --timeout 5m", "node-1.example.com"),
+        ("node-1 --name 0", "node-1.example.com"),
+        ("gpu_2", "GPU_2"),
+        ("gpu_2.example.com", "GPU_2"),
+    ] {
+        let error = fixture.assert_sluice_fails(&format!("pause gpu:{arguments}"));
+        assert_contains(&error, &format!("the active worker {active} differs"));
+    }
+    let family = fixture.get_limit("gpu").await;
+    assert!(family.spec()["pausedWorkers"].is_null() && family.spec()["pausedNames"].is_null());
+
+    let unrelated = fixture.run_sluice("pause gpu:node-10 --wait --timeout 5m");
+    assert_contains(&unrelated, "is drained");
+    let similar = json!({"pausedWorkers": {"node-1": ""}});
+    fixture.edit_limit("gpu", similar).await;
+    assert_contains(&fixture.run_sluice("resume gpu:node-1"), "is resumed");
+    fixture.finish().await;
+}
+
+#[tokio::test]
+async fn pause_that_replaces_a_reason_prints_the_previous_one() {
+    let fixture = Fixture::new("cli-drain-reason").await;
+    let spec = json!({"slots": 1, "slotNames": ["amber"]});
+    fixture.create_ready_limit_with("staging", spec).await;
+
+    for target in ["staging --name amber", "staging"] {
+        let pause = |flags: &str| sluice(&fixture, &format!("pause {target} {flags}")).text();
+        for flags in ["--reason disk", "--reason disk", ""] {
+            assert!(!pause(flags).contains("replaced"), "{target} {flags}");
+        }
+        assert_contains(&pause("--reason nightly"), "which was \"disk\"");
+    }
+    fixture.finish().await;
+}
+
+#[tokio::test]
+async fn wait_retries_its_first_read() {
+    let fixture = Fixture::with_limit("cli-drain-retry", "gpu", 1).await;
+    let proxy = HttpProxy::start(&fixture);
+    proxy.faults().once = Some((0, Fault::Replaced(ProxyResponse::Unavailable)));
+
+    let drain = run_async(proxy.sluice(&fixture, "pause gpu --wait --timeout 5m")).await;
+    assert_contains(&drain.expect_success("pause --wait"), "is drained");
     fixture.finish().await;
 }
 

@@ -63,13 +63,13 @@ enum Obstacle {
 }
 
 impl Drain<'_> {
-    /// Waits until the drain is complete, for at most `max_wait`.
+    /// Waits until the drain is complete, for at most `max_wait` after `started`.
     pub(super) async fn wait(
         &self,
         server: &Server,
+        started: Instant,
         max_wait: Option<Duration>,
     ) -> Result<(), CliError> {
-        let started = Instant::now();
         let remaining =
             || max_wait.map_or(Duration::MAX, |max| max.saturating_sub(started.elapsed()));
         let mut backoff = POLL_BACKOFF;

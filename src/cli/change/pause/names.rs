@@ -7,6 +7,7 @@
 use kube::api::DynamicObject;
 use serde_json::{Map, Value, json};
 
+use super::workers;
 use crate::api::ConcurrencyLimitSpec;
 use crate::api::slot_names::{SlotNames, split_paused_key};
 use crate::cli::args::Server;
@@ -14,7 +15,8 @@ use crate::cli::command_line::{CommandLine, changes};
 use crate::cli::error::CliError;
 use crate::cli::output;
 use crate::cli::query::model::leases;
-use crate::cli::query::read::{family, limits, missing};
+use crate::cli::query::read::family::{self, Family};
+use crate::cli::query::read::{limits, missing};
 use crate::cli::query::report::named_slots;
 use crate::controller::translate;
 use crate::ledger::{LimitKey, LimitKind, LimitObject};
@@ -50,6 +52,14 @@ pub(super) async fn pause(
     reason: Option<&str>,
 ) -> Result<(), CliError> {
     let (mut target, object) = PauseTarget::read(server, key).await?;
+    if let (Some(worker), None) = (&target.worker, &target.limit) {
+        workers::ensure_no_similar_worker(&Family {
+            target: target.store.clone(),
+            object: object.clone(),
+            worker: worker.as_str().into(),
+        })?;
+    }
+
     let change = target.pause(names, reason)?;
     apply(server, &target.store, &object, change).await
 }
@@ -136,6 +146,9 @@ impl PauseTarget {
             } else {
                 "paused"
             };
+            let label = format!("name {name} of {}", self.key);
+            let replaced = super::replaced_reason(&label, previous.map(String::as_str), reason);
+            change.notes.extend(replaced);
 
             if previous.is_none() || reason.is_some() {
                 let reason = reason.unwrap_or_default();
@@ -143,8 +156,7 @@ impl PauseTarget {
                 self.spec.paused_names.insert(entry, reason.to_owned());
             }
             change.lines.push(format!(
-                "name {name} of {} is {state}{}; to resume, run `{}`",
-                self.key,
+                "{label} is {state}{}; to resume, run `{}`",
                 self.describe_holders(name),
                 changes::resume_name(&self.key, None, name)
             ));

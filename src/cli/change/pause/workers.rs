@@ -39,7 +39,16 @@ pub(super) async fn pause(
         )));
     }
 
+    if own.is_none() {
+        ensure_no_similar_worker(family)?;
+    }
+
     let mut entries = entries_of(&spec, family);
+    let mut notes: Vec<String> = entries
+        .iter()
+        .filter_map(|entry| spec.paused_workers.get(*entry))
+        .filter_map(|previous| super::replaced_reason(&label, Some(previous), reason))
+        .collect();
     let state = if entries.is_empty() {
         entries.push(family.worker.as_str());
         "paused"
@@ -63,14 +72,52 @@ pub(super) async fn pause(
         changes::resume(key)
     ))?;
     if limit.is_none() {
-        output::print_notes(&[format!(
+        notes.push(format!(
             "worker {} has no limit at the moment, because it is idle or misspelled; run `{}` to \
              list the active workers",
             family.worker,
             CommandLine::sluice("get").target(&family.target)
-        )]);
+        ));
     }
+    output::print_notes(&notes);
     Ok(())
+}
+
+/// Fails if a worker without a limit is probably an active worker under another spelling of its
+/// host name. Pausing it would leave that machine in use, and report it as drained.
+pub(super) fn ensure_no_similar_worker(family: &Family) -> Result<(), CliError> {
+    let limit = translate::limit(family.target.kind, family.object.clone());
+    let registered = limit.status.read().into_iter();
+    let active: Vec<_> = registered
+        .flat_map(|status| status.workers.iter())
+        .map(|segment| worker::name(segment.as_str()))
+        .collect();
+
+    let requested = family.worker.as_str();
+    if active.iter().any(|name| name == requested) {
+        return Ok(());
+    }
+    match active.iter().find(|name| is_same_host(name, requested)) {
+        None => Ok(()),
+        Some(similar) => Err(CliError::Conflict(format!(
+            "cannot pause {}: it has no limit, and the active worker {similar} differs only in case \
+             or domain; use that name. If they are different workers, edit the family's \
+             spec.pausedWorkers or spec.pausedNames",
+            label(family)
+        ))),
+    }
+}
+
+/// Returns whether two names are equal apart from their case, and a domain that only one has.
+fn is_same_host(first: &str, second: &str) -> bool {
+    let (first, second) = (first.to_ascii_lowercase(), second.to_ascii_lowercase());
+    // The rest of an address or a version number is no domain.
+    let adds_domain = |long: &str, short: &str| {
+        long.strip_prefix(short)
+            .and_then(|rest| rest.strip_prefix('.'))
+            .is_some_and(|domain| domain.bytes().any(|byte| byte.is_ascii_alphabetic()))
+    };
+    first == second || adds_domain(&first, &second) || adds_domain(&second, &first)
 }
 
 /// Resumes a worker, whose limit is `own` if it exists.
@@ -142,4 +189,26 @@ async fn patch(
     let patch = json!({"spec": {"pausedWorkers": entries}});
     limits::merge(server, &family.target, &family.object, patch).await?;
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn hosts_are_the_same_only_apart_from_case_and_one_domain() {
+        for (first, second, expected) in [
+            ("gpu_node01", "GPU_Node01", true),
+            ("ip-10-0-1-23", "ip-10-0-1-23.example.internal", true),
+            ("Node1.lab", "node1.lab.example.com", true),
+            ("node1", "node10", false),
+            ("node1", "node10.example.com", false),
+            ("node1.east.example", "node1.west.example", false),
+            ("10.0.1.2", "10.0.1.23", false),
+            ("v1", "v1.2", false),
+        ] {
+            assert_eq!(is_same_host(first, second), expected, "{first} {second}");
+            assert_eq!(is_same_host(second, first), expected, "{second} {first}");
+        }
+    }
 }
