@@ -16,6 +16,8 @@ use crate::ledger::{LimitKey, Micros};
 
 /// The `reportingController` of events created by this command.
 const REPORTER: &str = "sluice.dev/cli";
+/// The API server's limit on the `note` of an event.
+const NOTE_BYTES_MAX: usize = 1024;
 
 /// Creates an event that records who released which slots, and why.
 pub(super) async fn record(
@@ -27,9 +29,10 @@ pub(super) async fn record(
 ) -> Result<(), CliError> {
     let user = user(server).await;
     let holds = holder.holds.as_deref().unwrap_or_default();
-    let note = format!(
-        "{user} requested the release of {holds} from {holder}, whose termination is not confirmed: {reason}"
+    let request = format!(
+        "{user} requested the release of {holds} from {holder}, whose termination is not confirmed"
     );
+    let note = note(&request, reason);
 
     let now = Micros(server.clock.micros());
     let event = event(target, object, &note, now);
@@ -47,6 +50,18 @@ pub(super) async fn record(
     let what =
         format!("nothing was released: failed to create the audit event in namespace {namespace}");
     Err(failed(what, source))
+}
+
+/// Appends the escaped reason to `request`, and truncates the result to fit an event.
+fn note(request: &str, reason: &str) -> String {
+    // Text between backticks is displayed as a command.
+    let mut note = format!("{request}: {:?}", reason.replace('`', "'"));
+    if note.len() > NOTE_BYTES_MAX {
+        let ellipsis = "...";
+        note.truncate(note.floor_char_boundary(NOTE_BYTES_MAX - ellipsis.len()));
+        note.push_str(ellipsis);
+    }
+    note
 }
 
 /// Returns the user name that the API server authenticated.
@@ -87,4 +102,21 @@ fn event(target: &LimitKey, object: &DynamicObject, note: &str, now: Micros) -> 
         "note": note,
         "type": "Warning",
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn reason_is_escaped_and_fits_an_event() {
+        assert_eq!(
+            note("released", "gone\n\u{1b}[2J \"a\" `b`"),
+            r#"released: "gone\n\u{1b}[2J \"a\" 'b'""#
+        );
+        for character in ["\u{1b}", "障"] {
+            let note = note("released", &character.repeat(500));
+            assert!(note.len() <= 1024 && note.ends_with("..."), "{note}");
+        }
+    }
 }
