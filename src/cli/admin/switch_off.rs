@@ -33,8 +33,9 @@ Examples:
   sluice switch-off
 
 Deletes the admission policy bindings or the webhook configuration that gate pods, for every release
-in the cluster. Then starts all waiting pods and Jobs at once, beyond their limits. Requires cluster
-administrator permissions, but no controller. Limits, locks and their holders are not changed.
+in the cluster. Then starts all waiting pods and Jobs at once, beyond their limits. These pods get
+no slot names. Requires cluster administrator permissions, but no controller. Limits, locks and
+their holders are not changed.
 If Argo CD or Flux manages Sluice, suspend its automatic sync first.")]
 pub(crate) struct Arguments {
     /// Print what would be deleted, and change nothing.
@@ -61,6 +62,7 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), CliError> {
     }
 
     if arguments.dry_run {
+        output::print_notes(&[ungate_all::NO_SLOT_NAMES.to_owned()]);
         let names = Vec::from_iter(names).join(", ");
         return output::print_line(&match names.as_str() {
             "" => "nothing gates new pods; would start all waiting pods and Jobs".to_owned(),

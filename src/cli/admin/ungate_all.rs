@@ -39,13 +39,19 @@ const ROUND_INTERVAL: Duration = Duration::from_secs(1);
 /// refreshes once per second. A pod gated during this window would wait indefinitely.
 const POLICY_LAG: Duration = Duration::from_secs(3);
 
+/// What a pod lacks if it starts without a grant.
+pub(super) const NO_SLOT_NAMES: &str = "a pod that starts this way gets no slot name, so its annotation sluice.dev/slot-names.LIMIT \
+    is missing, and a limit with named slots grants nothing until that pod has finished";
+
 /// Arguments of `sluice ungate-all`.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:
   sluice ungate-all --namespaces team-a,team-b
   # After an uninstall that ran no cleanup, as with Argo CD
-  sluice ungate-all")]
+  sluice ungate-all
+
+A pod that starts this way gets no slot name.")]
 pub(crate) struct Arguments {
     /// Comma-separated admission policy bindings or webhook configurations to delete first, so that
     /// new pods neither get nor need the gate.
@@ -105,6 +111,7 @@ pub(super) async fn start_all(
     let mut resumed = 0_usize;
     let mut failed = BTreeMap::new();
     let mut reported = BTreeSet::new();
+    let mut has_warned = false;
     for _ in 0..ROUNDS_MAX {
         failed.clear();
         let waiting = jobs::waiting(&jobs).await?;
@@ -115,6 +122,10 @@ pub(super) async fn start_all(
         resumed += patch_all(waiting.jobs.iter().map(&resume), &mut failed).await;
 
         let gated = pods::gated(&pods, finalizers).await?;
+        if !has_warned && gated.iter().any(|pod| pod.would_start) {
+            output::print_notes(&[NO_SLOT_NAMES.to_owned()]);
+            has_warned = true;
+        }
         let ungate = async |pod: &pods::GatedPod| {
             let object = format!("pod {}/{}", pod.namespace, pod.name);
             (object, pods::ungate(client, pod).await)

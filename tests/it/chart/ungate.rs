@@ -72,6 +72,7 @@ impl RunningRelease {
     async fn operator_ungates_one_namespace(&self) {
         let output = self.ungate_first_namespace("operator").run().await;
         // The operator does not have permission to list Jobs.
+        assert!(output.stderr.contains("gets no slot name"), "{output}");
         let notices = output.stderr.matches("waiting Jobs stay suspended");
         assert_eq!(notices.count(), 1, "{output}");
         let printed = output.expect_success("ungate-all");
