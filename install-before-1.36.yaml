@@ -2545,7 +2545,7 @@ spec:
         imagePullPolicy: IfNotPresent
         env:
         - name: SLUICE_ADMISSION_POLICIES
-          value: sluice-request,sluice-template,sluice-guard,sluice-binding,sluice-status,sluice-claim,sluice-claim-guard,sluice-cage,sluice-limit-cage,sluice-claim-cage,sluice-job-request,sluice-job-guard,sluice-job-cage
+          value: sluice-request,sluice-template,sluice-guard,sluice-binding,sluice-status,sluice-claim,sluice-claim-guard,sluice-limit-cage,sluice-claim-cage,sluice-job-request,sluice-job-guard,sluice-job-cage
         - name: SLUICE_LOG
           value: info
         - name: SLUICE_METRICS_SECURE
@@ -2775,37 +2775,6 @@ spec:
       + ' Users with the "bypass" verb on concurrencylimits.sluice.dev may change the claim'
     reason: Forbidden
 ---
-# Warns about a claim whose priority the controller will lower. It denies nothing. The SDKs and the CLI log the warning.
-apiVersion: admissionregistration.k8s.io/v1
-kind: ValidatingAdmissionPolicy
-metadata:
-  name: sluice-claim-hint
-  labels:
-    app.kubernetes.io/name: sluice
-    app.kubernetes.io/instance: sluice
-    app.kubernetes.io/version: "0.1.0"
-    app.kubernetes.io/part-of: sluice
-spec:
-  failurePolicy: Ignore
-  matchConstraints:
-    matchPolicy: Equivalent
-    namespaceSelector: {}
-    objectSelector: {}
-    resourceRules:
-    - apiGroups: [sluice.dev]
-      apiVersions: ["*"]
-      operations: [CREATE]
-      resources: [slotclaims]
-      scope: "*"
-  matchConditions:
-  - name: served
-    expression: "!(request.namespace in ['kube-system'])"
-  validations:
-  - expression: object.spec.?priority.orValue(0) <= 0
-    message: >-
-      the priority is lowered to 0, the maximum on this cluster. Give other requests a lower priority instead,
-      or ask a cluster administrator to raise the chart value controller.maxPriority
----
 # Validates the request of a new claim, and reports the invalid entry. Keys have the same grammar as in pod annotations
 # (crates/api/src/key.rs). A CRD rule makes the request immutable, so on update only the session label is checked.
 apiVersion: admissionregistration.k8s.io/v1
@@ -3033,99 +3002,6 @@ spec:
   - expression: variables.unknownKeys.size() == 0 || variables.isDenied
     messageExpression: >-
       'annotation ' + variables.unknownKeys[0] + ' is unknown and has no effect; supported annotations are sluice.dev/slots, locks, rate-limits, timeout, on-timeout, priority, if-missing and only-latest; set sluice.dev/worker as a label'
----
-# Warns about settings of a family that match no pod, as `worker::unmatched_setting` in crates/api does, about a change
-# to the mode of a worker's limit, which the controller reverts, and about an edit that ends the pause of a worker
-# unnoticed. It denies nothing, so existing manifests apply.
-apiVersion: admissionregistration.k8s.io/v1
-kind: ValidatingAdmissionPolicy
-metadata:
-  name: sluice-family-hint
-  labels:
-    app.kubernetes.io/name: sluice
-    app.kubernetes.io/instance: sluice
-    app.kubernetes.io/version: "0.1.0"
-    app.kubernetes.io/part-of: sluice
-spec:
-  failurePolicy: Ignore
-  matchConstraints:
-    matchPolicy: Equivalent
-    namespaceSelector: {}
-    objectSelector: {}
-    resourceRules:
-    - apiGroups: [sluice.dev]
-      apiVersions: ["*"]
-      operations: [CREATE, UPDATE]
-      resources: [concurrencylimits]
-      scope: "*"
-  matchConditions:
-  - name: written-by-a-user
-    expression: >-
-      request.userInfo.username != 'system:serviceaccount:sluice-system:sluice'
-      && !(request.namespace in ['kube-system'])
-  variables:
-  - name: label
-    expression: object.spec.?perWorker.?podLabel.orValue('sluice.dev/worker')
-  - name: unmatched
-    expression: >-
-      object.spec.?perWorker.?overrides.orValue({}).filter(worker, worker.size() > 253
-        || !worker.matches('^([a-z0-9]+([-.][a-z0-9]+)*|[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?)$') || worker.startsWith(object.metadata.name + '--'))
-  - name: before
-    expression: "request.operation == 'CREATE' ? {} : oldObject.spec"
-  - name: paused
-    expression: object.spec.?pausedWorkers.orValue({})
-  - name: resumed
-    expression: variables.before.?pausedWorkers.orValue({}).filter(worker, !(worker in variables.paused))
-  validations:
-  - expression: "!format.qualifiedName().validate(variables.label).hasValue()"
-    messageExpression: >-
-      'spec.perWorker.podLabel ' + strings.quote(variables.label.size() > 64 ? variables.label.substring(0, 64) + '...' : variables.label) + (variables.label.find('[^ -~]') == '' ? '' : ' (contains an invisible or non-ASCII character)')
-      + ' is not a valid label key, so no pod has it; use a key such as customer or example.com/worker'
-  - expression: >-
-      !['kubernetes.io/hostname', 'node.kubernetes.io/', 'topology.kubernetes.io/'].exists(it, variables.label.startsWith(it))
-    messageExpression: >-
-      'spec.perWorker.podLabel ' + strings.quote(variables.label.size() > 64 ? variables.label.substring(0, 64) + '...' : variables.label) + (variables.label.find('[^ -~]') == '' ? '' : ' (contains an invisible or non-ASCII character)')
-      + " is a node label, but Sluice reads a pod's labels before the pod has a node; use a label that you set on the pod"
-  - expression: variables.unmatched.size() == 0
-    messageExpression: >-
-      'spec.perWorker.overrides key ' + strings.quote(variables.unmatched[0].size() > 64 ? variables.unmatched[0].substring(0, 64) + '...' : variables.unmatched[0]) + (variables.unmatched[0].find('[^ -~]') == '' ? '' : ' (contains an invisible or non-ASCII character)')
-      + " is not a worker's name; use only the value of the pod label, such as worker-1"
-  - expression: >-
-      request.operation == 'CREATE' || object.spec.mode == oldObject.spec.mode
-      || !('sluice.dev/parent-generation' in object.metadata.?annotations.orValue({}))
-    message: >-
-      the mode of a worker's limit follows its family, so Sluice reverts this edit; to pause only this worker, run
-      `sluice pause FAMILY:WORKER`, or add it to spec.pausedWorkers of the family
-  - expression: request.?options.?fieldManager.orValue('') != 'kubectl-replace' || variables.resumed.size() == 0
-    messageExpression: >-
-      'worker ' + variables.resumed[0] + ' was paused, and is resumed because this manifest omits it: add it to'
-      + ' spec.pausedWorkers, or use kubectl apply, which retains pauses'
-  # The CRD turns a null into an empty reason, but in the patch of a later `kubectl apply` it deletes the key.
-  - expression: >-
-      request.?options.?fieldManager.orValue('') != 'kubectl-client-side-apply'
-      || object.metadata.?annotations[?'kubectl.kubernetes.io/last-applied-configuration'].orValue('')
-        .find('"pausedWorkers":[{]("[^"]*":"([^"\\\\]|\\\\.)*",)*"[^"]*":null') == ''
-    message: >-
-      an entry of spec.pausedWorkers has no value, so applying this manifest to an existing limit resumes the worker: give
-      a reason, or ""
-  - expression: >-
-      object.spec.mode != 'Disabled' || variables.paused.size() == 0
-      || (variables.before.?mode.orValue('') == 'Disabled'
-        && variables.paused.all(worker, worker in variables.before.?pausedWorkers.orValue({})))
-    message: >-
-      a Disabled family starts every request, also on the workers in spec.pausedWorkers; to keep them paused, use
-      mode: Active
-  # The "limit-cage" policy denies this edit of other limits.
-  - expression: >-
-      !(request.operation == 'UPDATE' && has(dyn(object).spec.perWorker) && !has(dyn(oldObject).spec.perWorker)
-      && (dyn(oldObject).?status.?leases.orValue([]) + dyn(oldObject).?status.?adopted.orValue([]))
-        .exists(holder, holder.?kind.orValue('') == 'Claim'))
-      || ![object, oldObject].exists(version, version != null
-      && (version.metadata.?ownerReferences.orValue([]).exists(owner, owner.?controller.orValue(false))
-        || 'velero.io/restore-name' in version.metadata.?labels.orValue({})))
-    message: >-
-      adding spec.perWorker while a claim holds this limit grants its slots again, because the claim counts for no worker. Run
-      `sluice pause`, wait until `sluice holders` lists no claims, add the field, and run `sluice resume`
 ---
 # Validates every pod update. This is a single policy because each matching policy adds a fixed cost to a request, and
 # kubelets update pod statuses constantly.
@@ -3651,13 +3527,18 @@ spec:
       scope: "*"
   matchConditions:
   # Skips objects that have a controller, as most pods do: a Deployment copies its annotations to its ReplicaSets, and
-  # controllers ignore warnings. The remaining checks skip pods that do not use Sluice.
+  # controllers ignore warnings. The remaining checks skip objects that do not use Sluice.
   - name: written-by-its-user
     expression: >-
       !(has(object.metadata.ownerReferences) && object.metadata.ownerReferences.exists(o, o.?controller.orValue(false)))
-      && (request.kind.kind != 'Pod'
-        || (has(object.metadata.annotations) && object.metadata.annotations.exists(k, k.startsWith('sluice')))
-        || (has(object.metadata.labels) && object.metadata.labels.exists(k, k.startsWith('sluice.dev/'))))
+      && (request.kind.kind == 'Pod'
+        ? (has(object.metadata.annotations) && object.metadata.annotations.exists(k, k.startsWith('sluice')))
+          || (has(object.metadata.labels) && object.metadata.labels.exists(k, k.startsWith('sluice.dev/')))
+        : (request.kind.kind == 'CronJob'
+          ? [dyn(object), dyn(object).spec.jobTemplate, dyn(object).spec.jobTemplate.spec.template]
+          : [dyn(object), dyn(object).spec.template]).exists(place, has(place.metadata)
+          && ((has(place.metadata.annotations) && place.metadata.annotations.exists(k, k.startsWith('sluice')))
+            || (has(place.metadata.labels) && place.metadata.labels.exists(k, k.startsWith('sluice.dev/'))))))
       && !(request.namespace in ['kube-system'])
   variables:
   - name: kind
@@ -4928,8 +4809,14 @@ spec:
       adding spec.perWorker while a claim holds this limit grants its slots again, because the claim counts for no worker. Run
       `sluice pause`, wait until `sluice holders` lists no claims, add the field, and run `sluice resume`
 ---
-# Warns about slot names that have no effect. It denies nothing: a scaled-down limit has unused names too, and must be
-# restorable from a backup. An update causes a warning only if it changes a field that the warning is about.
+# Warns about Sluice's own resources. It denies nothing, so that existing manifests apply and backups can be restored.
+#
+# - A family's setting matches no pod, as `worker::unmatched_setting` in crates/api reports. An edit changes the mode of a
+#   worker's limit, which the controller reverts, or ends a pause unnoticed.
+# - Slot names have no effect. An update causes a warning only if it changes a field that the warning is about.
+# - A tool updates a lock that a client created on demand. Applying a manifest does not remove the client's idleSeconds, so
+#   the controller would delete a lock that is meant to be permanent.
+# - The controller will lower a claim's priority. The SDKs and the CLI log that warning.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -4951,16 +4838,45 @@ spec:
       operations: [CREATE, UPDATE]
       resources: [concurrencylimits]
       scope: "*"
+    - apiGroups: [sluice.dev]
+      apiVersions: ["*"]
+      operations: [UPDATE]
+      resources: [locks]
+      scope: "*"
+    - apiGroups: [sluice.dev]
+      apiVersions: ["*"]
+      operations: [CREATE]
+      resources: [slotclaims]
+      scope: "*"
   matchConditions:
-  # The controller copies all names of a family to each worker's limit, even if the worker has fewer slots.
-  - name: named-by-a-user
+  # Ordinary claims skip the validations. kubectl and GitOps tools name their field manager, and commands such as
+  # `sluice pause` do not. The controller copies all names of a family to each worker's limit, even if the worker has fewer slots.
+  - name: may-need-a-warning
     expression: >-
-      has(object.spec.slotNames)
-      && request.userInfo.username != 'system:serviceaccount:sluice-system:sluice'
+      (request.kind.kind == 'SlotClaim' ? object.spec.?priority.orValue(0) > 0
+        : request.kind.kind == 'Lock'
+        ? has(object.spec.idleSeconds) && !(dyn(request.options).?fieldManager.orValue('') in ['', 'sluice'])
+        : request.userInfo.username != 'system:serviceaccount:sluice-system:sluice')
       && !(request.namespace in ['kube-system'])
   variables:
+  - name: isLimit
+    expression: request.kind.kind == 'ConcurrencyLimit'
+  - name: isNamed
+    expression: variables.isLimit && has(object.spec.slotNames)
+  - name: isLock
+    expression: request.kind.kind == 'Lock'
+  - name: label
+    expression: object.spec.?perWorker.?podLabel.orValue('sluice.dev/worker')
+  - name: unmatched
+    expression: >-
+      object.spec.?perWorker.?overrides.orValue({}).filter(worker, worker.size() > 253
+        || !worker.matches('^([a-z0-9]+([-.][a-z0-9]+)*|[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?)$') || worker.startsWith(object.metadata.name + '--'))
   - name: before
     expression: "request.operation == 'CREATE' ? {} : oldObject.spec"
+  - name: paused
+    expression: object.spec.?pausedWorkers.orValue({})
+  - name: resumed
+    expression: variables.before.?pausedWorkers.orValue({}).filter(worker, !(worker in variables.paused))
   - name: sameNames
     expression: variables.before.?slotNames.orValue([]) == object.spec.slotNames
   # The first and last number of a range, or an empty list. The CRD has already validated the entries.
@@ -4981,63 +4897,6 @@ spec:
           : name in variables.listed))
   - name: unpaused
     expression: variables.before.?pausedNames.orValue({}).filter(key, !(key in object.spec.?pausedNames.orValue({})))
-  validations:
-  # The CRD turns a null into an empty reason, but in the patch of a later `kubectl apply` it deletes the key.
-  - expression: >-
-      object.metadata.?annotations[?'kubectl.kubernetes.io/last-applied-configuration'].orValue('')
-        .find('"pausedNames":[{]("[^"]*":"([^"\\\\]|\\\\.)*",)*"[^"]*":null') == ''
-      || request.?options.?fieldManager.orValue('') != 'kubectl-client-side-apply'
-    message: >-
-      an entry of spec.pausedNames has no value, so applying this manifest to an existing limit resumes the name: give a
-      reason, or ""
-  - expression: request.?options.?fieldManager.orValue('') != 'kubectl-replace' || variables.unpaused.size() == 0
-    messageExpression: >-
-      'name ' + variables.unpaused[0] + ' was paused, and is resumed because this manifest omits it: add it to'
-      + ' spec.pausedNames, or use kubectl apply, which retains pauses'
-  - expression: >-
-      object.spec.slots == variables.count
-      || object.spec.?perWorker.?overrides.orValue({}).exists(worker, slots, slots == variables.count)
-      || (variables.sameNames && variables.before.slots == object.spec.slots)
-    messageExpression: >-
-      string(variables.count) + (variables.count == 1 ? ' name' : ' names') + ' but ' + string(object.spec.slots)
-      + (object.spec.slots == 1 ? ' slot' : ' slots') + ': set spec.slots: ' + string(variables.count)
-      + ', or the remaining names are never granted'
-  - expression: variables.unlisted.size() == 0
-    messageExpression: >-
-      'paused name ' + variables.unlisted[0] + ' has no effect, because it is not in spec.slotNames: correct or remove'
-      + ' the entry in spec.pausedNames'
----
-# Warns when a tool updates a lock that a client created on demand, and the lock retains the client's idleSeconds.
-# Applying a manifest does not remove a field that the manifest never had, so the controller would delete a lock that is
-# meant to be permanent.
-apiVersion: admissionregistration.k8s.io/v1
-kind: ValidatingAdmissionPolicy
-metadata:
-  name: sluice-lock-hint
-  labels:
-    app.kubernetes.io/name: sluice
-    app.kubernetes.io/instance: sluice
-    app.kubernetes.io/version: "0.1.0"
-    app.kubernetes.io/part-of: sluice
-spec:
-  failurePolicy: Ignore
-  matchConstraints:
-    matchPolicy: Equivalent
-    namespaceSelector: {}
-    objectSelector: {}
-    resourceRules:
-    - apiGroups: [sluice.dev]
-      apiVersions: ["*"]
-      operations: [UPDATE]
-      resources: [locks]
-      scope: "*"
-  matchConditions:
-  # kubectl and GitOps tools name their field manager. Commands such as `sluice pause` do not.
-  - name: updated-by-a-tool
-    expression: >-
-      has(object.spec.idleSeconds) && !(dyn(request.options).?fieldManager.orValue('') in ['', 'sluice'])
-      && !(request.namespace in ['kube-system'])
-  variables:
   - name: idleSecondsManagers
     expression: >-
       dyn(object.metadata).?managedFields.orValue([])
@@ -5047,11 +4906,94 @@ spec:
     expression: >-
       object.metadata.?annotations[?'kubectl.kubernetes.io/last-applied-configuration'].orValue('').contains('"idleSeconds"')
   validations:
-  - expression: variables.idleSecondsManagers != ['sluice'] || variables.isApplied
+  - expression: >-
+      !variables.isLimit || !format.qualifiedName().validate(variables.label).hasValue()
+    messageExpression: >-
+      'spec.perWorker.podLabel ' + strings.quote(variables.label.size() > 64 ? variables.label.substring(0, 64) + '...' : variables.label) + (variables.label.find('[^ -~]') == '' ? '' : ' (contains an invisible or non-ASCII character)')
+      + ' is not a valid label key, so no pod has it; use a key such as customer or example.com/worker'
+  - expression: >-
+      !variables.isLimit || !['kubernetes.io/hostname', 'node.kubernetes.io/', 'topology.kubernetes.io/'].exists(it, variables.label.startsWith(it))
+    messageExpression: >-
+      'spec.perWorker.podLabel ' + strings.quote(variables.label.size() > 64 ? variables.label.substring(0, 64) + '...' : variables.label) + (variables.label.find('[^ -~]') == '' ? '' : ' (contains an invisible or non-ASCII character)')
+      + " is a node label, but Sluice reads a pod's labels before the pod has a node; use a label that you set on the pod"
+  - expression: >-
+      !variables.isLimit || variables.unmatched.size() == 0
+    messageExpression: >-
+      'spec.perWorker.overrides key ' + strings.quote(variables.unmatched[0].size() > 64 ? variables.unmatched[0].substring(0, 64) + '...' : variables.unmatched[0]) + (variables.unmatched[0].find('[^ -~]') == '' ? '' : ' (contains an invisible or non-ASCII character)')
+      + " is not a worker's name; use only the value of the pod label, such as worker-1"
+  - expression: >-
+      !variables.isLimit || request.operation == 'CREATE' || object.spec.mode == oldObject.spec.mode
+      || !('sluice.dev/parent-generation' in object.metadata.?annotations.orValue({}))
+    message: >-
+      the mode of a worker's limit follows its family, so Sluice reverts this edit; to pause only this worker, run
+      `sluice pause FAMILY:WORKER`, or add it to spec.pausedWorkers of the family
+  - expression: >-
+      !variables.isLimit || request.?options.?fieldManager.orValue('') != 'kubectl-replace' || variables.resumed.size() == 0
+    messageExpression: >-
+      'worker ' + variables.resumed[0] + ' was paused, and is resumed because this manifest omits it: add it to'
+      + ' spec.pausedWorkers, or use kubectl apply, which retains pauses'
+  # The CRD turns a null into an empty reason, but in the patch of a later `kubectl apply` it deletes the key.
+  - expression: >-
+      !variables.isLimit || request.?options.?fieldManager.orValue('') != 'kubectl-client-side-apply'
+      || object.metadata.?annotations[?'kubectl.kubernetes.io/last-applied-configuration'].orValue('')
+        .find('"pausedWorkers":[{]("[^"]*":"([^"\\\\]|\\\\.)*",)*"[^"]*":null') == ''
+    message: >-
+      an entry of spec.pausedWorkers has no value, so applying this manifest to an existing limit resumes the worker: give
+      a reason, or ""
+  - expression: >-
+      !variables.isLimit || object.spec.mode != 'Disabled' || variables.paused.size() == 0
+      || (variables.before.?mode.orValue('') == 'Disabled'
+        && variables.paused.all(worker, worker in variables.before.?pausedWorkers.orValue({})))
+    message: >-
+      a Disabled family starts every request, also on the workers in spec.pausedWorkers; to keep them paused, use
+      mode: Active
+  # The "limit-cage" policy denies this edit of other limits.
+  - expression: >-
+      !variables.isLimit || !(request.operation == 'UPDATE' && has(dyn(object).spec.perWorker) && !has(dyn(oldObject).spec.perWorker)
+      && (dyn(oldObject).?status.?leases.orValue([]) + dyn(oldObject).?status.?adopted.orValue([]))
+        .exists(holder, holder.?kind.orValue('') == 'Claim'))
+      || ![object, oldObject].exists(version, version != null
+      && (version.metadata.?ownerReferences.orValue([]).exists(owner, owner.?controller.orValue(false))
+        || 'velero.io/restore-name' in version.metadata.?labels.orValue({})))
+    message: >-
+      adding spec.perWorker while a claim holds this limit grants its slots again, because the claim counts for no worker. Run
+      `sluice pause`, wait until `sluice holders` lists no claims, add the field, and run `sluice resume`
+  # The CRD turns a null into an empty reason, but in the patch of a later `kubectl apply` it deletes the key.
+  - expression: >-
+      !variables.isNamed || object.metadata.?annotations[?'kubectl.kubernetes.io/last-applied-configuration'].orValue('')
+        .find('"pausedNames":[{]("[^"]*":"([^"\\\\]|\\\\.)*",)*"[^"]*":null') == ''
+      || request.?options.?fieldManager.orValue('') != 'kubectl-client-side-apply'
+    message: >-
+      an entry of spec.pausedNames has no value, so applying this manifest to an existing limit resumes the name: give a
+      reason, or ""
+  - expression: >-
+      !variables.isNamed || request.?options.?fieldManager.orValue('') != 'kubectl-replace' || variables.unpaused.size() == 0
+    messageExpression: >-
+      'name ' + variables.unpaused[0] + ' was paused, and is resumed because this manifest omits it: add it to'
+      + ' spec.pausedNames, or use kubectl apply, which retains pauses'
+  - expression: >-
+      !variables.isNamed || object.spec.slots == variables.count
+      || object.spec.?perWorker.?overrides.orValue({}).exists(worker, slots, slots == variables.count)
+      || (variables.sameNames && variables.before.slots == object.spec.slots)
+    messageExpression: >-
+      string(variables.count) + (variables.count == 1 ? ' name' : ' names') + ' but ' + string(object.spec.slots)
+      + (object.spec.slots == 1 ? ' slot' : ' slots') + ': set spec.slots: ' + string(variables.count)
+      + ', or the remaining names are never granted'
+  - expression: >-
+      !variables.isNamed || variables.unlisted.size() == 0
+    messageExpression: >-
+      'paused name ' + variables.unlisted[0] + ' has no effect, because it is not in spec.slotNames: correct or remove'
+      + ' the entry in spec.pausedNames'
+  - expression: >-
+      !variables.isLock || variables.idleSecondsManagers != ['sluice'] || variables.isApplied
     messageExpression: >-
       'lock ' + object.metadata.name + ' still has spec.idleSeconds from its creation, and is deleted after '
       + string(object.spec.idleSeconds) + ' idle seconds; to make it permanent, run: kubectl patch slock '
       + object.metadata.name + ' -n ' + request.namespace + ' --type merge -p \'{"spec":{"idleSeconds":null}}\''
+  - expression: request.kind.kind != 'SlotClaim'
+    message: >-
+      the priority is lowered to 0, the maximum on this cluster. Give other requests a lower priority instead,
+      or ask a cluster administrator to raise the chart value controller.maxPriority
 ---
 # Binding a pod to a node copies the annotations and labels of the Binding to the pod, which would bypass the "guard"
 # policy.
@@ -5084,35 +5026,6 @@ spec:
       !object.metadata.?annotations.orValue({}).exists(k, k.startsWith('sluice.dev/'))
       && !object.metadata.?labels.orValue({}).exists(k, k.startsWith('sluice.dev/'))
     message: a binding must not have sluice.dev annotations or labels, because they would be copied to the pod
-    reason: Forbidden
----
-# Denies the remaining pod subresources to Sluice's service accounts, even if RBAC is changed to allow them. (Helm applies
-# files in alphabetical order. This one follows guard.yaml, so that an upgrade from a version that had the whole cage here
-# applies "guard" first.)
-apiVersion: admissionregistration.k8s.io/v1
-kind: ValidatingAdmissionPolicy
-metadata:
-  name: sluice-cage
-  labels:
-    app.kubernetes.io/name: sluice
-    app.kubernetes.io/instance: sluice
-    app.kubernetes.io/version: "0.1.0"
-    app.kubernetes.io/part-of: sluice
-spec:
-  failurePolicy: Fail
-  matchConstraints:
-    matchPolicy: Equivalent
-    namespaceSelector: {}
-    objectSelector: {}
-    resourceRules:
-    - apiGroups: [""]
-      apiVersions: [v1]
-      operations: [CREATE, UPDATE, CONNECT]
-      resources: [pods/ephemeralcontainers, pods/resize, pods/exec, pods/attach, pods/portforward, pods/proxy]
-      scope: "*"
-  validations:
-  - expression: "!(request.userInfo.username in ['system:serviceaccount:sluice-system:sluice', 'system:serviceaccount:sluice-system:sluice-cleanup'])"
-    message: Sluice's service account may only patch pods and pods/status
     reason: Forbidden
 ---
 # Validates the request annotations of a new pod, and reports the invalid entry. The "guard" policy validates edits.
@@ -5479,7 +5392,9 @@ spec:
         && (request.kind.kind == 'CronJob' ? object.spec.jobTemplate : object).spec.template.?metadata.?annotations.orValue({}).exists(k, k.startsWith('sluice.dev/')))
       || (true
         && request.userInfo.username != 'system:serviceaccount:sluice-system:sluice'
-        && [dyn(object), dyn((request.kind.kind == 'CronJob' ? object.spec.jobTemplate : object)), dyn((request.kind.kind == 'CronJob' ? object.spec.jobTemplate : object).spec.template)].exists(place, has(place.metadata)
+        && (request.kind.kind == 'CronJob'
+          ? [dyn(object), dyn(object).spec.jobTemplate, dyn(object).spec.jobTemplate.spec.template]
+          : [dyn(object), dyn(object).spec.template]).exists(place, has(place.metadata)
           && ((has(place.metadata.annotations) && place.metadata.annotations.exists(k, k.startsWith('sluice')))
             || (has(place.metadata.labels) && place.metadata.labels.exists(k, k in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest'])))))
   variables:
@@ -6077,19 +5992,6 @@ spec:
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding
 metadata:
-  name: sluice-claim-hint
-  labels:
-    app.kubernetes.io/name: sluice
-    app.kubernetes.io/instance: sluice
-    app.kubernetes.io/version: "0.1.0"
-    app.kubernetes.io/part-of: sluice
-spec:
-  policyName: sluice-claim-hint
-  validationActions: [Warn]
----
-apiVersion: admissionregistration.k8s.io/v1
-kind: ValidatingAdmissionPolicyBinding
-metadata:
   name: sluice-claim
   labels:
     app.kubernetes.io/name: sluice
@@ -6111,19 +6013,6 @@ metadata:
     app.kubernetes.io/part-of: sluice
 spec:
   policyName: sluice-edit-hint
-  validationActions: [Warn]
----
-apiVersion: admissionregistration.k8s.io/v1
-kind: ValidatingAdmissionPolicyBinding
-metadata:
-  name: sluice-family-hint
-  labels:
-    app.kubernetes.io/name: sluice
-    app.kubernetes.io/instance: sluice
-    app.kubernetes.io/version: "0.1.0"
-    app.kubernetes.io/part-of: sluice
-spec:
-  policyName: sluice-family-hint
   validationActions: [Warn]
 ---
 apiVersion: admissionregistration.k8s.io/v1
@@ -6233,19 +6122,6 @@ spec:
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding
 metadata:
-  name: sluice-lock-hint
-  labels:
-    app.kubernetes.io/name: sluice
-    app.kubernetes.io/instance: sluice
-    app.kubernetes.io/version: "0.1.0"
-    app.kubernetes.io/part-of: sluice
-spec:
-  policyName: sluice-lock-hint
-  validationActions: [Warn]
----
-apiVersion: admissionregistration.k8s.io/v1
-kind: ValidatingAdmissionPolicyBinding
-metadata:
   name: sluice-binding
   labels:
     app.kubernetes.io/name: sluice
@@ -6254,19 +6130,6 @@ metadata:
     app.kubernetes.io/part-of: sluice
 spec:
   policyName: sluice-binding
-  validationActions: [Deny]
----
-apiVersion: admissionregistration.k8s.io/v1
-kind: ValidatingAdmissionPolicyBinding
-metadata:
-  name: sluice-cage
-  labels:
-    app.kubernetes.io/name: sluice
-    app.kubernetes.io/instance: sluice
-    app.kubernetes.io/version: "0.1.0"
-    app.kubernetes.io/part-of: sluice
-spec:
-  policyName: sluice-cage
   validationActions: [Deny]
 ---
 apiVersion: admissionregistration.k8s.io/v1

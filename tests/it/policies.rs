@@ -64,4 +64,5 @@ mod rollout_hint;
 mod termination;
 mod tools;
 mod types;
+mod unrelated;
 mod worker_label;

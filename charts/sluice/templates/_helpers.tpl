@@ -187,7 +187,7 @@ every Google account. */}}
 the controller does not have permission to list policies. */}}
 {{- define "sluice.policies" -}}
 {{- if .Values.rbac.clusterScopedReads -}}
-{{- $names := list "request" "template" "guard" "binding" "status" "claim" "claim-guard" "cage" "limit-cage" "claim-cage" "job-request" "job-guard" "job-cage" -}}
+{{- $names := list "request" "template" "guard" "binding" "status" "claim" "claim-guard" "limit-cage" "claim-cage" "job-request" "job-guard" "job-cage" -}}
 {{- if eq (include "sluice.mutates" .) "v1" -}}
 {{- $names = concat (list "gate" "attempt" "claim-user" "job-gate" "job-attempt") $names -}}
 {{- end -}}

@@ -36,6 +36,13 @@ adding spec.perWorker while a claim holds this limit grants its slots again, bec
 `sluice pause`, wait until `sluice holders` lists no claims, add the field, and run `sluice resume`
 {{- end -}}
 
+{{/* CEL: the parts of a workload that have metadata: the object, its Job and its pod template. */}}
+{{- define "sluice.mistakes.places" -}}
+(request.kind.kind == 'CronJob'
+          ? [dyn(object), dyn(object).spec.jobTemplate, dyn(object).spec.jobTemplate.spec.template]
+          : [dyn(object), dyn(object).spec.template])
+{{- end -}}
+
 {{/* CEL: a label has the key of a request annotation. Argument: a CEL expression for the metadata. */}}
 {{- define "sluice.mistakes.hasRequestLabel" -}}
 (has({{ . }}.labels) && {{ . }}.labels.exists(k, k in [{{ include "sluice.keys.request" . }}]))

@@ -136,7 +136,7 @@ pub fn with_segments(list: &str) -> Cow<'_, str> {
 }
 
 /// Returns a warning about the first setting of a family that matches no pod. `family` is its
-/// object name. The `family-hint` admission policy has the same rules.
+/// object name. The `limit-hint` admission policy has the same rules.
 #[doc(hidden)]
 pub fn unmatched_setting<'a>(
     family: &str,

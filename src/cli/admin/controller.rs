@@ -32,7 +32,7 @@ const READ_TIMEOUT: Duration = Duration::from_secs(290);
 const USER_AGENT: &str = concat!("sluice-controller/", env!("CARGO_PKG_VERSION"));
 /// The admission policies of a Helm release named `sluice`.
 const POLICIES: &str = "sluice-gate,sluice-attempt,sluice-claim-user,sluice-request,sluice-template,sluice-guard,\
-    sluice-binding,sluice-status,sluice-claim,sluice-claim-guard,sluice-cage,sluice-limit-cage,sluice-claim-cage,\
+    sluice-binding,sluice-status,sluice-claim,sluice-claim-guard,sluice-limit-cage,sluice-claim-cage,\
     sluice-job-gate,sluice-job-attempt,sluice-job-request,sluice-job-guard,sluice-job-cage";
 
 /// Arguments of `sluice controller`.

@@ -180,7 +180,7 @@ async fn attempt_policy_uses_json_patch() {
 async fn controller_monitors_every_required_policy() {
     let mut command = std::process::Command::new(&*SLUICE);
     let Output { stdout: help, .. } = run_to_exit(command.args(["controller", "--help"]));
-    for (policy, count) in [("enabled", 18), ("disabled", 13)] {
+    for (policy, count) in [("enabled", 17), ("disabled", 12)] {
         let value = format!("admission.policy={policy:?}");
         let objects = rendered(NEWEST, &[&value]).await;
         let policies = objects.iter().filter(|it| {
@@ -188,12 +188,9 @@ async fn controller_monitors_every_required_policy() {
             // Removing these policies does not change what is denied or how holders are counted.
             let is_optional = [
                 "sluice-hint",
-                "sluice-claim-hint",
                 "sluice-edit-hint",
-                "sluice-family-hint",
                 "sluice-job-hint",
                 "sluice-limit-hint",
-                "sluice-lock-hint",
                 "sluice-tool-hint",
                 "sluice-end",
                 "sluice-job-group",

@@ -67,10 +67,10 @@ impl HelmCluster {
         // The warnings about a priority contain the maximum.
         let expected = [
             "Deployment sluice 2",
-            "ValidatingAdmissionPolicy sluice-claim-hint 2",
             "ValidatingAdmissionPolicy sluice-edit-hint 2",
             "ValidatingAdmissionPolicy sluice-hint 2",
             "ValidatingAdmissionPolicy sluice-job-hint 2",
+            "ValidatingAdmissionPolicy sluice-limit-hint 2",
         ];
         assert_eq!(changed, expected);
     }

@@ -308,38 +308,3 @@ async fn controller_is_restricted_on_every_pod() {
     let path = "/api/v1/namespaces/kube-system/pods/plain?gracePeriodSeconds=0";
     delete_at(&dev, path, false).await.unwrap();
 }
-
-/// The policies apply even if an administrator has granted the controller more permissions than the chart does.
-#[tokio::test]
-async fn controller_cannot_debug_resize_or_exec() {
-    let cluster = policy_cluster("ways").await;
-    let mut object = pod("pod", json!({}));
-    object["spec"]["containers"][0]["resources"] = json!({"requests": {"cpu": "100m"}});
-    cluster.create(&cluster.dev(), &object).await.unwrap();
-    let privileged = cluster
-        .plane
-        .client_as(crate::chart::helm::CONTROLLER, &["system:masters"])
-        .unwrap();
-    let debugger = json!({"spec": {"ephemeralContainers": [{"name": "evil", "image": "evil"}]}});
-    let larger = json!([{"op": "replace", "path": "/spec/containers/0/resources", "value": {"requests": {"cpu": "9"}}}]);
-    for (subresource, change) in [("ephemeralcontainers", debugger), ("resize", larger)] {
-        let result = patch(
-            &privileged,
-            &cluster.namespace,
-            "pod",
-            subresource,
-            &change,
-            false,
-        )
-        .await;
-        assert_denied("cage", result, "may only patch pods");
-    }
-    let path = format!(
-        "/api/v1/namespaces/{}/pods/pod/exec?command=sh&stdout=true",
-        cluster.namespace
-    );
-    let request = http::Request::post(path).body(Vec::new()).unwrap();
-    let result: Result<kube::api::DynamicObject, _> = privileged.request(request).await;
-    let error = result.unwrap_err().to_string();
-    assert!(error.contains("sluice-cage"), "{error}");
-}

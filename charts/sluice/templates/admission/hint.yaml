@@ -40,13 +40,16 @@ spec:
       scope: "*"
   matchConditions:
   # Skips objects that have a controller, as most pods do: a Deployment copies its annotations to its ReplicaSets, and
-  # controllers ignore warnings. The remaining checks skip pods that do not use Sluice.
+  # controllers ignore warnings. The remaining checks skip objects that do not use Sluice.
   - name: written-by-its-user
     expression: >-
       !(has(object.metadata.ownerReferences) && object.metadata.ownerReferences.exists(o, o.?controller.orValue(false)))
-      && (request.kind.kind != 'Pod'
-        || {{ include "sluice.hasSimilar" "object.metadata.annotations" }}
-        || {{ include "sluice.hasOurs" "object.metadata.labels" }})
+      && (request.kind.kind == 'Pod'
+        ? {{ include "sluice.hasSimilar" "object.metadata.annotations" }}
+          || {{ include "sluice.hasOurs" "object.metadata.labels" }}
+        : {{ include "sluice.mistakes.places" . }}.exists(place, has(place.metadata)
+          && ({{ include "sluice.hasSimilar" "place.metadata.annotations" }}
+            || {{ include "sluice.hasOurs" "place.metadata.labels" }})))
       && {{ include "sluice.serves" . }}
   variables:
   {{- include "sluice.mistakes.variables" . | nindent 2 }}

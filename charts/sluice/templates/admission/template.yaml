@@ -30,7 +30,7 @@ spec:
         && {{ $job }}.spec.template.?metadata.?annotations.orValue({}).exists(k, k.startsWith('sluice.dev/')))
       || ({{ include "sluice.watches" . }}
         && request.userInfo.username != {{ include "sluice.controllerUser" . | squote }}
-        && [dyn(object), dyn({{ $job }}), dyn({{ $job }}.spec.template)].exists(place, has(place.metadata)
+        && {{ include "sluice.mistakes.places" . }}.exists(place, has(place.metadata)
           && ({{ include "sluice.hasSimilar" "place.metadata.annotations" }}
             || {{ include "sluice.mistakes.hasRequestLabel" "place.metadata" }})))
   variables:
