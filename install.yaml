@@ -3654,9 +3654,11 @@ spec:
           ? 'helm --set splits a key at its dots, so put a backslash before the dot of sluice.dev, and quote the argument'
           : 'supported annotations are sluice.dev/slots, locks, rate-limits, timeout, on-timeout, priority, if-missing and only-latest; set sluice.dev/worker as a label'))
         + object.metadata.?labels.orValue({}).filter(k, k in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest']
-            && object.metadata.labels[?k] != object.metadata.?annotations[?k])
+            && !(k in object.metadata.?annotations.orValue({})
+              && string(object.metadata.labels[k]).split(',').map(e, e.trim()).join(',')
+              == string(object.metadata.?annotations.orValue({})[k]).split(',').map(e, e.trim()).join(',')))
           .map(k, 'label ' + k + ' has no effect: use annotations to request slots and locks, and move it to ' + 'metadata.' + 'annotations')
-        + (('sluice.dev/on-timeout' in object.metadata.?annotations.orValue({}) && !('sluice.dev/timeout' in object.metadata.?annotations.orValue({})))
+        + ((object.metadata.?annotations.orValue({})[?'sluice.dev/on-timeout'].orValue('') == 'Fail' && !('sluice.dev/timeout' in object.metadata.?annotations.orValue({})))
           ? ['annotation sluice.dev/on-timeout has no effect without a timeout: remove it, or add sluice.dev/timeout, such as 1h'] : []))
         .filter(message, !variables.isExempt
           && !(message in (oldObject.metadata.?annotations.orValue({}).filter(k, k.startsWith('sluice') && (k.startsWith('sluice.dev/') ? !(k in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest', 'sluice.dev/rules']) && !(k in ['sluice.dev/attempt', 'sluice.dev/granted', 'sluice.dev/tokens', 'sluice.dev/lock-tokens', 'sluice.dev/confirmed-by'] || k.startsWith('sluice.dev/slot-names.')) : k.matches('^sluice(([.-][a-z]+)?[/.](slot|lock|rate-limit)s?)?$')))
@@ -3664,9 +3666,11 @@ spec:
           ? 'helm --set splits a key at its dots, so put a backslash before the dot of sluice.dev, and quote the argument'
           : 'supported annotations are sluice.dev/slots, locks, rate-limits, timeout, on-timeout, priority, if-missing and only-latest; set sluice.dev/worker as a label'))
         + oldObject.metadata.?labels.orValue({}).filter(k, k in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest']
-            && oldObject.metadata.labels[?k] != oldObject.metadata.?annotations[?k])
+            && !(k in oldObject.metadata.?annotations.orValue({})
+              && string(oldObject.metadata.labels[k]).split(',').map(e, e.trim()).join(',')
+              == string(oldObject.metadata.?annotations.orValue({})[k]).split(',').map(e, e.trim()).join(',')))
           .map(k, 'label ' + k + ' has no effect: use annotations to request slots and locks, and move it to ' + 'metadata.' + 'annotations')
-        + (('sluice.dev/on-timeout' in oldObject.metadata.?annotations.orValue({}) && !('sluice.dev/timeout' in oldObject.metadata.?annotations.orValue({})))
+        + ((oldObject.metadata.?annotations.orValue({})[?'sluice.dev/on-timeout'].orValue('') == 'Fail' && !('sluice.dev/timeout' in oldObject.metadata.?annotations.orValue({})))
           ? ['annotation sluice.dev/on-timeout has no effect without a timeout: remove it, or add sluice.dev/timeout, such as 1h'] : [])))).size() > 0
   validations:
   - expression: >-
@@ -3848,9 +3852,11 @@ spec:
           ? 'helm --set splits a key at its dots, so put a backslash before the dot of sluice.dev, and quote the argument'
           : 'supported annotations are sluice.dev/slots, locks, rate-limits, timeout, on-timeout, priority, if-missing and only-latest; set sluice.dev/worker as a label'))
         + object.metadata.?labels.orValue({}).filter(k, k in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest']
-            && object.metadata.labels[?k] != object.metadata.?annotations[?k])
+            && !(k in object.metadata.?annotations.orValue({})
+              && string(object.metadata.labels[k]).split(',').map(e, e.trim()).join(',')
+              == string(object.metadata.?annotations.orValue({})[k]).split(',').map(e, e.trim()).join(',')))
           .map(k, 'label ' + k + ' has no effect: use annotations to request slots and locks, and move it to ' + 'metadata.' + 'annotations')
-        + (('sluice.dev/on-timeout' in object.metadata.?annotations.orValue({}) && !('sluice.dev/timeout' in object.metadata.?annotations.orValue({})))
+        + ((object.metadata.?annotations.orValue({})[?'sluice.dev/on-timeout'].orValue('') == 'Fail' && !('sluice.dev/timeout' in object.metadata.?annotations.orValue({})))
           ? ['annotation sluice.dev/on-timeout has no effect without a timeout: remove it, or add sluice.dev/timeout, such as 1h'] : []))
         .filter(message, !variables.isExempt
           && !(message in (oldObject.metadata.?annotations.orValue({}).filter(k, k.startsWith('sluice') && (k.startsWith('sluice.dev/') ? !(k in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest', 'sluice.dev/rules']) && !(k in ['sluice.dev/attempt', 'sluice.dev/granted', 'sluice.dev/tokens', 'sluice.dev/lock-tokens', 'sluice.dev/confirmed-by'] || k.startsWith('sluice.dev/slot-names.')) : k.matches('^sluice(([.-][a-z]+)?[/.](slot|lock|rate-limit)s?)?$')))
@@ -3858,9 +3864,11 @@ spec:
           ? 'helm --set splits a key at its dots, so put a backslash before the dot of sluice.dev, and quote the argument'
           : 'supported annotations are sluice.dev/slots, locks, rate-limits, timeout, on-timeout, priority, if-missing and only-latest; set sluice.dev/worker as a label'))
         + oldObject.metadata.?labels.orValue({}).filter(k, k in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest']
-            && oldObject.metadata.labels[?k] != oldObject.metadata.?annotations[?k])
+            && !(k in oldObject.metadata.?annotations.orValue({})
+              && string(oldObject.metadata.labels[k]).split(',').map(e, e.trim()).join(',')
+              == string(oldObject.metadata.?annotations.orValue({})[k]).split(',').map(e, e.trim()).join(',')))
           .map(k, 'label ' + k + ' has no effect: use annotations to request slots and locks, and move it to ' + 'metadata.' + 'annotations')
-        + (('sluice.dev/on-timeout' in oldObject.metadata.?annotations.orValue({}) && !('sluice.dev/timeout' in oldObject.metadata.?annotations.orValue({})))
+        + ((oldObject.metadata.?annotations.orValue({})[?'sluice.dev/on-timeout'].orValue('') == 'Fail' && !('sluice.dev/timeout' in oldObject.metadata.?annotations.orValue({})))
           ? ['annotation sluice.dev/on-timeout has no effect without a timeout: remove it, or add sluice.dev/timeout, such as 1h'] : []))))
   # The baseline for the checks of _grammar.tpl. Only the controller can change sluice.dev annotations in a status write.
   - name: before
@@ -4282,18 +4290,28 @@ spec:
     expression: >-
       ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest'].map(k, [k]
         + [dyn(object.metadata.?annotations.orValue({})), dyn(variables.jobAnnotations), dyn(variables.podAnnotations)]
-          .filter(place, k in place && place[?k] != variables.effective[?k]).map(place, string(place[k])))
+          .filter(place, k in place && !(k in variables.effective
+            && string(place[k]).split(',').map(e, e.trim()).join(',')
+            == string(variables.effective[k]).split(',').map(e, e.trim()).join(',')))
+          .map(place, string(place[k]).split(',').map(e, e.trim()).join(',')))
         .filter(mistake, mistake.size() > 1)
   - name: requestLabels
     expression: >-
       ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest'].map(k, [k]
         + [dyn(object.metadata.?labels.orValue({})), dyn(variables.job.?metadata.?labels.orValue({})), dyn(variables.podLabels)]
-          .filter(place, k in place && place[?k] != variables.effective[?k]).map(place, string(place[k])))
+          .filter(place, k in place && !(k in variables.effective
+            && string(place[k]).split(',').map(e, e.trim()).join(',')
+            == string(variables.effective[k]).split(',').map(e, e.trim()).join(',')))
+          .map(place, string(place[k]).split(',').map(e, e.trim()).join(',')))
         .filter(mistake, mistake.size() > 1)
+  # Adding the timeout makes a stored `Fail` take effect, and so is a new mistake.
+  - name: failedReplicas
+    expression: >-
+      variables.kind == 'Deployment' && variables.podAnnotations[?'sluice.dev/on-timeout'].orValue('') == 'Fail'
+      ? [['sluice.dev/on-timeout', 'sluice.dev/timeout'].filter(k, k in variables.podAnnotations)] : []
   - name: missingTimeouts
     expression: >-
-      ('sluice.dev/on-timeout' in variables.effective && !('sluice.dev/timeout' in variables.effective))
-      ? [['sluice.dev/on-timeout', string(variables.effective['sluice.dev/on-timeout'])]] : []
+      (variables.effective[?'sluice.dev/on-timeout'].orValue('') == 'Fail' && !('sluice.dev/timeout' in variables.effective)) ? [['sluice.dev/on-timeout']] : []
   - name: limitsWithoutCount
     expression: >-
       variables.isWholeJob && variables.parallelPods > 1
@@ -4305,13 +4323,14 @@ spec:
       variables.podAnnotations[?'sluice.dev/locks'].orValue('').split(',').map(e, e.trim())
         .filter(e, e.matches('^[-a-z0-9./:]{1,330}$') && !e.endsWith(':shared'))
   # Only one replica can run, and Kubernetes stops it only if all of them may be unavailable. It rounds a percentage down, and
-  # allows one unavailable pod if the result and maxSurge are both 0. Both versions use the new number of replicas.
+  # allows one unavailable pod if the result and maxSurge are both 0. Both versions use the new number of replicas, so that
+  # scaling is never denied. A Deployment without replicas will have at least one.
   - name: deadlockedRollouts
     expression: >-
       variables.kind == 'Deployment' && has(object.spec.strategy.rollingUpdate) && variables.exclusiveLocks.size() > 0
       && [string(object.spec.strategy.rollingUpdate.maxUnavailable)].all(written, [
-        written.endsWith('%') ? int(written.replace('%', '')) * int(object.spec.replicas) / 100 : int(written),
-        string(object.spec.strategy.rollingUpdate.maxSurge).matches('^0+%?$') ? 1 : 0].max() < object.spec.replicas)
+        written.endsWith('%') ? int(written.replace('%', '')) * [int(object.spec.replicas), 1].max() / 100 : int(written),
+        string(object.spec.strategy.rollingUpdate.maxSurge).matches('^0+%?$') ? 1 : 0].max() < [int(object.spec.replicas), 1].max())
       ? [['strategy']] : []
   # The label gets the holders counted. Both versions use a whole Job's new label, because removing it starts the Job manually.
   - name: excludedRequests
@@ -4356,18 +4375,27 @@ spec:
     expression: >-
       ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest'].map(k, [k]
         + [dyn(oldObject.metadata.?annotations.orValue({})), dyn(variables.old_jobAnnotations), dyn(variables.old_podAnnotations)]
-          .filter(place, k in place && place[?k] != variables.old_effective[?k]).map(place, string(place[k])))
+          .filter(place, k in place && !(k in variables.old_effective
+            && string(place[k]).split(',').map(e, e.trim()).join(',')
+            == string(variables.old_effective[k]).split(',').map(e, e.trim()).join(',')))
+          .map(place, string(place[k]).split(',').map(e, e.trim()).join(',')))
         .filter(mistake, mistake.size() > 1)
   - name: old_requestLabels
     expression: >-
       ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest'].map(k, [k]
         + [dyn(oldObject.metadata.?labels.orValue({})), dyn(variables.old_job.?metadata.?labels.orValue({})), dyn(variables.old_podLabels)]
-          .filter(place, k in place && place[?k] != variables.old_effective[?k]).map(place, string(place[k])))
+          .filter(place, k in place && !(k in variables.old_effective
+            && string(place[k]).split(',').map(e, e.trim()).join(',')
+            == string(variables.old_effective[k]).split(',').map(e, e.trim()).join(',')))
+          .map(place, string(place[k]).split(',').map(e, e.trim()).join(',')))
         .filter(mistake, mistake.size() > 1)
+  - name: old_failedReplicas
+    expression: >-
+      variables.kind == 'Deployment' && variables.old_podAnnotations[?'sluice.dev/on-timeout'].orValue('') == 'Fail'
+      ? [['sluice.dev/on-timeout', 'sluice.dev/timeout'].filter(k, k in variables.old_podAnnotations)] : []
   - name: old_missingTimeouts
     expression: >-
-      ('sluice.dev/on-timeout' in variables.old_effective && !('sluice.dev/timeout' in variables.old_effective))
-      ? [['sluice.dev/on-timeout', string(variables.old_effective['sluice.dev/on-timeout'])]] : []
+      (variables.old_effective[?'sluice.dev/on-timeout'].orValue('') == 'Fail' && !('sluice.dev/timeout' in variables.old_effective)) ? [['sluice.dev/on-timeout']] : []
   - name: old_limitsWithoutCount
     expression: >-
       variables.old_isWholeJob && variables.old_parallelPods > 1
@@ -4382,8 +4410,8 @@ spec:
     expression: >-
       variables.kind == 'Deployment' && has(oldObject.spec.strategy.rollingUpdate) && variables.old_exclusiveLocks.size() > 0
       && [string(oldObject.spec.strategy.rollingUpdate.maxUnavailable)].all(written, [
-        written.endsWith('%') ? int(written.replace('%', '')) * int(object.spec.replicas) / 100 : int(written),
-        string(oldObject.spec.strategy.rollingUpdate.maxSurge).matches('^0+%?$') ? 1 : 0].max() < object.spec.replicas)
+        written.endsWith('%') ? int(written.replace('%', '')) * [int(object.spec.replicas), 1].max() / 100 : int(written),
+        string(oldObject.spec.strategy.rollingUpdate.maxSurge).matches('^0+%?$') ? 1 : 0].max() < [int(object.spec.replicas), 1].max())
       ? [['strategy']] : []
   - name: old_excludedRequests
     expression: >-
@@ -4418,6 +4446,10 @@ spec:
       variables.isExempt || !variables.isServed ? [] : variables.misplacedAnnotations.filter(mistake,
         (variables.hasRequest || mistake[0] in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits']) &&
         (request.operation == 'CREATE' || !variables.old_misplacedAnnotations.exists(stored, mistake.all(part, part in stored))))
+  - name: new_failedReplicas
+    expression: >-
+      variables.isExempt || !variables.isServed ? [] : variables.failedReplicas.filter(mistake,
+        (request.operation == 'CREATE' || !variables.old_failedReplicas.exists(stored, mistake.all(part, part in stored))))
   - name: new_missingTimeouts
     expression: >-
       variables.isExempt || !variables.isServed ? [] : variables.missingTimeouts.filter(mistake,
@@ -4437,6 +4469,7 @@ spec:
       || variables.new_unknownAnnotations.size() > 0
       || variables.new_requestLabels.size() > 0
       || variables.new_misplacedAnnotations.size() > 0
+      || variables.new_failedReplicas.size() > 0
       || variables.new_missingTimeouts.size() > 0
       || variables.new_limitsWithoutCount.size() > 0
       || variables.new_deadlockedRollouts.size() > 0
@@ -4545,7 +4578,7 @@ spec:
         : ' has a prefix that is reserved for Sluice: use annotations to request slots and locks, and sluice.dev/worker or your own prefix for perWorker.podLabel')
   - expression: >-
       !(variables.kind in ['Deployment', 'ReplicaSet'])
-      || variables.podAnnotations[?'sluice.dev/on-timeout'].orValue('') != 'Fail'
+      || variables.podAnnotations[?'sluice.dev/on-timeout'].orValue('') != 'Fail' || variables.isDenied
     messageExpression: >-
       'sluice.dev/on-timeout: Fail leaves a failed pod behind on every timeout, because a ' + variables.kind
       + ' replaces failed pods without deleting them; remove the annotation to keep the pods waiting'
@@ -5841,9 +5874,11 @@ spec:
           ? 'helm --set splits a key at its dots, so put a backslash before the dot of sluice.dev, and quote the argument'
           : 'supported annotations are sluice.dev/slots, locks, rate-limits, timeout, on-timeout, priority, if-missing and only-latest; set sluice.dev/worker as a label'))
         + object.metadata.?labels.orValue({}).filter(k, k in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest']
-            && object.metadata.labels[?k] != object.metadata.?annotations[?k])
+            && !(k in object.metadata.?annotations.orValue({})
+              && string(object.metadata.labels[k]).split(',').map(e, e.trim()).join(',')
+              == string(object.metadata.?annotations.orValue({})[k]).split(',').map(e, e.trim()).join(',')))
           .map(k, 'label ' + k + ' has no effect: use annotations to request slots and locks, and move it to ' + 'metadata.' + 'annotations')
-        + (('sluice.dev/on-timeout' in object.metadata.?annotations.orValue({}) && !('sluice.dev/timeout' in object.metadata.?annotations.orValue({})))
+        + ((object.metadata.?annotations.orValue({})[?'sluice.dev/on-timeout'].orValue('') == 'Fail' && !('sluice.dev/timeout' in object.metadata.?annotations.orValue({})))
           ? ['annotation sluice.dev/on-timeout has no effect without a timeout: remove it, or add sluice.dev/timeout, such as 1h'] : []))
       : 'kubernetes.io/config.mirror' in object.metadata.?annotations.orValue({})
         || object.metadata.?labels[?'sluice.dev/managed'].orValue('') == 'true' ? []
@@ -6140,18 +6175,28 @@ spec:
     expression: >-
       ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest'].map(k, [k]
         + [dyn(object.metadata.?annotations.orValue({})), dyn(variables.jobAnnotations), dyn(variables.podAnnotations)]
-          .filter(place, k in place && place[?k] != variables.effective[?k]).map(place, string(place[k])))
+          .filter(place, k in place && !(k in variables.effective
+            && string(place[k]).split(',').map(e, e.trim()).join(',')
+            == string(variables.effective[k]).split(',').map(e, e.trim()).join(',')))
+          .map(place, string(place[k]).split(',').map(e, e.trim()).join(',')))
         .filter(mistake, mistake.size() > 1)
   - name: requestLabels
     expression: >-
       ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest'].map(k, [k]
         + [dyn(object.metadata.?labels.orValue({})), dyn(variables.job.?metadata.?labels.orValue({})), dyn(variables.podLabels)]
-          .filter(place, k in place && place[?k] != variables.effective[?k]).map(place, string(place[k])))
+          .filter(place, k in place && !(k in variables.effective
+            && string(place[k]).split(',').map(e, e.trim()).join(',')
+            == string(variables.effective[k]).split(',').map(e, e.trim()).join(',')))
+          .map(place, string(place[k]).split(',').map(e, e.trim()).join(',')))
         .filter(mistake, mistake.size() > 1)
+  # Adding the timeout makes a stored `Fail` take effect, and so is a new mistake.
+  - name: failedReplicas
+    expression: >-
+      variables.kind == 'Deployment' && variables.podAnnotations[?'sluice.dev/on-timeout'].orValue('') == 'Fail'
+      ? [['sluice.dev/on-timeout', 'sluice.dev/timeout'].filter(k, k in variables.podAnnotations)] : []
   - name: missingTimeouts
     expression: >-
-      ('sluice.dev/on-timeout' in variables.effective && !('sluice.dev/timeout' in variables.effective))
-      ? [['sluice.dev/on-timeout', string(variables.effective['sluice.dev/on-timeout'])]] : []
+      (variables.effective[?'sluice.dev/on-timeout'].orValue('') == 'Fail' && !('sluice.dev/timeout' in variables.effective)) ? [['sluice.dev/on-timeout']] : []
   - name: limitsWithoutCount
     expression: >-
       variables.isWholeJob && variables.parallelPods > 1
@@ -6163,13 +6208,14 @@ spec:
       variables.podAnnotations[?'sluice.dev/locks'].orValue('').split(',').map(e, e.trim())
         .filter(e, e.matches('^[-a-z0-9./:]{1,330}$') && !e.endsWith(':shared'))
   # Only one replica can run, and Kubernetes stops it only if all of them may be unavailable. It rounds a percentage down, and
-  # allows one unavailable pod if the result and maxSurge are both 0. Both versions use the new number of replicas.
+  # allows one unavailable pod if the result and maxSurge are both 0. Both versions use the new number of replicas, so that
+  # scaling is never denied. A Deployment without replicas will have at least one.
   - name: deadlockedRollouts
     expression: >-
       variables.kind == 'Deployment' && has(object.spec.strategy.rollingUpdate) && variables.exclusiveLocks.size() > 0
       && [string(object.spec.strategy.rollingUpdate.maxUnavailable)].all(written, [
-        written.endsWith('%') ? int(written.replace('%', '')) * int(object.spec.replicas) / 100 : int(written),
-        string(object.spec.strategy.rollingUpdate.maxSurge).matches('^0+%?$') ? 1 : 0].max() < object.spec.replicas)
+        written.endsWith('%') ? int(written.replace('%', '')) * [int(object.spec.replicas), 1].max() / 100 : int(written),
+        string(object.spec.strategy.rollingUpdate.maxSurge).matches('^0+%?$') ? 1 : 0].max() < [int(object.spec.replicas), 1].max())
       ? [['strategy']] : []
   # The label gets the holders counted. Both versions use a whole Job's new label, because removing it starts the Job manually.
   - name: excludedRequests
@@ -6214,18 +6260,27 @@ spec:
     expression: >-
       ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest'].map(k, [k]
         + [dyn(oldObject.metadata.?annotations.orValue({})), dyn(variables.old_jobAnnotations), dyn(variables.old_podAnnotations)]
-          .filter(place, k in place && place[?k] != variables.old_effective[?k]).map(place, string(place[k])))
+          .filter(place, k in place && !(k in variables.old_effective
+            && string(place[k]).split(',').map(e, e.trim()).join(',')
+            == string(variables.old_effective[k]).split(',').map(e, e.trim()).join(',')))
+          .map(place, string(place[k]).split(',').map(e, e.trim()).join(',')))
         .filter(mistake, mistake.size() > 1)
   - name: old_requestLabels
     expression: >-
       ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest'].map(k, [k]
         + [dyn(oldObject.metadata.?labels.orValue({})), dyn(variables.old_job.?metadata.?labels.orValue({})), dyn(variables.old_podLabels)]
-          .filter(place, k in place && place[?k] != variables.old_effective[?k]).map(place, string(place[k])))
+          .filter(place, k in place && !(k in variables.old_effective
+            && string(place[k]).split(',').map(e, e.trim()).join(',')
+            == string(variables.old_effective[k]).split(',').map(e, e.trim()).join(',')))
+          .map(place, string(place[k]).split(',').map(e, e.trim()).join(',')))
         .filter(mistake, mistake.size() > 1)
+  - name: old_failedReplicas
+    expression: >-
+      variables.kind == 'Deployment' && variables.old_podAnnotations[?'sluice.dev/on-timeout'].orValue('') == 'Fail'
+      ? [['sluice.dev/on-timeout', 'sluice.dev/timeout'].filter(k, k in variables.old_podAnnotations)] : []
   - name: old_missingTimeouts
     expression: >-
-      ('sluice.dev/on-timeout' in variables.old_effective && !('sluice.dev/timeout' in variables.old_effective))
-      ? [['sluice.dev/on-timeout', string(variables.old_effective['sluice.dev/on-timeout'])]] : []
+      (variables.old_effective[?'sluice.dev/on-timeout'].orValue('') == 'Fail' && !('sluice.dev/timeout' in variables.old_effective)) ? [['sluice.dev/on-timeout']] : []
   - name: old_limitsWithoutCount
     expression: >-
       variables.old_isWholeJob && variables.old_parallelPods > 1
@@ -6240,8 +6295,8 @@ spec:
     expression: >-
       variables.kind == 'Deployment' && has(oldObject.spec.strategy.rollingUpdate) && variables.old_exclusiveLocks.size() > 0
       && [string(oldObject.spec.strategy.rollingUpdate.maxUnavailable)].all(written, [
-        written.endsWith('%') ? int(written.replace('%', '')) * int(object.spec.replicas) / 100 : int(written),
-        string(oldObject.spec.strategy.rollingUpdate.maxSurge).matches('^0+%?$') ? 1 : 0].max() < object.spec.replicas)
+        written.endsWith('%') ? int(written.replace('%', '')) * [int(object.spec.replicas), 1].max() / 100 : int(written),
+        string(oldObject.spec.strategy.rollingUpdate.maxSurge).matches('^0+%?$') ? 1 : 0].max() < [int(object.spec.replicas), 1].max())
       ? [['strategy']] : []
   - name: old_excludedRequests
     expression: >-
@@ -6276,6 +6331,10 @@ spec:
       variables.isExempt || !variables.isServed ? [] : variables.misplacedAnnotations.filter(mistake,
         (variables.hasRequest || mistake[0] in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits']) &&
         (request.operation == 'CREATE' || !variables.old_misplacedAnnotations.exists(stored, mistake.all(part, part in stored))))
+  - name: new_failedReplicas
+    expression: >-
+      variables.isExempt || !variables.isServed ? [] : variables.failedReplicas.filter(mistake,
+        (request.operation == 'CREATE' || !variables.old_failedReplicas.exists(stored, mistake.all(part, part in stored))))
   - name: new_missingTimeouts
     expression: >-
       variables.isExempt || !variables.isServed ? [] : variables.missingTimeouts.filter(mistake,
@@ -6502,6 +6561,10 @@ spec:
         : 'except on a pod or a Job with its own request: remove it from the annotations')
       + ' of this ' + variables.kind
       + (variables.new_misplacedAnnotations[0][0] in variables.effective ? ', and merge it with the different value there' : '')
+  - expression: variables.new_failedReplicas.size() == 0
+    messageExpression: >-
+      'sluice.dev/on-timeout: Fail leaves a failed pod behind on every timeout, because a ' + variables.kind
+      + ' replaces failed pods without deleting them; remove the annotation to keep the pods waiting'
   - expression: variables.new_missingTimeouts.size() == 0
     messageExpression: >-
       'annotation sluice.dev/on-timeout has no effect without a timeout: remove it, or add sluice.dev/timeout, such as 1h'

@@ -24,7 +24,7 @@ validations:
 {{- include "sluice.hint.mistake" (dict "name" "unknownAnnotations") }}
 {{- end -}}
 
-{{/* There is an action on timeout, but no timeout. */}}
+{{/* A pod is to fail on a timeout, but has no timeout. */}}
 {{- define "sluice.hint.missingTimeout" }}
 {{- include "sluice.hint.mistake" (dict "name" "missingTimeouts") }}
 {{- end -}}
@@ -127,10 +127,9 @@ validations:
 validations:
 - expression: >-
     !(variables.kind in ['Deployment', 'ReplicaSet'])
-    || variables.podAnnotations[?'sluice.dev/on-timeout'].orValue('') != 'Fail'
+    || variables.podAnnotations[?'sluice.dev/on-timeout'].orValue('') != 'Fail' || variables.isDenied
   messageExpression: >-
-    'sluice.dev/on-timeout: Fail leaves a failed pod behind on every timeout, because a ' + variables.kind
-    + ' replaces failed pods without deleting them; remove the annotation to keep the pods waiting'
+    {{ include "sluice.mistakes.message.failedReplicas" . }}
 {{- end -}}
 
 {{/* A request annotation is outside the metadata that the controller reads. */}}

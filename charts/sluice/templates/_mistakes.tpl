@@ -48,9 +48,22 @@ adding spec.perWorker while a claim holds this limit grants its slots again, bec
 (has({{ . }}.labels) && {{ . }}.labels.exists(k, k in [{{ include "sluice.keys.request" . }}]))
 {{- end -}}
 
-{{/* CEL: there is an action on timeout, but no timeout. Argument: a CEL expression for the annotations. */}}
+{{/* CEL: a pod is to fail on a timeout, but has no timeout. `Wait` is the default, which a template may always set. Argument: a CEL expression for the annotations. */}}
 {{- define "sluice.mistakes.lacksTimeout" -}}
-('sluice.dev/on-timeout' in {{ . }} && !('sluice.dev/timeout' in {{ . }}))
+({{ . }}[?'sluice.dev/on-timeout'].orValue('') == 'Fail' && !('sluice.dev/timeout' in {{ . }}))
+{{- end -}}
+
+{{/* CEL: the value of an annotation, without the white space around its entries. Argument: a CEL expression for the value. */}}
+{{- define "sluice.mistakes.trimmed" -}}
+string({{ . }}).split(',').map(e, e.trim()).join(',')
+{{- end -}}
+
+{{/* CEL: the key `k` of a map has another value than the one in effect. Argument: a dict with CEL expressions for the maps "place"
+and "effective". */}}
+{{- define "sluice.mistakes.differs" -}}
+!(k in {{ .effective }}
+          && {{ include "sluice.mistakes.trimmed" (printf "%s[k]" .place) }}
+          == {{ include "sluice.mistakes.trimmed" (printf "%s[k]" .effective) }})
 {{- end -}}
 
 {{/* CEL: the messages that pods and workloads share. Argument: a dict with CEL expressions for the "key", and for the "path"
@@ -79,7 +92,7 @@ write of a pod. Argument: "object" or "oldObject". */}}
 ({{ $annotations }}.filter(k, k.startsWith('sluice') && {{ include "sluice.isUnknownKey" "k" }})
       .map(k, {{ include "sluice.mistakes.unknownKey" (dict "key" "k") }})
     + {{ . }}.metadata.?labels.orValue({}).filter(k, k in [{{ include "sluice.keys.request" . }}]
-        && {{ . }}.metadata.labels[?k] != {{ . }}.metadata.?annotations[?k])
+        && {{ include "sluice.mistakes.differs" (dict "place" (printf "%s.metadata.labels" .) "effective" $annotations) }})
       .map(k, {{ include "sluice.mistakes.keyIsLabel" (dict "key" "k" "path" "'metadata.'") }})
     + ({{ include "sluice.mistakes.lacksTimeout" $annotations }}
       ? [{{ include "sluice.mistakes.noTimeout" . }}] : []))
@@ -144,10 +157,14 @@ Argument: a dict with "root", "object" (object or oldObject) and "prefix" (for t
   expression: >-
     {{- $places = list (printf "%s.metadata.?labels.orValue({})" $object) (printf "%sjob.?metadata.?labels.orValue({})" $v) (printf "%spodLabels" $v) }}
     {{ include "sluice.mistakes.withoutEffect" (dict "places" $places "effective" $effective) }}
+# Adding the timeout makes a stored `Fail` take effect, and so is a new mistake.
+- name: {{ $prefix }}failedReplicas
+  expression: >-
+    variables.kind == 'Deployment' && {{ $podAnnotations }}[?'sluice.dev/on-timeout'].orValue('') == 'Fail'
+    ? [['sluice.dev/on-timeout', 'sluice.dev/timeout'].filter(k, k in {{ $podAnnotations }})] : []
 - name: {{ $prefix }}missingTimeouts
   expression: >-
-    {{ include "sluice.mistakes.lacksTimeout" $effective }}
-    ? [['sluice.dev/on-timeout', string({{ $effective }}['sluice.dev/on-timeout'])]] : []
+    {{ include "sluice.mistakes.lacksTimeout" $effective }} ? [['sluice.dev/on-timeout']] : []
 - name: {{ $prefix }}limitsWithoutCount
   expression: >-
     {{ $v }}isWholeJob && {{ $v }}parallelPods > 1
@@ -159,13 +176,15 @@ Argument: a dict with "root", "object" (object or oldObject) and "prefix" (for t
     {{ $podAnnotations }}[?'sluice.dev/locks'].orValue('').split(',').map(e, e.trim())
       .filter(e, e.matches('^[-a-z0-9./:]{1,330}$') && !e.endsWith(':shared'))
 # Only one replica can run, and Kubernetes stops it only if all of them may be unavailable. It rounds a percentage down, and
-# allows one unavailable pod if the result and maxSurge are both 0. Both versions use the new number of replicas.
+# allows one unavailable pod if the result and maxSurge are both 0. Both versions use the new number of replicas, so that
+# scaling is never denied. A Deployment without replicas will have at least one.
 - name: {{ $prefix }}deadlockedRollouts
   expression: >-
     variables.kind == 'Deployment' && has({{ $object }}.spec.strategy.rollingUpdate) && {{ $v }}exclusiveLocks.size() > 0
+    {{- $replicas := "[int(object.spec.replicas), 1].max()" }}
     && [string({{ $object }}.spec.strategy.rollingUpdate.maxUnavailable)].all(written, [
-      written.endsWith('%') ? int(written.replace('%', '')) * int(object.spec.replicas) / 100 : int(written),
-      string({{ $object }}.spec.strategy.rollingUpdate.maxSurge).matches('^0+%?$') ? 1 : 0].max() < object.spec.replicas)
+      written.endsWith('%') ? int(written.replace('%', '')) * {{ $replicas }} / 100 : int(written),
+      string({{ $object }}.spec.strategy.rollingUpdate.maxSurge).matches('^0+%?$') ? 1 : 0].max() < {{ $replicas }})
     ? [['strategy']] : []
 # The label gets the holders counted. Both versions use a whole Job's new label, because removing it starts the Job manually.
 - name: {{ $prefix }}excludedRequests
@@ -181,7 +200,8 @@ dict with CEL expressions for the maps "places" and "effective". */}}
 {{- define "sluice.mistakes.withoutEffect" -}}
 [{{ include "sluice.keys.request" . }}].map(k, [k]
       + [dyn({{ join "), dyn(" .places }})]
-        .filter(place, k in place && place[?k] != {{ .effective }}[?k]).map(place, string(place[k])))
+        .filter(place, k in place && {{ include "sluice.mistakes.differs" (dict "place" "place" "effective" .effective) }})
+        .map(place, {{ include "sluice.mistakes.trimmed" "place[k]" }}))
       .filter(mistake, mistake.size() > 1)
 {{- end -}}
 
@@ -223,7 +243,8 @@ dict with CEL expressions for the maps "places" and "effective". */}}
 
 {{/* The lists of mistakes, in the order in which they are reported. */}}
 {{- define "sluice.mistakes.names" -}}
-["excludedRequests", "unknownAnnotations", "requestLabels", "misplacedAnnotations", "missingTimeouts", "limitsWithoutCount", "deadlockedRollouts"]
+["excludedRequests", "unknownAnnotations", "requestLabels", "misplacedAnnotations", "failedReplicas", "missingTimeouts",
+  "limitsWithoutCount", "deadlockedRollouts"]
 {{- end -}}
 
 {{/* The validations that deny new mistakes. */}}
@@ -261,6 +282,11 @@ dict with CEL expressions for the maps "places" and "effective". */}}
       : 'except on a pod or a Job with its own request: remove it from the annotations')
     + ' of this ' + variables.kind
     + ({{ . }} in variables.effective ? ', and merge it with the different value there' : '')
+{{- end -}}
+
+{{- define "sluice.mistakes.message.failedReplicas" -}}
+'sluice.dev/on-timeout: Fail leaves a failed pod behind on every timeout, because a ' + variables.kind
+    + ' replaces failed pods without deleting them; remove the annotation to keep the pods waiting'
 {{- end -}}
 
 {{- define "sluice.mistakes.message.missingTimeouts" -}}

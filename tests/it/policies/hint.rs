@@ -177,7 +177,7 @@ async fn fail_on_timeout_in_replica_sets_causes_a_warning() {
     let fail = json!({"annotations": {"sluice.dev/slots": "gpu", "sluice.dev/timeout": "1h",
         "sluice.dev/on-timeout": "Fail"}});
     for (kind, warns) in [("Deployment", true), ("ReplicaSet", true), ("Job", false)] {
-        let warnings = cluster.apply_warnings(&workload(kind, "work", &fail));
+        let warnings = cluster.apply_warnings(&restored(&workload(kind, "work", &fail)));
         assert_eq!(
             warnings.contains("leaves a failed pod behind"),
             warns,

@@ -122,7 +122,7 @@ fn mistakes_of_pods() -> [(Value, &'static str); 3] {
         (annotated("sluice.io/locks", "db"), "is unknown"),
         (labelled("sluice.dev/locks", "db"), "use annotations"),
         (
-            annotated("sluice.dev/on-timeout", "Wait"),
+            annotated("sluice.dev/on-timeout", "Fail"),
             "add sluice.dev/timeout",
         ),
     ]
@@ -138,7 +138,7 @@ fn mistakes() -> Vec<Mistake> {
             edit.clone(),
             advice,
         ));
-        for kind in ["Deployment", "CronJob"] {
+        for kind in ["StatefulSet", "CronJob"] {
             let valid = workload(kind, "case", &request());
             let edit = in_template(kind, edit.clone());
             all.push(Mistake::new(&valid, edit, advice));
@@ -164,7 +164,15 @@ fn mistakes() -> Vec<Mistake> {
 
     let rolling = workload("Deployment", "case", &json!({}));
     let lock = in_template("Deployment", annotated("sluice.dev/locks", "db"));
-    all.push(Mistake::new(&rolling, lock, "maxUnavailable: 100%"));
+    let stopped = with(&rolling, &json!({"spec": {"replicas": 0}}));
+    for valid in [rolling, stopped] {
+        all.push(Mistake::new(&valid, lock.clone(), "maxUnavailable: 100%"));
+    }
+
+    let patient = json!({"annotations": {SLOTS: "gpu", "sluice.dev/timeout": "1h"}});
+    let patient = workload("Deployment", "case", &patient);
+    let fail = in_template("Deployment", annotated("sluice.dev/on-timeout", "Fail"));
+    all.push(Mistake::new(&patient, fail, "leaves a failed pod behind"));
 
     for (kind, from) in [("ConcurrencyLimit", "Same"), ("Lock", "All")] {
         let valid = limit(kind, json!({"allowedNamespaces": {"from": from}}));
@@ -219,8 +227,10 @@ async fn manifest_that_proves_nothing_is_accepted() {
     let cluster = policy_cluster("no-proof").await;
     let everywhere = json!({"annotations": {SLOTS: "gpu", "sluice.dev/timeout": "1h"},
         "labels": {SLOTS: "gpu", "sluice.dev/worker": "w1"}});
+    let waits = json!({"annotations": {SLOTS: "gpu", "sluice.dev/on-timeout": "Wait"}});
     let mut objects = vec![
         pod("case", everywhere.clone()),
+        pod("case", waits.clone()),
         pod("case", json!({"labels": {"sluice.dev/customer": "acme"}})),
         pod("case", json!({"annotations": {"sluice.io/owner": "a"}})),
         with(
@@ -234,6 +244,9 @@ async fn manifest_that_proves_nothing_is_accepted() {
         objects.push(with(&plain, &annotated("sluice.dev/priority", "-1")));
         let both = workload(kind, "case", &everywhere);
         objects.push(with(&both, &json!({"metadata": everywhere})));
+        let compact = workload(kind, "case", &json!({"annotations": {SLOTS: "db,gpu=2"}}));
+        objects.push(with(&compact, &annotated(SLOTS, " db,\n gpu=2\n")));
+        objects.push(workload(kind, "case", &waits));
     }
     for key in ["sluice.dev/locks", "sluice.dev/rate-limits"] {
         let job = whole_job("Job", &json!({"annotations": {key: "db"}}));
@@ -267,12 +280,13 @@ async fn stored_mistake_keeps_its_warning_and_cannot_change() {
 async fn scale_that_introduces_a_mistake_causes_only_a_warning() {
     let cluster = PolicyCluster::with_warnings("scaled").await;
     let lock = json!({"annotations": {"sluice.dev/locks": "db"}});
-    let stopped = json!({"spec": {"replicas": 0}});
+    let stopped =
+        json!({"spec": {"replicas": 0, "strategy": {"rollingUpdate": {"maxUnavailable": 1}}}});
     let serial = json!({"spec": {"completions": 8}});
     for (object, scale, warning) in [
         (
             with(&workload("Deployment", "web", &lock), &stopped),
-            json!({"spec": {"replicas": 1}}),
+            json!({"spec": {"replicas": 2}}),
             "can never finish",
         ),
         (

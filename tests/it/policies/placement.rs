@@ -126,16 +126,14 @@ impl Manifest {
         all.all(|(key, value)| effective.get(key) == Some(&value) && value != "10")
     }
 
-    /// A manifest proves a mistake if it has a request, and an annotation whose value is not the one in effect, or an action on
-    /// timeout without a timeout (docs/workloads.md).
+    /// A manifest proves a mistake if it has a request, and an annotation whose value is not the one in effect
+    /// (docs/workloads.md).
     fn proves_mistake(&self) -> bool {
         let pod = self.places.last().unwrap();
         let effective = self.at(self.effective_place().unwrap_or(pod));
         let mut all = self.places.iter().flat_map(|place| self.at(place));
         let is_misplaced = all.any(|(key, value)| effective.get(key) != Some(&value));
-        let lacks_timeout = effective.contains_key("sluice.dev/on-timeout")
-            && !effective.contains_key("sluice.dev/timeout");
-        (is_misplaced && self.annotations.iter().any(Annotation::is_request)) || lacks_timeout
+        is_misplaced && self.annotations.iter().any(Annotation::is_request)
     }
 
     /// Edits the manifest as a denial or a warning advises.

@@ -119,10 +119,11 @@ async fn keda_is_not_denied(cluster: PolicyCluster) {
         assert_eq!(is_gated(&created), waits, "{consumer}");
     }
 
-    // A ScaledObject scales from zero. With replicas, this manifest could not be created.
+    // A ScaledObject scales from zero, beyond the replicas that the strategy can update.
     let lock = json!({"annotations": {"sluice.dev/locks": "queue"}});
     let mut idle = workload("Deployment", "consumer", &lock);
     idle["spec"]["replicas"] = 0.into();
+    idle["spec"]["strategy"] = json!({"rollingUpdate": {"maxUnavailable": 1}});
     cluster.create(&cluster.dev(), &idle).await.unwrap();
     let namespace = &cluster.namespace;
     let path = format!("/apis/apps/v1/namespaces/{namespace}/deployments/consumer/scale");
