@@ -3557,9 +3557,15 @@ spec:
     expression: "!(request.namespace in ['kube-system'])"
   - name: isExempt
     expression: >-
-      [object, oldObject].exists(version, version != null
-        && (version.metadata.?ownerReferences.orValue([]).exists(owner, owner.?controller.orValue(false))
+      ([object, oldObject].exists(version, version != null
+        && ((has(version.metadata.ownerReferences) && version.metadata.ownerReferences.exists(owner,
+            owner.?controller.orValue(false) && (owner.apiVersion.startsWith('apps/') || owner.apiVersion.startsWith('batch/'))))
           || 'velero.io/restore-name' in version.metadata.?labels.orValue({})))
+        || (request.operation == 'UPDATE' && object.metadata.?ownerReferences.orValue([]).exists(owner, owner.?controller.orValue(false))
+          != oldObject.metadata.?ownerReferences.orValue([]).exists(owner, owner.?controller.orValue(false))))
+  - name: isOfOperator
+    expression: >-
+      object.metadata.?ownerReferences.orValue([]).exists(owner, owner.?controller.orValue(false))
   - name: job
     expression: "variables.kind == 'CronJob' ? object.spec.jobTemplate : object"
   - name: podTemplate
@@ -3745,24 +3751,53 @@ spec:
   - name: new_unknownAnnotations
     expression: >-
       variables.isExempt || !variables.isServed ? [] : variables.unknownAnnotations.filter(mistake,
-        (request.operation == 'CREATE' || !variables.old_unknownAnnotations.exists(stored, mistake.all(part, part in stored))))
+        (request.operation == 'CREATE' || !variables.old_unknownAnnotations.exists(stored, mistake.all(part, part in stored)))
+        && (!variables.isOfOperator
+          || ((mistake[0].matches('^sluice(([.-][a-z]+)?[/.](slot|lock|rate-limit)s?)?$')
+            || (!(mistake[0] in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest'])
+              && !['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].exists(r, r in variables.effective)))
+            && !sets.contains(['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].filter(r, r == mistake[0] || !(mistake[0] in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits']))
+              .map(r, string(variables.effective[?r].orValue(''))).join(',').split(',')
+              .map(e, e.trim().split('=')[0].replace(':shared', '').replace(':exclusive', '')).filter(e, e != ''),
+              mistake.filter(part, part != mistake[0]).join(',').split(',')
+              .map(e, e.trim().split('=')[0].replace(':shared', '').replace(':exclusive', '')).filter(e, e != '')))))
   - name: new_requestLabels
     expression: >-
       variables.isExempt || !variables.isServed ? [] : variables.requestLabels.filter(mistake,
-        (request.operation == 'CREATE' || !variables.old_requestLabels.exists(stored, mistake.all(part, part in stored))))
+        (request.operation == 'CREATE' || !variables.old_requestLabels.exists(stored, mistake.all(part, part in stored)))
+        && (!variables.isOfOperator
+          || ((mistake[0].matches('^sluice(([.-][a-z]+)?[/.](slot|lock|rate-limit)s?)?$')
+            || (!(mistake[0] in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest'])
+              && !['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].exists(r, r in variables.effective)))
+            && !sets.contains(['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].filter(r, r == mistake[0] || !(mistake[0] in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits']))
+              .map(r, string(variables.effective[?r].orValue(''))).join(',').split(',')
+              .map(e, e.trim().split('=')[0].replace(':shared', '').replace(':exclusive', '')).filter(e, e != ''),
+              mistake.filter(part, part != mistake[0]).join(',').split(',')
+              .map(e, e.trim().split('=')[0].replace(':shared', '').replace(':exclusive', '')).filter(e, e != '')))))
   - name: new_misplacedAnnotations
     expression: >-
       variables.isExempt || !variables.isServed ? [] : variables.misplacedAnnotations.filter(mistake,
         (variables.hasRequest || mistake[0] in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits']) &&
-        (request.operation == 'CREATE' || !variables.old_misplacedAnnotations.exists(stored, mistake.all(part, part in stored))))
+        (request.operation == 'CREATE' || !variables.old_misplacedAnnotations.exists(stored, mistake.all(part, part in stored)))
+        && (!variables.isOfOperator
+          || ((mistake[0].matches('^sluice(([.-][a-z]+)?[/.](slot|lock|rate-limit)s?)?$')
+            || (!(mistake[0] in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest'])
+              && !['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].exists(r, r in variables.effective)))
+            && !sets.contains(['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].filter(r, r == mistake[0] || !(mistake[0] in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits']))
+              .map(r, string(variables.effective[?r].orValue(''))).join(',').split(',')
+              .map(e, e.trim().split('=')[0].replace(':shared', '').replace(':exclusive', '')).filter(e, e != ''),
+              mistake.filter(part, part != mistake[0]).join(',').split(',')
+              .map(e, e.trim().split('=')[0].replace(':shared', '').replace(':exclusive', '')).filter(e, e != '')))))
   - name: new_failedReplicas
     expression: >-
       variables.isExempt || !variables.isServed ? [] : variables.failedReplicas.filter(mistake,
-        (request.operation == 'CREATE' || !variables.old_failedReplicas.exists(stored, mistake.all(part, part in stored))))
+        (request.operation == 'CREATE' || !variables.old_failedReplicas.exists(stored, mistake.all(part, part in stored)))
+        && !variables.isOfOperator)
   - name: new_missingTimeouts
     expression: >-
       variables.isExempt || !variables.isServed ? [] : variables.missingTimeouts.filter(mistake,
-        (request.operation == 'CREATE' || !variables.old_missingTimeouts.exists(stored, mistake.all(part, part in stored))))
+        (request.operation == 'CREATE' || !variables.old_missingTimeouts.exists(stored, mistake.all(part, part in stored)))
+        && !variables.isOfOperator)
   - name: new_limitsWithoutCount
     expression: >-
       variables.isExempt || !variables.isServed ? [] : variables.limitsWithoutCount.filter(mistake,
@@ -3770,7 +3805,8 @@ spec:
   - name: new_deadlockedRollouts
     expression: >-
       variables.isExempt || !variables.isServed ? [] : variables.deadlockedRollouts.filter(mistake,
-        (request.operation == 'CREATE' || !variables.old_deadlockedRollouts.exists(stored, mistake.all(part, part in stored))))
+        (request.operation == 'CREATE' || !variables.old_deadlockedRollouts.exists(stored, mistake.all(part, part in stored)))
+        && !variables.isOfOperator)
   # The denial already gives the cause.
   - name: isDenied
     expression: >-
@@ -3899,7 +3935,9 @@ spec:
         ? 'outside the Job, which requests slots as a whole: move it to ' + variables.jobMetadataPath + 'annotations'
         : variables.misplacedAnnotations[0][0] != 'sluice.dev/only-latest'
         ? (variables.hasJobSpec && 'kueue.x-k8s.io/queue-name' in variables.job.?metadata.?labels.orValue({})
-            ? 'on a Job that Kueue starts (label kueue.x-k8s.io/queue-name)' : 'outside the pod template')
+            ? 'on a Job that Kueue starts (label kueue.x-k8s.io/queue-name)'
+            : variables.kind == 'Job' && variables.isOfOperator ? 'on a Job that another controller starts'
+            : 'outside the pod template')
           + ': move it to ' + variables.podMetadataPath + 'annotations'
         : variables.hasJobSpec && variables.hasRequest
         ? 'on a request in the pod template: move the request to ' + variables.jobMetadataPath + 'annotations'
@@ -4377,6 +4415,15 @@ spec:
   - name: hasSlots
     expression: >-
       request.operation == 'UPDATE' && !variables.isAnnotatedLate && 'sluice.dev/granted' in oldObject.metadata.?annotations.orValue({})
+  - name: createsExemptJob
+    expression: >-
+      request.operation == 'CREATE' && object.metadata.?ownerReferences.orValue([]).exists(owner, owner.?controller.orValue(false))
+      && ([object, oldObject].exists(version, version != null
+      && ((has(version.metadata.ownerReferences) && version.metadata.ownerReferences.exists(owner,
+          owner.?controller.orValue(false) && (owner.apiVersion.startsWith('apps/') || owner.apiVersion.startsWith('batch/'))))
+        || 'velero.io/restore-name' in version.metadata.?labels.orValue({})))
+      || (request.operation == 'UPDATE' && object.metadata.?ownerReferences.orValue([]).exists(owner, owner.?controller.orValue(false))
+        != oldObject.metadata.?ownerReferences.orValue([]).exists(owner, owner.?controller.orValue(false))))
   - name: priorityMax
     expression: >-
       object.spec.template.spec.?priority.orValue(0)
@@ -4457,15 +4504,14 @@ spec:
     message: >-
       this Job already has its slots, so the pods that a higher parallelism adds would exceed the limit. Create a new Job with a
       higher count in sluice.dev/slots; for a Job that scales, put the annotation in spec.template.metadata.annotations
-  # The "template" and "hint" policies cover a Job without a controller.
+  # The "hint" policy covers a Job without a controller, and the "template" policy denies one that is not exempt.
   - expression: >-
-      request.operation != 'CREATE' || !('kueue.x-k8s.io/queue-name' in object.metadata.?labels.orValue({}))
-      || !object.metadata.?ownerReferences.orValue([]).exists(o, o.?controller.orValue(false))
+      !variables.createsExemptJob || !('kueue.x-k8s.io/queue-name' in object.metadata.?labels.orValue({}))
     message: >-
       Kueue starts this Job (label kueue.x-k8s.io/queue-name), so its sluice.dev annotations have no effect: move them to
       spec.template.metadata.annotations, so that each pod waits for its own slots
   - expression: >-
-      request.operation != 'CREATE' || !object.metadata.?ownerReferences.orValue([]).exists(o, o.?controller.orValue(false)
+      !variables.createsExemptJob || !object.metadata.ownerReferences.exists(o, o.?controller.orValue(false)
         && !(o.kind == 'CronJob' && o.apiVersion.startsWith('batch/')))
     message: >-
       another controller starts this Job, so its sluice.dev annotations have no effect: move them to
@@ -5095,7 +5141,8 @@ spec:
       ((has(object.metadata.annotations) && object.metadata.annotations.exists(k, k.startsWith('sluice')))
         || (has(object.metadata.finalizers) && object.metadata.finalizers.exists(k, k.startsWith('sluice.dev/')))
         || (has(object.spec.schedulingGates) && object.spec.schedulingGates.exists(g, g.name == 'sluice.dev/slots'))
-        || (!(has(object.metadata.ownerReferences) && object.metadata.ownerReferences.exists(o, o.?controller.orValue(false)))
+        || (!(has(object.metadata.ownerReferences) && object.metadata.ownerReferences.exists(owner,
+          owner.?controller.orValue(false) && (owner.apiVersion.startsWith('apps/') || owner.apiVersion.startsWith('batch/'))))
           && (has(object.metadata.labels) && object.metadata.labels.exists(k, k in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest']))))
       && ((!(request.namespace in ['kube-system']))
         || (true && (has(object.metadata.annotations) && object.metadata.annotations.exists(k, k.startsWith('sluice.dev/')))))
@@ -5173,21 +5220,43 @@ spec:
   - name: nonRequestKeys
     expression: >-
       variables.fresh.filter(k, !(k in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest', 'sluice.dev/rules']))
+  - name: isOfOperator
+    expression: >-
+      object.metadata.?ownerReferences.orValue([]).exists(owner, owner.?controller.orValue(false))
   - name: mistakes
     expression: >-
-      [object, oldObject].exists(version, version != null
-      && (version.metadata.?ownerReferences.orValue([]).exists(owner, owner.?controller.orValue(false))
-        || 'velero.io/restore-name' in version.metadata.?labels.orValue({}))) ? []
-      : variables.isServed ? (object.metadata.?annotations.orValue({}).filter(k, k.startsWith('sluice') && (k.startsWith('sluice.dev/') ? !(k in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest', 'sluice.dev/rules']) && !(k in ['sluice.dev/attempt', 'sluice.dev/granted', 'sluice.dev/tokens', 'sluice.dev/lock-tokens', 'sluice.dev/confirmed-by'] || k.startsWith('sluice.dev/slot-names.')) : k.matches('^sluice(([.-][a-z]+)?[/.](slot|lock|rate-limit)s?)?$')))
+      ([object, oldObject].exists(version, version != null
+      && ((has(version.metadata.ownerReferences) && version.metadata.ownerReferences.exists(owner,
+          owner.?controller.orValue(false) && (owner.apiVersion.startsWith('apps/') || owner.apiVersion.startsWith('batch/'))))
+        || 'velero.io/restore-name' in version.metadata.?labels.orValue({})))
+      || (request.operation == 'UPDATE' && object.metadata.?ownerReferences.orValue([]).exists(owner, owner.?controller.orValue(false))
+        != oldObject.metadata.?ownerReferences.orValue([]).exists(owner, owner.?controller.orValue(false)))) ? []
+      : variables.isServed ? (object.metadata.?annotations.orValue({}).filter(k, k.startsWith('sluice') && (k.startsWith('sluice.dev/') ? !(k in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest', 'sluice.dev/rules']) && !(k in ['sluice.dev/attempt', 'sluice.dev/granted', 'sluice.dev/tokens', 'sluice.dev/lock-tokens', 'sluice.dev/confirmed-by'] || k.startsWith('sluice.dev/slot-names.')) : k.matches('^sluice(([.-][a-z]+)?[/.](slot|lock|rate-limit)s?)?$'))
+            && (!variables.isOfOperator || ((k.matches('^sluice(([.-][a-z]+)?[/.](slot|lock|rate-limit)s?)?$')
+              || (!(k in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest'])
+                && !['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].exists(r, r in object.metadata.?annotations.orValue({}))))
+              && !sets.contains(['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].filter(r, r == k || !(k in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits']))
+                .map(r, string(object.metadata.?annotations.orValue({})[?r].orValue(''))).join(',').split(',')
+                .map(e, e.trim().split('=')[0].replace(':shared', '').replace(':exclusive', '')).filter(e, e != ''),
+                object.metadata.?annotations.orValue({})[k].split(',')
+                .map(e, e.trim().split('=')[0].replace(':shared', '').replace(':exclusive', '')).filter(e, e != '')))))
           .map(k, 'annotation ' + k + ' is unknown and has no effect; ' + (k == 'sluice'
           ? 'helm --set splits a key at its dots, so put a backslash before the dot of sluice.dev, and quote the argument'
           : 'supported annotations are sluice.dev/slots, locks, rate-limits, timeout, on-timeout, priority, if-missing and only-latest; set sluice.dev/worker as a label'))
         + object.metadata.?labels.orValue({}).filter(k, k in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest']
             && !(k in object.metadata.?annotations.orValue({})
               && string(object.metadata.labels[k]).split(',').map(e, e.trim()).join(',')
-              == string(object.metadata.?annotations.orValue({})[k]).split(',').map(e, e.trim()).join(',')))
+              == string(object.metadata.?annotations.orValue({})[k]).split(',').map(e, e.trim()).join(','))
+            && (!variables.isOfOperator || ((k.matches('^sluice(([.-][a-z]+)?[/.](slot|lock|rate-limit)s?)?$')
+              || (!(k in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest'])
+                && !['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].exists(r, r in object.metadata.?annotations.orValue({}))))
+              && !sets.contains(['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].filter(r, r == k || !(k in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits']))
+                .map(r, string(object.metadata.?annotations.orValue({})[?r].orValue(''))).join(',').split(',')
+                .map(e, e.trim().split('=')[0].replace(':shared', '').replace(':exclusive', '')).filter(e, e != ''),
+                object.metadata.labels[k].split(',')
+                .map(e, e.trim().split('=')[0].replace(':shared', '').replace(':exclusive', '')).filter(e, e != '')))))
           .map(k, 'label ' + k + ' has no effect: use annotations to request slots and locks, and move it to ' + 'metadata.' + 'annotations')
-        + ((object.metadata.?annotations.orValue({})[?'sluice.dev/on-timeout'].orValue('') == 'Fail' && !('sluice.dev/timeout' in object.metadata.?annotations.orValue({})))
+        + (!variables.isOfOperator && (object.metadata.?annotations.orValue({})[?'sluice.dev/on-timeout'].orValue('') == 'Fail' && !('sluice.dev/timeout' in object.metadata.?annotations.orValue({})))
           ? ['annotation sluice.dev/on-timeout has no effect without a timeout: remove it, or add sluice.dev/timeout, such as 1h'] : []))
       : 'kubernetes.io/config.mirror' in object.metadata.?annotations.orValue({})
         || object.metadata.?labels[?'sluice.dev/managed'].orValue('') == 'true' ? []
@@ -5441,9 +5510,15 @@ spec:
     expression: "!(request.namespace in ['kube-system'])"
   - name: isExempt
     expression: >-
-      [object, oldObject].exists(version, version != null
-        && (version.metadata.?ownerReferences.orValue([]).exists(owner, owner.?controller.orValue(false))
+      ([object, oldObject].exists(version, version != null
+        && ((has(version.metadata.ownerReferences) && version.metadata.ownerReferences.exists(owner,
+            owner.?controller.orValue(false) && (owner.apiVersion.startsWith('apps/') || owner.apiVersion.startsWith('batch/'))))
           || 'velero.io/restore-name' in version.metadata.?labels.orValue({})))
+        || (request.operation == 'UPDATE' && object.metadata.?ownerReferences.orValue([]).exists(owner, owner.?controller.orValue(false))
+          != oldObject.metadata.?ownerReferences.orValue([]).exists(owner, owner.?controller.orValue(false))))
+  - name: isOfOperator
+    expression: >-
+      object.metadata.?ownerReferences.orValue([]).exists(owner, owner.?controller.orValue(false))
   - name: job
     expression: "variables.kind == 'CronJob' ? object.spec.jobTemplate : object"
   - name: podTemplate
@@ -5629,24 +5704,53 @@ spec:
   - name: new_unknownAnnotations
     expression: >-
       variables.isExempt || !variables.isServed ? [] : variables.unknownAnnotations.filter(mistake,
-        (request.operation == 'CREATE' || !variables.old_unknownAnnotations.exists(stored, mistake.all(part, part in stored))))
+        (request.operation == 'CREATE' || !variables.old_unknownAnnotations.exists(stored, mistake.all(part, part in stored)))
+        && (!variables.isOfOperator
+          || ((mistake[0].matches('^sluice(([.-][a-z]+)?[/.](slot|lock|rate-limit)s?)?$')
+            || (!(mistake[0] in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest'])
+              && !['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].exists(r, r in variables.effective)))
+            && !sets.contains(['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].filter(r, r == mistake[0] || !(mistake[0] in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits']))
+              .map(r, string(variables.effective[?r].orValue(''))).join(',').split(',')
+              .map(e, e.trim().split('=')[0].replace(':shared', '').replace(':exclusive', '')).filter(e, e != ''),
+              mistake.filter(part, part != mistake[0]).join(',').split(',')
+              .map(e, e.trim().split('=')[0].replace(':shared', '').replace(':exclusive', '')).filter(e, e != '')))))
   - name: new_requestLabels
     expression: >-
       variables.isExempt || !variables.isServed ? [] : variables.requestLabels.filter(mistake,
-        (request.operation == 'CREATE' || !variables.old_requestLabels.exists(stored, mistake.all(part, part in stored))))
+        (request.operation == 'CREATE' || !variables.old_requestLabels.exists(stored, mistake.all(part, part in stored)))
+        && (!variables.isOfOperator
+          || ((mistake[0].matches('^sluice(([.-][a-z]+)?[/.](slot|lock|rate-limit)s?)?$')
+            || (!(mistake[0] in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest'])
+              && !['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].exists(r, r in variables.effective)))
+            && !sets.contains(['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].filter(r, r == mistake[0] || !(mistake[0] in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits']))
+              .map(r, string(variables.effective[?r].orValue(''))).join(',').split(',')
+              .map(e, e.trim().split('=')[0].replace(':shared', '').replace(':exclusive', '')).filter(e, e != ''),
+              mistake.filter(part, part != mistake[0]).join(',').split(',')
+              .map(e, e.trim().split('=')[0].replace(':shared', '').replace(':exclusive', '')).filter(e, e != '')))))
   - name: new_misplacedAnnotations
     expression: >-
       variables.isExempt || !variables.isServed ? [] : variables.misplacedAnnotations.filter(mistake,
         (variables.hasRequest || mistake[0] in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits']) &&
-        (request.operation == 'CREATE' || !variables.old_misplacedAnnotations.exists(stored, mistake.all(part, part in stored))))
+        (request.operation == 'CREATE' || !variables.old_misplacedAnnotations.exists(stored, mistake.all(part, part in stored)))
+        && (!variables.isOfOperator
+          || ((mistake[0].matches('^sluice(([.-][a-z]+)?[/.](slot|lock|rate-limit)s?)?$')
+            || (!(mistake[0] in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest'])
+              && !['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].exists(r, r in variables.effective)))
+            && !sets.contains(['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].filter(r, r == mistake[0] || !(mistake[0] in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits']))
+              .map(r, string(variables.effective[?r].orValue(''))).join(',').split(',')
+              .map(e, e.trim().split('=')[0].replace(':shared', '').replace(':exclusive', '')).filter(e, e != ''),
+              mistake.filter(part, part != mistake[0]).join(',').split(',')
+              .map(e, e.trim().split('=')[0].replace(':shared', '').replace(':exclusive', '')).filter(e, e != '')))))
   - name: new_failedReplicas
     expression: >-
       variables.isExempt || !variables.isServed ? [] : variables.failedReplicas.filter(mistake,
-        (request.operation == 'CREATE' || !variables.old_failedReplicas.exists(stored, mistake.all(part, part in stored))))
+        (request.operation == 'CREATE' || !variables.old_failedReplicas.exists(stored, mistake.all(part, part in stored)))
+        && !variables.isOfOperator)
   - name: new_missingTimeouts
     expression: >-
       variables.isExempt || !variables.isServed ? [] : variables.missingTimeouts.filter(mistake,
-        (request.operation == 'CREATE' || !variables.old_missingTimeouts.exists(stored, mistake.all(part, part in stored))))
+        (request.operation == 'CREATE' || !variables.old_missingTimeouts.exists(stored, mistake.all(part, part in stored)))
+        && !variables.isOfOperator)
   - name: new_limitsWithoutCount
     expression: >-
       variables.isExempt || !variables.isServed ? [] : variables.limitsWithoutCount.filter(mistake,
@@ -5654,7 +5758,8 @@ spec:
   - name: new_deadlockedRollouts
     expression: >-
       variables.isExempt || !variables.isServed ? [] : variables.deadlockedRollouts.filter(mistake,
-        (request.operation == 'CREATE' || !variables.old_deadlockedRollouts.exists(stored, mistake.all(part, part in stored))))
+        (request.operation == 'CREATE' || !variables.old_deadlockedRollouts.exists(stored, mistake.all(part, part in stored)))
+        && !variables.isOfOperator)
   - name: annotations
     expression: "variables.isServed ? variables.podAnnotations : {}"
   - name: before
@@ -5862,7 +5967,9 @@ spec:
         ? 'outside the Job, which requests slots as a whole: move it to ' + variables.jobMetadataPath + 'annotations'
         : variables.new_misplacedAnnotations[0][0] != 'sluice.dev/only-latest'
         ? (variables.hasJobSpec && 'kueue.x-k8s.io/queue-name' in variables.job.?metadata.?labels.orValue({})
-            ? 'on a Job that Kueue starts (label kueue.x-k8s.io/queue-name)' : 'outside the pod template')
+            ? 'on a Job that Kueue starts (label kueue.x-k8s.io/queue-name)'
+            : variables.kind == 'Job' && variables.isOfOperator ? 'on a Job that another controller starts'
+            : 'outside the pod template')
           + ': move it to ' + variables.podMetadataPath + 'annotations'
         : variables.hasJobSpec && variables.hasRequest
         ? 'on a request in the pod template: move the request to ' + variables.jobMetadataPath + 'annotations'

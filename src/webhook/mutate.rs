@@ -51,12 +51,20 @@ pub(super) fn gate(pod: &Value) -> Vec<PatchOperation> {
 }
 
 /// Returns an operation that raises a grace period of 0, with which every deletion is a force
-/// deletion. A pod without an owner keeps it, because its manifest could not be applied again.
+/// deletion. The field is immutable, so a user or an operator could not apply the pod again. Only
+/// the pods of workloads in the groups `apps` and `batch` are never applied.
 fn raised_grace_period(pod: &Value) -> Option<PatchOperation> {
     let path = "/spec/terminationGracePeriodSeconds";
-    let has_owner = pod.pointer("/metadata/ownerReferences/0").is_some();
+    let is_workload = |owner: &Value| {
+        let version = owner["apiVersion"].as_str().unwrap_or_default();
+        owner["controller"] == true
+            && matches!(version.split_once('/'), Some(("apps" | "batch", _)))
+    };
+    let has_workload_controller = pod["metadata"]["ownerReferences"]
+        .as_array()
+        .is_some_and(|owners| owners.iter().any(is_workload));
     let is_zero = pod.pointer(path).and_then(Value::as_i64) == Some(0);
-    (has_owner && is_zero).then(|| add(path, json!(1)))
+    (has_workload_controller && is_zero).then(|| add(path, json!(1)))
 }
 
 /// Returns operations that remove all annotations with slot names.

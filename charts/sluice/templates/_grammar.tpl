@@ -170,10 +170,15 @@ the pod's spec. Only a pod has the value of its PriorityClass. */}}
 (has({{ . }}) && {{ . }}.exists(k, k.startsWith('sluice')))
 {{- end -}}
 
+{{/* Regular expression for the keys that request slots or locks, and their likely misspellings. */}}
+{{- define "sluice.grammar.similarKey" -}}
+^sluice(([.-][a-z]+)?[/.](slot|lock|rate-limit)s?)?$
+{{- end -}}
+
 {{/* CEL: a pod's annotation key resembles one of Sluice's, but has no effect. It must match
 crates/api/src/request/unknown.rs. Argument: a CEL expression for the key. */}}
 {{- define "sluice.isUnknownKey" -}}
-({{ . }}.startsWith('sluice.dev/') ? !({{ . }} in [{{ include "sluice.keys.request" . }}, 'sluice.dev/rules']) && !{{ include "sluice.isControllerKey" . }} : {{ . }}.matches('^sluice(([.-][a-z]+)?[/.](slot|lock|rate-limit)s?)?$'))
+({{ . }}.startsWith('sluice.dev/') ? !({{ . }} in [{{ include "sluice.keys.request" . }}, 'sluice.dev/rules']) && !{{ include "sluice.isControllerKey" . }} : {{ . }}.matches('{{ include "sluice.grammar.similarKey" . }}'))
 {{- end -}}
 
 {{/* The validations. If .Exempt is set, it is a CEL condition under which they all pass. It also skips the messages,

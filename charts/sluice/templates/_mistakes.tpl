@@ -5,15 +5,63 @@ and "limit-cage" in limits and locks.
 Only the write that introduces a mistake is denied, so that a stored object can still be scaled, restarted, edited and
 deleted. The "hint" policy warns about the others.
 
+No user may see the denial of an operator's object, so only the mistakes that let pods run uncounted are denied there.
+
 The denying policies fail closed. Check `variables.kind` before you read a field that only some kinds have.
 */}}
 
-{{/* CEL: the object's mistakes are not denied. A controller would fail where no user sees the error, and a backup must be
-restorable as it is. The stored object counts too, because the garbage collector removes owners. */}}
+{{/* CEL: the object has a controller owner. Argument: a CEL expression for the object. */}}
+{{- define "sluice.hasController" -}}
+{{ . }}.metadata.?ownerReferences.orValue([]).exists(owner, owner.?controller.orValue(false))
+{{- end -}}
+
+{{/* CEL: the object's controller is a workload in the API group apps or batch. Any other controller is an "operator". It must
+match src/webhook/mutate.rs. Argument: a CEL expression for the object. */}}
+{{- define "sluice.hasWorkloadController" -}}
+(has({{ . }}.metadata.ownerReferences) && {{ . }}.metadata.ownerReferences.exists(owner,
+          owner.?controller.orValue(false) && (owner.apiVersion.startsWith('apps/') || owner.apiVersion.startsWith('batch/'))))
+{{- end -}}
+
+{{/* CEL: Velero has restored the object. Argument: a CEL expression for the object. */}}
+{{- define "sluice.isRestored" -}}
+'velero.io/restore-name' in {{ . }}.metadata.?labels.orValue({})
+{{- end -}}
+
+{{/* CEL: no mistake of a workload or a new pod is denied. A workload's template was already checked, and a backup must be
+restorable as it is. An adoption, and the garbage collector's removal of an owner, can change where a Job's request has an effect. */}}
 {{- define "sluice.mistakes.isExempt" -}}
+([object, oldObject].exists(version, version != null
+      && ({{ include "sluice.hasWorkloadController" "version" }}
+        || {{ include "sluice.isRestored" "version" }}))
+      || (request.operation == 'UPDATE' && {{ include "sluice.hasController" "object" }}
+        != {{ include "sluice.hasController" "oldObject" }}))
+{{- end -}}
+
+{{/* CEL: the exemption for mistakes that start no uncounted pod. A controller would fail where no user sees the error. The stored
+object counts too, because the garbage collector removes owners. */}}
+{{- define "sluice.mistakes.isOwnedOrRestored" -}}
 [object, oldObject].exists(version, version != null
-      && (version.metadata.?ownerReferences.orValue([]).exists(owner, owner.?controller.orValue(false))
-        || 'velero.io/restore-name' in version.metadata.?labels.orValue({})))
+      && ({{ include "sluice.hasController" "version" }}
+        || {{ include "sluice.isRestored" "version" }}))
+{{- end -}}
+
+{{/* CEL: the limits and locks in a list of entries, without counts and modes. Argument: a CEL expression for the string. */}}
+{{- define "sluice.mistakes.requestedNames" -}}
+{{ . }}.split(',')
+            .map(e, e.trim().split('=')[0].replace(':shared', '').replace(':exclusive', '')).filter(e, e != '')
+{{- end -}}
+
+{{/* CEL: a misplaced or unknown key lets pods run uncounted, because it names a limit or lock that the request in effect omits.
+If there is no such request, any unknown key may be meant as one. Argument: a dict with CEL expressions for the "key", its "value" and
+the "effective" annotations. */}}
+{{- define "sluice.mistakes.losesRequest" -}}
+{{- $resourceKeys := printf "[%s]" (include "sluice.keys.resources" .) -}}
+{{- $inEffect := printf "%[1]s.filter(r, r == %[2]s || !(%[2]s in %[1]s))\n            .map(r, string(%[3]s[?r].orValue(''))).join(',')" $resourceKeys .key .effective -}}
+(({{ .key }}.matches('{{ include "sluice.grammar.similarKey" . }}')
+          || (!({{ .key }} in [{{ include "sluice.keys.request" . }}])
+            && !{{ $resourceKeys }}.exists(r, r in {{ .effective }})))
+          && !sets.contains({{ include "sluice.mistakes.requestedNames" $inEffect }},
+            {{ include "sluice.mistakes.requestedNames" .value }}))
 {{- end -}}
 
 {{/* CEL: the namespace is served or excluded. Any other can belong to another release. */}}
@@ -86,23 +134,30 @@ of the metadata in which a request has an effect. */}}
 {{- end -}}
 
 {{/* CEL: the messages for the mistakes of a pod in a served namespace. It uses no variables, because each one slows down every
-write of a pod. Argument: "object" or "oldObject". */}}
+write of a pod. Argument: a dict with "object" (object or oldObject), and optionally "isOfOperator", a CEL condition. */}}
 {{- define "sluice.mistakes.ofPod" -}}
-{{- $annotations := printf "%s.metadata.?annotations.orValue({})" . -}}
-({{ $annotations }}.filter(k, k.startsWith('sluice') && {{ include "sluice.isUnknownKey" "k" }})
+{{- $annotations := printf "%s.metadata.?annotations.orValue({})" .object -}}
+{{- $labels := printf "%s.metadata.labels" .object -}}
+({{ $annotations }}.filter(k, k.startsWith('sluice') && {{ include "sluice.isUnknownKey" "k" }}
+        {{- with .isOfOperator }}
+        && (!{{ . }} || {{ include "sluice.mistakes.losesRequest" (dict "key" "k" "value" (printf "%s[k]" $annotations) "effective" $annotations) }})
+        {{- end }})
       .map(k, {{ include "sluice.mistakes.unknownKey" (dict "key" "k") }})
-    + {{ . }}.metadata.?labels.orValue({}).filter(k, k in [{{ include "sluice.keys.request" . }}]
-        && {{ include "sluice.mistakes.differs" (dict "place" (printf "%s.metadata.labels" .) "effective" $annotations) }})
+    + {{ .object }}.metadata.?labels.orValue({}).filter(k, k in [{{ include "sluice.keys.request" . }}]
+        && {{ include "sluice.mistakes.differs" (dict "place" $labels "effective" $annotations) }}
+        {{- with .isOfOperator }}
+        && (!{{ . }} || {{ include "sluice.mistakes.losesRequest" (dict "key" "k" "value" (printf "%s[k]" $labels) "effective" $annotations) }})
+        {{- end }})
       .map(k, {{ include "sluice.mistakes.keyIsLabel" (dict "key" "k" "path" "'metadata.'") }})
-    + ({{ include "sluice.mistakes.lacksTimeout" $annotations }}
+    + ({{ with .isOfOperator }}!{{ . }} && {{ end }}{{ include "sluice.mistakes.lacksTimeout" $annotations }}
       ? [{{ include "sluice.mistakes.noTimeout" . }}] : []))
 {{- end -}}
 
 {{/* CEL: the messages for the mistakes that an edit of a pod introduces. It reads the variable `isExempt`. */}}
 {{- define "sluice.mistakes.ofPodEdit" -}}
-{{ include "sluice.mistakes.ofPod" "object" }}
+{{ include "sluice.mistakes.ofPod" (dict "object" "object") }}
     .filter(message, !variables.isExempt
-      && !(message in {{ include "sluice.mistakes.ofPod" "oldObject" }}))
+      && !(message in {{ include "sluice.mistakes.ofPod" (dict "object" "oldObject") }}))
 {{- end -}}
 
 {{/*
@@ -216,6 +271,9 @@ dict with CEL expressions for the maps "places" and "effective". */}}
 - name: isExempt
   expression: >-
     {{ include "sluice.mistakes.isExempt" . }}
+- name: isOfOperator
+  expression: >-
+    {{ include "sluice.hasController" "object" }}
 {{- include "sluice.mistakes.ofVersion" (dict "root" . "object" "object" "prefix" "") }}
 # The same for the stored object. Variables are lazy, so these are evaluated only if an update has a mistake.
 {{- regexReplaceAll "\n#.*" (include "sluice.mistakes.ofVersion" (dict "root" . "object" "oldObject" "prefix" "old_")) "" }}
@@ -237,7 +295,14 @@ dict with CEL expressions for the maps "places" and "effective". */}}
       {{- /* If the manifest requests nothing, a misplaced option lets no pod evade a limit. */}}
       (variables.hasRequest || mistake[0] in [{{ include "sluice.keys.resources" . }}]) &&
       {{- end }}
-      (request.operation == 'CREATE' || !variables.old_{{ . }}.exists(stored, mistake.all(part, part in stored))))
+      (request.operation == 'CREATE' || !variables.old_{{ . }}.exists(stored, mistake.all(part, part in stored)))
+      {{- if has . (list "unknownAnnotations" "requestLabels" "misplacedAnnotations") }}
+      {{- $values := "mistake.filter(part, part != mistake[0]).join(',')" }}
+      && (!variables.isOfOperator
+        || {{ include "sluice.mistakes.losesRequest" (dict "key" "mistake[0]" "value" $values "effective" "variables.effective") }})
+      {{- else if not (has . (list "excludedRequests" "limitsWithoutCount")) }}
+      && !variables.isOfOperator
+      {{- end }})
 {{- end }}
 {{- end -}}
 
@@ -275,7 +340,9 @@ dict with CEL expressions for the maps "places" and "effective". */}}
       ? 'outside the Job, which requests slots as a whole: move it to ' + variables.jobMetadataPath + 'annotations'
       : {{ . }} != 'sluice.dev/only-latest'
       ? (variables.hasJobSpec && 'kueue.x-k8s.io/queue-name' in variables.job.?metadata.?labels.orValue({})
-          ? 'on a Job that Kueue starts (label kueue.x-k8s.io/queue-name)' : 'outside the pod template')
+          ? 'on a Job that Kueue starts (label kueue.x-k8s.io/queue-name)'
+          : variables.kind == 'Job' && variables.isOfOperator ? 'on a Job that another controller starts'
+          : 'outside the pod template')
         + ': move it to ' + variables.podMetadataPath + 'annotations'
       : variables.hasJobSpec && variables.hasRequest
       ? 'on a request in the pod template: move the request to ' + variables.jobMetadataPath + 'annotations'

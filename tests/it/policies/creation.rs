@@ -13,7 +13,7 @@ use super::manifests::restored;
 by_policy_and_webhook! {
     requests_are_gated_and_labelled,
     user_fields_are_preserved,
-    grace_period_of_zero_is_raised_in_gated_pods_with_an_owner,
+    grace_period_of_zero_is_raised_in_gated_pods_of_workloads,
     other_pods_are_unchanged,
     pod_cannot_choose_its_slot_names,
     pod_with_node_name_is_denied,
@@ -77,23 +77,20 @@ async fn user_fields_are_preserved(cluster: PolicyCluster) {
     assert_eq!(container["ports"].as_array().unwrap().len(), 2);
 }
 
-async fn grace_period_of_zero_is_raised_in_gated_pods_with_an_owner(cluster: PolicyCluster) {
-    let owners =
-        json!([{"apiVersion": "apps/v1", "kind": "ReplicaSet", "name": "web", "uid": "1"}]);
+async fn grace_period_of_zero_is_raised_in_gated_pods_of_workloads(cluster: PolicyCluster) {
     let request = json!({"sluice.dev/locks": "deploy"});
+    let owned = |version: &str, annotations: &Value| {
+        let owner = json!({"apiVersion": version, "kind": "Owner", "name": "web", "uid": "1", "controller": true});
+        json!({"annotations": annotations, "ownerReferences": [owner]})
+    };
     for (metadata, written, expected) in [
-        (
-            json!({"annotations": request, "ownerReferences": owners}),
-            0,
-            1,
-        ),
-        (
-            json!({"annotations": request, "ownerReferences": owners}),
-            5,
-            5,
-        ),
+        (owned("apps/v1", &request), 0, 1),
+        (owned("batch/v1", &request), 0, 1),
+        (owned("apps/v1", &request), 5, 5),
+        (owned("apps/v1", &json!({})), 0, 0),
+        (owned("apps.kruise.io/v1", &request), 0, 0),
+        (owned("v1", &request), 0, 0),
         (json!({"annotations": request}), 0, 0),
-        (json!({"ownerReferences": owners}), 0, 0),
     ] {
         let mut object = pod("pod", metadata);
         object["spec"]["terminationGracePeriodSeconds"] = written.into();

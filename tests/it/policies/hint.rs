@@ -232,10 +232,10 @@ async fn metadata_outside_pod_template_causes_a_warning() {
         let mut both = workload(kind, "both", &requesting);
         both["metadata"]["annotations"] = requesting["annotations"].clone();
         assert_eq!(cluster.apply_warnings(&both), "", "{kind}");
-        // Another controller created this object from one whose author was already warned.
+        // A controller ignores warnings.
         outside["metadata"]["ownerReferences"] = json!([{"apiVersion": "example.com/v1", "kind": "Owner",
             "name": "owner", "uid": "1", "controller": true}]);
-        let warnings = cluster.apply_warnings(&outside);
+        let warnings = cluster.apply_warnings(&restored(&outside));
         assert_eq!(
             warnings.contains("another controller starts"),
             is_whole,

@@ -106,6 +106,14 @@ impl Mistake {
         }
     }
 
+    /// Returns whether the mistake lets pods run uncounted, so that it is denied to an operator too (docs/workloads.md).
+    fn loses_request(&self) -> bool {
+        let is_whole_job = self.valid["kind"] == "Job" && self.valid["metadata"]["annotations"].is_object();
+        // An operator's Job cannot request slots as a whole.
+        is_whole_job
+            || ["is unknown", "use annotations", "move it to", "Kueue", "write gpu=2"].contains(&self.advice)
+    }
+
     /// Returns the policies that deny the creation and the edit.
     fn policies(&self) -> [&'static str; 2] {
         match self.valid["kind"].as_str().unwrap() {
@@ -203,11 +211,20 @@ async fn only_the_write_that_introduces_a_mistake_is_denied() {
         let edited = cluster.edit_dry_run(&valid, &mistake.edit).await;
         assert_denied(on_edit, edited, mistake.advice);
 
-        let owned = owned_by("example.com/v1", "Owner", &wrong);
-        let created = create_dry(&operator, &cluster.namespace, &owned).await;
+        let of_workload = owned_by("apps/v1", "Deployment", &wrong);
+        let created = create_dry(&operator, &cluster.namespace, &of_workload).await;
         created.unwrap();
+        let of_operator = owned_by("apps.example.com/v1", "Owner", &wrong);
+        let created = create_dry(&operator, &cluster.namespace, &of_operator).await;
+        if mistake.loses_request() {
+            assert_denied(on_creation, created, "");
+        } else {
+            created.unwrap();
+        }
 
+        let of_operator = named(&format!("owned-{index}"), &of_operator);
         cluster.store(&wrong).await;
+        cluster.store(&of_operator).await;
         let mut edits = vec![mistake.edit, annotated("example.com/note", "x")];
         if wrong["kind"] == "Deployment" {
             let restart = annotated("kubectl.kubernetes.io/restartedAt", "now");
@@ -215,8 +232,10 @@ async fn only_the_write_that_introduces_a_mistake_is_denied() {
             edits.push(json!({"spec": {"replicas": 3}}));
         }
         for edit in edits {
-            let edited = cluster.edit_dry_run(&wrong, &edit).await;
-            edited.unwrap_or_else(|error| panic!("{edit}: {error}"));
+            for stored in [&wrong, &of_operator] {
+                let edited = cluster.edit_dry_run(stored, &edit).await;
+                edited.unwrap_or_else(|error| panic!("{edit}: {error}"));
+            }
         }
     }
     cluster.delete_namespace().await;
@@ -256,6 +275,35 @@ async fn manifest_that_proves_nothing_is_accepted() {
     for object in objects {
         let created = cluster.create_dry_run(&object).await;
         created.unwrap_or_else(|error| panic!("{object}: {error}"));
+    }
+}
+
+#[tokio::test]
+async fn operators_object_is_denied_only_if_its_pods_would_run_uncounted() {
+    let cluster = policy_cluster("operator").await;
+    let locks = "sluice.dev/locks";
+    for (own, pods, is_denied) in [
+        (annotated(SLOTS, "db"), json!({}), true),
+        (annotated(SLOTS, "db, gpu"), json!({SLOTS: "db"}), true),
+        (annotated(locks, "db"), json!({SLOTS: "db"}), true),
+        (annotated("sluice.dev/solts", "db"), json!({}), true),
+        (annotated("sluice.dev/lock", "a"), json!({SLOTS: "db"}), true),
+        (labelled(SLOTS, "db"), json!({}), true),
+        (annotated(SLOTS, "db"), json!({SLOTS: "gpu, db=2"}), false),
+        (annotated(locks, "a"), json!({locks: "a:shared"}), false),
+        (annotated(SLOTS, ""), json!({SLOTS: "db"}), false),
+        (annotated("sluice.io/slots", "db"), json!({SLOTS: "db"}), false),
+        (annotated("sluice.dev/timout", "1h"), json!({SLOTS: "db"}), false),
+        (annotated("sluice.dev/timeout", "1h"), json!({SLOTS: "db"}), false),
+        (labelled("sluice.dev/priority", "1"), json!({}), false),
+    ] {
+        for kind in ["StatefulSet", "Job"] {
+            let object = with(&workload(kind, "case", &json!({"annotations": pods})), &own);
+            let object = owned_by("example.com/v1", "Owner", &object);
+            let denial = cluster.create_dry_run(&object).await.err();
+            let has_advice = denial.as_ref().map(|text| text.contains("has no effect"));
+            assert_eq!(has_advice, is_denied.then_some(true), "{object}: {denial:?}");
+        }
     }
 }
 
@@ -308,7 +356,7 @@ async fn job_can_be_orphaned() {
     let parallel = json!({"spec": {"parallelism": 2}});
     let job = with(&whole_job("Job", &request()), &parallel);
     let job = owned_by("example.com/v1", "Owner", &job);
-    cluster.create(&cluster.dev(), &job).await.unwrap();
+    cluster.store(&job).await;
 
     let orphan = json!({"metadata": {"ownerReferences": null}});
     cluster.edit_dry_run(&job, &orphan).await.unwrap();
@@ -411,7 +459,10 @@ async fn request_in_an_excluded_namespace_is_denied_unless_it_is_counted() {
     for (policy, object, label) in rows {
         let created = create_dry(&operator, EXCLUDED, &object).await;
         assert_denied(policy, created, "admission.excludedNamespaces");
-        let owned = owned_by("example.com/v1", "Owner", &object);
+        let of_operator = owned_by("example.com/v1", "Owner", &object);
+        let created = create_dry(&operator, EXCLUDED, &of_operator).await;
+        assert_denied(policy, created, "admission.excludedNamespaces");
+        let owned = owned_by("batch/v1", "CronJob", &object);
         for exempt in [with(&object, &label), restored(&object), owned] {
             let created = create_dry(&operator, EXCLUDED, &exempt).await;
             created.unwrap_or_else(|error| panic!("{exempt}: {error}"));

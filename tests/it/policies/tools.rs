@@ -1,33 +1,39 @@
-//! Replays the objects that Argo Workflows, Tekton and KEDA create, with their owners, against the policies.
+//! Replays the objects that Argo Workflows, Tekton, KEDA and JobSet create, with their owners, against the policies.
 //!
 //! The objects have the metadata that these tools set: Argo in `workflow/controller/workflowpod.go`, Tekton in `pkg/pod/pod.go` and
-//! `pkg/reconciler/pipelinerun/affinity_assistant.go`, and KEDA in `pkg/scaling/executor/scale_jobs.go`. The tools have no "bypass".
+//! `pkg/reconciler/pipelinerun/affinity_assistant.go`, KEDA in `pkg/scaling/executor/scale_jobs.go`, and JobSet in
+//! `pkg/controllers/jobset_controller.go`. The tools have no "bypass".
 
 use serde_json::{Value, json};
 
-use super::cluster::{PolicyCluster, annotated, is_gated, labelled, patch_at, pod, workload};
+use super::cluster::{
+    PolicyCluster, annotated, assert_denied, is_gated, labelled, patch_at, pod, workload,
+};
 use super::manifests::owned_by;
 
 by_policy_and_webhook! {
     argo_workflows_is_not_denied,
     tekton_is_not_denied,
     keda_is_not_denied,
+    jobset_is_not_denied,
+    tool_is_denied_if_its_pods_would_run_uncounted,
 }
 
 /// Returns metadata that a user gives to a tool, and whether it makes a pod wait. The tool would fail its task on a denial, so
-/// even the mistakes pass.
+/// mistakes pass if the pods are counted.
 fn user_metadata() -> [(Value, bool); 6] {
     let complete = json!({"sluice.dev/slots": "db=2, licences/matlab", "sluice.dev/locks": "deploy",
         "sluice.dev/timeout": "1h", "sluice.dev/on-timeout": "Fail"});
     let no_timeout = json!({"sluice.dev/slots": "db", "sluice.dev/on-timeout": "Fail"});
+    let repeated = json!({"sluice.dev/slots": "db", "sluice.io/slots": "db"});
     let worker = json!({"sluice.dev/worker": "w1"});
     [
         (json!({}), false),
         (json!({"annotations": complete, "labels": worker}), true),
         (json!({"labels": worker}), false),
         (json!({"annotations": no_timeout}), true),
-        (json!({"annotations": {"sluice.io/slots": "db"}}), false),
-        (json!({"labels": {"sluice.dev/slots": "db"}}), false),
+        (json!({"annotations": repeated}), true),
+        (json!({"labels": {"sluice.dev/priority": "1"}}), false),
     ]
 }
 
@@ -105,10 +111,10 @@ async fn tekton_is_not_denied(cluster: PolicyCluster) {
 async fn keda_is_not_denied(cluster: PolicyCluster) {
     let keda = json!({"labels": {"scaledjob.keda.sh/name": "consume"}});
     for (user, waits) in user_metadata() {
-        // A ScaledJob copies its labels and annotations to its Jobs, whether or not the pod template has them too.
+        // A ScaledJob copies its labels and annotations to its Jobs, so they can be in both places.
         let metadata = merged(keda.clone(), &user);
-        for template in [&metadata, &keda] {
-            let mut job = with_metadata(workload("Job", "consume", template), &metadata);
+        for own in [&metadata, &keda] {
+            let mut job = with_metadata(workload("Job", "consume", &metadata), own);
             job["spec"]["parallelism"] = 3.into();
             let job = owned_by("keda.sh/v1alpha1", "ScaledJob", &job);
             let created = cluster.create_dry_run(&job).await.unwrap();
@@ -131,4 +137,60 @@ async fn keda_is_not_denied(cluster: PolicyCluster) {
     patch_at(&cluster.dev(), &path, &scale, false)
         .await
         .unwrap();
+}
+
+async fn jobset_is_not_denied(cluster: PolicyCluster) {
+    let names =
+        json!({"jobset.sigs.k8s.io/jobset-name": "train", "jobset.sigs.k8s.io/job-index": "0"});
+    let jobset = json!({"labels": names, "annotations": names});
+    for (index, (user, waits)) in user_metadata().into_iter().enumerate() {
+        let name = format!("train-{index}");
+        let metadata = merged(jobset.clone(), &user);
+        let mut job = with_metadata(workload("Job", &name, &metadata), &jobset);
+        job["spec"]["completionMode"] = "Indexed".into();
+        for field in ["parallelism", "completions"] {
+            job["spec"][field] = 2.into();
+        }
+        job["spec"]["suspend"] = true.into();
+        let job = owned_by("jobset.x-k8s.io/v1alpha2", "JobSet", &job);
+        cluster.create(&cluster.dev(), &job).await.unwrap();
+
+        // Resuming the JobSet resumes its Jobs, and resizing it edits them.
+        let path = format!(
+            "/apis/batch/v1/namespaces/{}/jobs/{name}",
+            cluster.namespace
+        );
+        let resume = json!({"spec": {"suspend": false, "parallelism": 4, "completions": 4}});
+        let resumed = patch_at(&cluster.dev(), &path, &resume, true)
+            .await
+            .unwrap();
+        assert_eq!(resumed.data["spec"]["suspend"], false, "{job}");
+
+        let member = owned_by("batch/v1", "Job", &pod(&name, metadata));
+        let created = cluster.create_dry_run(&member).await.unwrap();
+        assert_eq!(is_gated(&created), waits, "{member}");
+    }
+}
+
+async fn tool_is_denied_if_its_pods_would_run_uncounted(cluster: PolicyCluster) {
+    let request = json!({"annotations": {"sluice.dev/slots": "db"}});
+    let job = with_metadata(workload("Job", "work", &json!({})), &request);
+    for (version, kind) in [
+        ("keda.sh/v1alpha1", "ScaledJob"),
+        ("jobset.x-k8s.io/v1alpha2", "JobSet"),
+        ("argoproj.io/v1alpha1", "Workflow"),
+    ] {
+        let created = cluster.create_dry_run(&owned_by(version, kind, &job)).await;
+        let advice = "another controller starts: move it to spec.template.metadata.annotations";
+        assert_denied("template", created, advice);
+    }
+
+    for metadata in [
+        json!({"annotations": {"sluice.io/slots": "db"}}),
+        json!({"labels": {"sluice.dev/slots": "db"}}),
+    ] {
+        let task = owned_by("tekton.dev/v1", "TaskRun", &pod("task", metadata));
+        let created = cluster.create_dry_run(&task).await;
+        assert_denied("request", created, "has no effect");
+    }
 }

@@ -65,7 +65,7 @@ spec:
       && int(object.metadata.annotations['sluice.dev/priority']) > variables.priorityMax
   - name: isExempt
     expression: >-
-      {{ include "sluice.mistakes.isExempt" . }}
+      {{ include "sluice.mistakes.isOwnedOrRestored" . }}
   # The denial of the "guard" policy already gives the cause.
   - name: isDenied
     expression: >-

@@ -14,7 +14,8 @@
 # never run. A gated pod therefore leaves the group that Kubernetes gives every Job. See "job-group" for other groups.
 #
 # With a grace period of 0, every deletion removes the pod before its kubelet has stopped it, as a force deletion does.
-# The period is therefore raised to 1. A pod without an owner keeps it, because its manifest could not be applied again.
+# The period is therefore raised to 1 in the pods of Kubernetes' own workloads. It is immutable, so a user or an operator
+# could not apply the manifest of any other pod again.
 #
 # A pod with a misspelt annotation key gets the label but no gate, so that the controller observes it and emits an event.
 # The webhook is not called for such a pod, because the pod would be denied while no controller is running.
@@ -112,7 +113,7 @@ spec:
            : object.spec.schedulingGates.exists(g, g.name == 'sluice.dev/slots') ? []
            : [JSONPatch{op: 'add', path: '/spec/schedulingGates/-', value: {'name': 'sluice.dev/slots'}}])
         + (variables.requestsSlots && object.spec.?terminationGracePeriodSeconds.orValue(1) == 0
-           && object.metadata.?ownerReferences.orValue([]).size() > 0
+           && {{ include "sluice.hasWorkloadController" "object" | indent 3 | trim }}
            ? [JSONPatch{op: 'add', path: '/spec/terminationGracePeriodSeconds', value: 1}]
            : [])
 ---

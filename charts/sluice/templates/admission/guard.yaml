@@ -122,7 +122,7 @@ spec:
       {{ include "sluice.bypasses" . }}
   - name: isExempt
     expression: >-
-      {{ include "sluice.mistakes.isExempt" . }}
+      {{ include "sluice.mistakes.isOwnedOrRestored" . }}
   - name: newMistakes
     expression: >-
       !variables.guarded || variables.isStatus ? []

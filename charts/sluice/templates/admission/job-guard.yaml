@@ -146,7 +146,7 @@ spec:
     reason: Forbidden
   - expression: >-
       !{{ include "sluice.job.outgrowsSlots" . }}
-      || {{ include "sluice.mistakes.isExempt" . }}
+      || {{ include "sluice.mistakes.isOwnedOrRestored" . }}
     message: >-
       {{- include "sluice.job.outgrowsSlotsMessage" . | nindent 6 }}
     reason: Forbidden

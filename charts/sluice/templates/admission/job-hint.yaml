@@ -68,6 +68,10 @@ spec:
   - name: hasSlots
     expression: >-
       request.operation == 'UPDATE' && !variables.isAnnotatedLate && {{ $isGranted }}
+  - name: createsExemptJob
+    expression: >-
+      request.operation == 'CREATE' && {{ include "sluice.hasController" "object" }}
+      && {{ include "sluice.mistakes.isExempt" . }}
   - name: priorityMax
     expression: >-
       {{ include "sluice.priorityMax" (list . "object.spec.template.spec") }}
@@ -124,18 +128,17 @@ spec:
   # The "job-guard" policy denies this edit of other Jobs.
   - expression: >-
       !variables.hasSlots || !{{ include "sluice.job.outgrowsSlots" . }}
-      || !{{ include "sluice.mistakes.isExempt" . }}
+      || !{{ include "sluice.mistakes.isOwnedOrRestored" . }}
     message: >-
       {{- include "sluice.job.outgrowsSlotsMessage" . | nindent 6 }}
-  # The "template" and "hint" policies cover a Job without a controller.
+  # The "hint" policy covers a Job without a controller, and the "template" policy denies one that is not exempt.
   - expression: >-
-      request.operation != 'CREATE' || !('kueue.x-k8s.io/queue-name' in object.metadata.?labels.orValue({}))
-      || !object.metadata.?ownerReferences.orValue([]).exists(o, o.?controller.orValue(false))
+      !variables.createsExemptJob || !('kueue.x-k8s.io/queue-name' in object.metadata.?labels.orValue({}))
     message: >-
       Kueue starts this Job (label kueue.x-k8s.io/queue-name), so its sluice.dev annotations have no effect: move them to
       spec.template.metadata.annotations, so that each pod waits for its own slots
   - expression: >-
-      request.operation != 'CREATE' || !object.metadata.?ownerReferences.orValue([]).exists(o, o.?controller.orValue(false)
+      !variables.createsExemptJob || !object.metadata.ownerReferences.exists(o, o.?controller.orValue(false)
         && !(o.kind == 'CronJob' && o.apiVersion.startsWith('batch/')))
     message: >-
       another controller starts this Job, so its sluice.dev annotations have no effect: move them to

@@ -33,7 +33,7 @@ spec:
     expression: {{ include "sluice.ourAccounts" . }}
   - name: isExempt
     expression: >-
-      variables.caged || {{ include "sluice.mistakes.isExempt" . }}
+      variables.caged || {{ include "sluice.mistakes.isOwnedOrRestored" . }}
   {{- $ignoresSelector := "(has(%[1]s.spec.allowedNamespaces.selector) && %[1]s.spec.allowedNamespaces.from != 'Selector')" }}
   - name: addsIgnoredSelector
     expression: >-

@@ -135,7 +135,7 @@ spec:
   # The "limit-cage" policy denies this edit of other limits.
   - expression: >-
       !variables.isLimit || !{{ include "sluice.mistakes.dropsClaims" . }}
-      || !{{ include "sluice.mistakes.isExempt" . }}
+      || !{{ include "sluice.mistakes.isOwnedOrRestored" . }}
     message: >-
       {{- include "sluice.mistakes.dropsClaimsMessage" . | nindent 6 }}
   # The CRD turns a null into an empty reason, but in the patch of a later `kubectl apply` it deletes the key.

@@ -24,13 +24,12 @@ spec:
   matchConditions:
   # The cheap check first: most pods do not use Sluice. Mirror pods are exempt only when a node creates them, because
   # any user can set the mirror annotation.
-  {{- $hasController := "(has(object.metadata.ownerReferences) && object.metadata.ownerReferences.exists(o, o.?controller.orValue(false)))" }}
   - name: concerns-sluice
     expression: >-
       ({{ include "sluice.hasSimilar" "object.metadata.annotations" }}
         || {{ include "sluice.hasOurs" "object.metadata.finalizers" }}
         || (has(object.spec.schedulingGates) && object.spec.schedulingGates.exists(g, g.name == 'sluice.dev/slots'))
-        || (!{{ $hasController }}
+        || (!{{ include "sluice.hasWorkloadController" "object" }}
           && {{ include "sluice.mistakes.hasRequestLabel" "object.metadata" }}))
       && (({{ include "sluice.serves" . }})
         || ({{ include "sluice.watches" . }} && {{ include "sluice.hasOurs" "object.metadata.annotations" }}))
@@ -53,10 +52,13 @@ spec:
   - name: nonRequestKeys
     expression: >-
       variables.fresh.filter(k, !(k in [{{ include "sluice.keys.request" . }}, 'sluice.dev/rules']))
+  - name: isOfOperator
+    expression: >-
+      {{ include "sluice.hasController" "object" }}
   - name: mistakes
     expression: >-
       {{ include "sluice.mistakes.isExempt" . }} ? []
-      : variables.isServed ? {{ include "sluice.mistakes.ofPod" "object" | indent 4 | trim }}
+      : variables.isServed ? {{ include "sluice.mistakes.ofPod" (dict "object" "object" "isOfOperator" "variables.isOfOperator") | indent 4 | trim }}
       : 'kubernetes.io/config.mirror' in object.metadata.?annotations.orValue({})
         || object.metadata.?labels[?'sluice.dev/managed'].orValue('') == 'true' ? []
       : [{{ include "sluice.keys.resources" . }}].filter(k, k in object.metadata.?annotations.orValue({}))
