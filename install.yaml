@@ -4815,7 +4815,7 @@ spec:
 ---
 # Only the controller and users with the "bypass" verb on concurrencylimits.sluice.dev can change Sluice's state on a
 # Job that requests slots as a whole. Other users can edit the request of a waiting Job, but cannot start it. No user can
-# start a Job that the controller is failing, or raise the parallelism of one that has its slots.
+# start a Job that the controller is failing, or let one run more pods than its slots are for.
 #
 # The match conditions inspect oldObject, because a user could remove the label first.
 apiVersion: admissionregistration.k8s.io/v1
@@ -4848,9 +4848,11 @@ spec:
       || 'sluice.dev/granted' in object.metadata.?annotations.orValue({})
   - name: not-the-controller
     expression: request.userInfo.username != 'system:serviceaccount:sluice-system:sluice'
+  # A granted Job keeps its slots if its request is removed.
   - name: requested-as-a-whole
     expression: >-
-      (['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].exists(k, k in oldObject.metadata.?annotations.orValue({}))
+      'sluice.dev/granted' in oldObject.metadata.?annotations.orValue({})
+      || (['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].exists(k, k in oldObject.metadata.?annotations.orValue({}))
         && !['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].exists(k, k in oldObject.spec.template.?metadata.?annotations.orValue({}))
         && !('kueue.x-k8s.io/queue-name' in oldObject.metadata.?labels.orValue({}))
         && !oldObject.metadata.?ownerReferences.orValue([]).exists(o, o.?controller.orValue(false)
@@ -4925,6 +4927,35 @@ spec:
       object.spec.?parallelism.orValue(1) == 0 && !object.spec.?suspend.orValue(false)
       && object.spec.?activeDeadlineSeconds == oldObject.spec.?activeDeadlineSeconds
       && variables.keepsAttempt && variables.keepsManagedLabel
+  - name: parallelPods
+    expression: >-
+      [object.spec].map(spec,
+        [int(spec.?parallelism.orValue(1)), int(spec.?completions.orValue(spec.?parallelism.orValue(1)))].min())[0]
+  - name: addsPods
+    expression: >-
+      ([object.spec].map(spec,
+        [int(spec.?parallelism.orValue(1)), int(spec.?completions.orValue(spec.?parallelism.orValue(1)))].min())[0]
+        > [oldObject.spec].map(spec,
+        [int(spec.?parallelism.orValue(1)), int(spec.?completions.orValue(spec.?parallelism.orValue(1)))].min())[0]
+        && !oldObject.?status.?conditions.orValue([]).exists(c, c.type in ['Failed', 'Complete'] && c.status == 'True'))
+  - name: counts
+    expression: >-
+      variables.annotations[?'sluice.dev/slots'].orValue('').split(',').map(e, e.trim()).filter(e, e != '')
+        .map(e, e.matches('=[0-9]{1,7}$') ? int(e.find('[0-9]+$')) : 1)
+  - name: oldCounts
+    expression: >-
+      variables.oldAnnotations[?'sluice.dev/slots'].orValue('').split(',').map(e, e.trim()).filter(e, e != '')
+        .map(e, e.matches('=[0-9]{1,7}$') ? int(e.find('[0-9]+$')) : 1)
+  # The record has no counts for locks and rates.
+  - name: grantedCounts
+    expression: >-
+      variables.oldAnnotations[?'sluice.dev/granted'].orValue('').findAll('"slots":[0-9]{1,10}').map(field, int(field.split(':')[1]))
+  # The most pods that the grant record allows, if it has a limit. A Job that was granted without pods gets one slot per pod.
+  - name: grantedPods
+    expression: >-
+      variables.grantedCounts.size() == 0 ? []
+      : variables.oldAnnotations[?'sluice.dev/granted'].orValue('').findAll('"parallelPods":[0-9]{1,10}').map(field, int(field.split(':')[1]))
+        .map(pods, pods == 0 ? variables.grantedCounts.min() : pods)
   - name: bypasses
     expression: >-
       (request.userInfo.username == 'system:serviceaccount:sluice-system:sluice-cleanup'
@@ -4979,19 +5010,28 @@ spec:
       Sluice is failing this Job, because it timed out waiting for slots or was superseded. Retry this write once the Job
       has failed; to run the work, create a new Job
     reason: Forbidden
+  # Pods can share a slot, so a write that also requests more slots is as valid as a new Job.
   - expression: >-
-      !(['sluice.dev/granted', 'sluice.dev/slots'].all(k, k in oldObject.metadata.?annotations.orValue({}))
-        && (object.spec.?parallelism.orValue(1) > oldObject.spec.?parallelism.orValue(1)
-          || [object.spec].map(spec,
-        [int(spec.?parallelism.orValue(1)), int(spec.?completions.orValue(spec.?parallelism.orValue(1)))].min())[0]
-          > [oldObject.spec].map(spec,
-        [int(spec.?parallelism.orValue(1)), int(spec.?completions.orValue(spec.?parallelism.orValue(1)))].min())[0])
-        && !oldObject.?status.?conditions.orValue([]).exists(c, c.type in ['Failed', 'Complete'] && c.status == 'True'))
-      || [object, oldObject].exists(version, version != null
-      && (version.metadata.?ownerReferences.orValue([]).exists(owner, owner.?controller.orValue(false))
-        || 'velero.io/restore-name' in version.metadata.?labels.orValue({})))
+      !variables.addsPods || !variables.wasWaiting || variables.counts.all(count, count >= variables.parallelPods)
+      || variables.counts.sum() > variables.oldCounts.sum()
     message: >-
-      this Job already has its slots, so the pods that a higher parallelism adds would exceed the limit. Create a new Job with a
+      this Job is waiting for fewer slots than it would run pods in parallel, which would exceed the limit. Raise the count in
+      sluice.dev/slots in the same write; for a Job that scales, put the annotation in spec.template.metadata.annotations
+    reason: Forbidden
+  - expression: >-
+      !variables.addsPods || (variables.grantedPods.all(pods, pods >= variables.parallelPods)
+        && (!(['sluice.dev/granted', 'sluice.dev/slots'].all(k, k in oldObject.metadata.?annotations.orValue({}))
+        && !oldObject.metadata.annotations['sluice.dev/granted'].contains('"parallelPods":')
+        && ([object.spec].map(spec,
+        [int(spec.?parallelism.orValue(1)), int(spec.?completions.orValue(spec.?parallelism.orValue(1)))].min())[0]
+        > [oldObject.spec].map(spec,
+        [int(spec.?parallelism.orValue(1)), int(spec.?completions.orValue(spec.?parallelism.orValue(1)))].min())[0]
+        && !oldObject.?status.?conditions.orValue([]).exists(c, c.type in ['Failed', 'Complete'] && c.status == 'True')))
+          || [object, oldObject].exists(version, version != null
+      && (version.metadata.?ownerReferences.orValue([]).exists(owner, owner.?controller.orValue(false))
+        || 'velero.io/restore-name' in version.metadata.?labels.orValue({})))))
+    message: >-
+      this Job already has its slots, so more parallel pods than it was granted for would exceed the limit. Create a new Job with a
       higher count in sluice.dev/slots; for a Job that scales, put the annotation in spec.template.metadata.annotations
     reason: Forbidden
 ---
@@ -5043,12 +5083,12 @@ spec:
       || object.metadata.?annotations[?'sluice.dev/priority'] != oldObject.metadata.?annotations[?'sluice.dev/priority']
       || ('sluice.dev/granted' in oldObject.metadata.?annotations.orValue({}) && ((object.spec.?suspend.orValue(false) && !oldObject.spec.?suspend.orValue(false)) || ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest'].exists(k, object.metadata.?annotations[?k].orValue('') != oldObject.metadata.?annotations[?k].orValue(''))
         || (['sluice.dev/granted', 'sluice.dev/slots'].all(k, k in oldObject.metadata.?annotations.orValue({}))
-        && (object.spec.?parallelism.orValue(1) > oldObject.spec.?parallelism.orValue(1)
-          || [object.spec].map(spec,
+        && !oldObject.metadata.annotations['sluice.dev/granted'].contains('"parallelPods":')
+        && ([object.spec].map(spec,
         [int(spec.?parallelism.orValue(1)), int(spec.?completions.orValue(spec.?parallelism.orValue(1)))].min())[0]
-          > [oldObject.spec].map(spec,
-        [int(spec.?parallelism.orValue(1)), int(spec.?completions.orValue(spec.?parallelism.orValue(1)))].min())[0])
-        && !oldObject.?status.?conditions.orValue([]).exists(c, c.type in ['Failed', 'Complete'] && c.status == 'True'))))
+        > [oldObject.spec].map(spec,
+        [int(spec.?parallelism.orValue(1)), int(spec.?completions.orValue(spec.?parallelism.orValue(1)))].min())[0]
+        && !oldObject.?status.?conditions.orValue([]).exists(c, c.type in ['Failed', 'Complete'] && c.status == 'True')))))
   # If the pod template also has a request, that one applies, and the "hint" policy compares the two.
   - name: requests-outside-its-template
     expression: >-
@@ -5185,17 +5225,17 @@ spec:
   # The "job-guard" policy denies this edit of other Jobs.
   - expression: >-
       !variables.hasSlots || !(['sluice.dev/granted', 'sluice.dev/slots'].all(k, k in oldObject.metadata.?annotations.orValue({}))
-        && (object.spec.?parallelism.orValue(1) > oldObject.spec.?parallelism.orValue(1)
-          || [object.spec].map(spec,
+        && !oldObject.metadata.annotations['sluice.dev/granted'].contains('"parallelPods":')
+        && ([object.spec].map(spec,
         [int(spec.?parallelism.orValue(1)), int(spec.?completions.orValue(spec.?parallelism.orValue(1)))].min())[0]
-          > [oldObject.spec].map(spec,
-        [int(spec.?parallelism.orValue(1)), int(spec.?completions.orValue(spec.?parallelism.orValue(1)))].min())[0])
-        && !oldObject.?status.?conditions.orValue([]).exists(c, c.type in ['Failed', 'Complete'] && c.status == 'True'))
+        > [oldObject.spec].map(spec,
+        [int(spec.?parallelism.orValue(1)), int(spec.?completions.orValue(spec.?parallelism.orValue(1)))].min())[0]
+        && !oldObject.?status.?conditions.orValue([]).exists(c, c.type in ['Failed', 'Complete'] && c.status == 'True')))
       || ![object, oldObject].exists(version, version != null
       && (version.metadata.?ownerReferences.orValue([]).exists(owner, owner.?controller.orValue(false))
         || 'velero.io/restore-name' in version.metadata.?labels.orValue({})))
     message: >-
-      this Job already has its slots, so the pods that a higher parallelism adds would exceed the limit. Create a new Job with a
+      this Job already has its slots, so more parallel pods than it was granted for would exceed the limit. Create a new Job with a
       higher count in sluice.dev/slots; for a Job that scales, put the annotation in spec.template.metadata.annotations
   # The "hint" policy covers a Job without a controller, and the "template" policy denies one that is not exempt.
   - expression: >-

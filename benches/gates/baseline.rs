@@ -77,6 +77,7 @@ fn open_gate(namespace: &str, pod: &BenchPod, limit: &str) -> RequestPatch {
         kind: HolderKind::Pod,
         action: RequestAction::OpenGate(Box::new(OpenGate {
             inherited_labels: Vec::new(),
+            job_size: None,
             text: Arc::new(RequestText {
                 slots: Some(limit.into()),
                 ..RequestText::default()

@@ -24,17 +24,34 @@ a controller other than a CronJob. */}}
 {{ . }}.?status.?conditions.orValue([]).exists(c, c.type in ['Failed', 'Complete'] && c.status == 'True')
 {{- end -}}
 
-{{/* CEL: an update lets a Job run more pods on the slots that it was granted. An indexed Job's completions can change too. */}}
-{{- define "sluice.job.outgrowsSlots" -}}
-(['sluice.dev/granted', 'sluice.dev/slots'].all(k, k in oldObject.metadata.?annotations.orValue({}))
-        && (object.spec.?parallelism.orValue(1) > oldObject.spec.?parallelism.orValue(1)
-          || {{ include "sluice.job.parallelPods" "object.spec" }}
-          > {{ include "sluice.job.parallelPods" "oldObject.spec" }})
+{{/* CEL: an update lets an unfinished Job run more pods in parallel. An indexed Job's completions can change too. */}}
+{{- define "sluice.job.addsPods" -}}
+({{ include "sluice.job.parallelPods" "object.spec" }}
+        > {{ include "sluice.job.parallelPods" "oldObject.spec" }}
         && !{{ include "sluice.job.hasFinished" "oldObject" }})
 {{- end -}}
+
+{{/* CEL: an update adds pods to a Job whose grant record is older than its field parallelPods. */}}
+{{- define "sluice.job.outgrowsOldGrant" -}}
+(['sluice.dev/granted', 'sluice.dev/slots'].all(k, k in oldObject.metadata.?annotations.orValue({}))
+        && !oldObject.metadata.annotations['sluice.dev/granted'].contains('"parallelPods":')
+        && {{ include "sluice.job.addsPods" . }})
+{{- end -}}
+
 {{- define "sluice.job.outgrowsSlotsMessage" -}}
-this Job already has its slots, so the pods that a higher parallelism adds would exceed the limit. Create a new Job with a
+this Job already has its slots, so more parallel pods than it was granted for would exceed the limit. Create a new Job with a
 higher count in sluice.dev/slots; for a Job that scales, put the annotation in spec.template.metadata.annotations
+{{- end -}}
+
+{{/* CEL: the values of a numeric field in a grant record. Argument: a list of the field, and a CEL expression for the record. */}}
+{{- define "sluice.job.recorded" -}}
+{{ index . 1 }}.findAll('"{{ index . 0 }}":[0-9]{1,10}').map(field, int(field.split(':')[1]))
+{{- end -}}
+
+{{/* CEL: the count of each entry in sluice.dev/slots. Argument: a CEL expression for the annotations. */}}
+{{- define "sluice.job.counts" -}}
+{{ . }}[?'sluice.dev/slots'].orValue('').split(',').map(e, e.trim()).filter(e, e != '')
+        .map(e, e.matches('=[0-9]{1,7}$') ? int(e.find('[0-9]+$')) : 1)
 {{- end -}}
 
 {{/* The Job requests slots as a whole, and has the label by which the controller watches it. */}}

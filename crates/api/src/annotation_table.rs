@@ -219,7 +219,7 @@ pub(super) const SLUICE_NAMES: [AnnotationDoc; 18] = [
     annotation(
         names::GRANTED,
         &[Controller, JobController],
-        "JSON `{attempt, leases: [{kind, namespace, key, uid, slots or mode, slotNames, token, via}]}`",
+        "JSON `{attempt, leases: [{kind, namespace, key, uid, slots or mode, slotNames, token, via}], parallelPods}`",
         "the grant record; once it is set, edits to the request have no effect",
     ),
     annotation(

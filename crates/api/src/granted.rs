@@ -42,6 +42,10 @@ pub struct Granted {
     /// The pod's leases, with entries for the same limit merged. Empty if every entry was ignored
     /// or disabled.
     pub leases: Vec<GrantedLease>,
+    /// The number of pods that a whole Job ran in parallel when it was granted: the smaller of its
+    /// `parallelism` and `completions`. Admission denies raising it further.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub parallel_pods: Option<u32>,
 }
 
 /// A granted limit or lock.
@@ -289,6 +293,7 @@ mod tests {
                 limit("licences", "matlab", 42),
                 lock,
             ],
+            parallel_pods: None,
         }
     }
 
@@ -341,7 +346,10 @@ mod tests {
             named("a", "gpu.big", &["x", "y"]),
             named("a", "db", &[]),
         ];
-        let record = Granted { attempt: 0, leases };
+        let record = Granted {
+            leases,
+            ..granted()
+        };
         let annotations: Vec<_> = record.slot_name_annotations().collect();
         let expected = [
             ("sluice.dev/slot-names.gpu", "3,2,6,7,0,1"),
@@ -419,6 +427,7 @@ mod tests {
         }
         let record = Granted {
             attempt: u32::MAX,
+            parallel_pods: None,
             leases,
         };
         let tokens = [GrantedKind::ConcurrencyLimit, GrantedKind::Lock];

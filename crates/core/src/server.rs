@@ -159,7 +159,10 @@ fn open_gate(view: &mut RequestView, opening: OpenGate) -> bool {
         ours: Some(0),
         others: false,
     };
-    if view.text != opening.text || !opening.labels.iter().all(same) || view.gates != alone {
+    let is_unedited = view.text == opening.text
+        && opening.labels.iter().all(same)
+        && view.job.map(|job| job.size) == opening.job_size;
+    if !is_unedited || view.gates != alone {
         return false;
     }
 

@@ -19,8 +19,8 @@ use super::pod_stall::parse_time;
 use crate::api::names;
 use crate::controller::transport::PatchOperation;
 use crate::ledger::{
-    Attempt, Containers, Gates, InvalidRequest, JobView, Labels, Micros, OpenGate, ParsedRequest,
-    PodPhase, Progress, RequestAction, RequestView, Span, Stall,
+    Attempt, Containers, Gates, InvalidRequest, JobSize, JobView, Labels, Micros, OpenGate,
+    ParsedRequest, PodPhase, Progress, RequestAction, RequestView, Span, Stall,
 };
 
 /// How long after its start a Job may have no pod before it counts as stuck.
@@ -47,7 +47,8 @@ impl Wire for JobWire {
 #[serde(rename_all = "camelCase", default)]
 struct JobSpecWire {
     suspend: bool,
-    parallelism: Option<i32>,
+    parallelism: Option<u32>,
+    completions: Option<u32>,
     manual_selector: bool,
     template: TemplateWire,
 }
@@ -261,6 +262,10 @@ pub fn job(wire: JobWire, own_priority: i32, priority_max: Option<i32>) -> Reque
                     .is_some_and(|ready| ready < wire.status.active),
             terminating: u32::try_from(wire.status.terminating).unwrap_or(0),
             failing: is_gated && failing,
+            size: JobSize {
+                parallelism: wire.spec.parallelism,
+                completions: wire.spec.completions,
+            },
         }),
         ..view
     }
@@ -321,6 +326,10 @@ pub(super) fn job_operations(action: &RequestAction) -> Option<Vec<PatchOperatio
 
 fn resume(opening: &OpenGate) -> Vec<PatchOperation> {
     let mut operations = request_tests(opening);
+    if let Some(size) = opening.job_size {
+        operations.push(test("/spec/parallelism", json!(size.parallelism)));
+        operations.push(test("/spec/completions", json!(size.completions)));
+    }
     operations.push(add("/spec/suspend", json!(false)));
     let text = record(opening).render().unwrap_or_default();
     operations.push(add(&annotation_path(names::GRANTED), json!(text)));
@@ -411,6 +420,37 @@ mod tests {
         let failing = timed_out(0);
         assert!(!failing.is_gate_open() && failing.job.unwrap().failing);
         assert!(timed_out(1).is_gate_open(), "the user changed parallelism");
+    }
+
+    #[test]
+    fn resume_records_and_tests_the_number_of_parallel_pods() {
+        for (parallelism, completions, expected) in
+            [(8, None, 8), (8, Some(3), 3), (2, Some(9), 2), (0, None, 0)]
+        {
+            let view = read(|job| {
+                job["spec"]["parallelism"] = json!(parallelism);
+                job["spec"]["completions"] = json!(completions);
+            });
+            let operations = resume(&OpenGate {
+                text: view.text,
+                labels: Vec::new(),
+                inherited_labels: Vec::new(),
+                job_size: view.job.map(|job| job.size),
+                attempt: Attempt::Number(0),
+                leases: Vec::new(),
+                finalizers: None,
+                is_confirmed_by_kubelet: false,
+            });
+
+            let record = format!(r#"{{"attempt":0,"leases":[],"parallelPods":{expected}}}"#);
+            for operation in [
+                test("/spec/parallelism", json!(parallelism)),
+                test("/spec/completions", json!(completions)),
+                add(&annotation_path(names::GRANTED), json!(record)),
+            ] {
+                assert!(operations.contains(&operation), "{operations:?}");
+            }
+        }
     }
 
     /// `tests/it/policies/jobs.rs` runs the same cases against the admission policies and the

@@ -7,7 +7,7 @@ use crate::api::names;
 use crate::api::status::LockMode;
 use crate::controller::transport::PatchOperation;
 use crate::convert::{api_slot_names, api_via};
-use crate::ledger::{Amount, Attempt, LimitKind, Name, OpenGate};
+use crate::ledger::{Amount, Attempt, JobSize, LimitKind, Name, OpenGate};
 
 /// Returns `test` operations for every part of the request on which the grant was based.
 pub(super) fn request_tests(opening: &OpenGate) -> Vec<PatchOperation> {
@@ -46,6 +46,7 @@ pub(super) fn record(opening: &OpenGate) -> Granted {
     Granted {
         attempt,
         leases: opening.leases.iter().map(granted_lease).collect(),
+        parallel_pods: opening.job_size.map(JobSize::parallel_pods),
     }
 }
 

@@ -55,6 +55,7 @@ fn lease(limit: &str, slot_names: Option<[&str; 2]>) -> GrantedLease {
 fn annotations_of(leases: &[GrantedLease]) -> Value {
     let opening = OpenGate {
         inherited_labels: Vec::new(),
+        job_size: None,
         text: Arc::default(),
         labels: Vec::new(),
         attempt: Attempt::Number(0),

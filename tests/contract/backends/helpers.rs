@@ -117,6 +117,7 @@ pub(crate) fn open_gate_of(view: &RequestView) -> RequestPatch {
     };
     let open_gate = OpenGate {
         inherited_labels: Vec::new(),
+        job_size: None,
         text: view.text.clone(),
         labels: vec![],
         attempt: view.attempt.unwrap(),

@@ -330,23 +330,11 @@ async fn scale_that_introduces_a_mistake_causes_only_a_warning() {
     let lock = json!({"annotations": {"sluice.dev/locks": "db"}});
     let stopped =
         json!({"spec": {"replicas": 0, "strategy": {"rollingUpdate": {"maxUnavailable": 1}}}});
-    let serial = json!({"spec": {"completions": 8}});
-    for (object, scale, warning) in [
-        (
-            with(&workload("Deployment", "web", &lock), &stopped),
-            json!({"spec": {"replicas": 2}}),
-            "can never finish",
-        ),
-        (
-            with(&whole_job("Job", &request()), &serial),
-            json!({"spec": {"parallelism": 4}}),
-            "write gpu=4",
-        ),
-    ] {
-        cluster.create(&cluster.dev(), &object).await.unwrap();
-        let warnings = cluster.patch_warnings(&object, &scale);
-        assert!(warnings.contains(warning), "{warnings}");
-    }
+    let deployment = with(&workload("Deployment", "web", &lock), &stopped);
+    cluster.create(&cluster.dev(), &deployment).await.unwrap();
+
+    let warnings = cluster.patch_warnings(&deployment, &json!({"spec": {"replicas": 2}}));
+    assert!(warnings.contains("can never finish"), "{warnings}");
 }
 
 /// Without its owner, the Job requests slots as a whole, and has no count.
@@ -362,41 +350,96 @@ async fn job_can_be_orphaned() {
     cluster.edit_dry_run(&job, &orphan).await.unwrap();
 }
 
+fn parallelism(pods: u32) -> Value {
+    json!({"spec": {"parallelism": pods}})
+}
+
 #[tokio::test]
-async fn granted_job_cannot_raise_its_parallelism() {
+async fn waiting_job_raises_its_parallelism_only_within_its_request() {
+    let cluster = policy_cluster("raised-waiting").await;
+    let with_slots = |slots: &str| with(&parallelism(5), &annotated(SLOTS, slots));
+    for (index, (key, request, edit, is_allowed)) in [
+        (SLOTS, "db=4, gpu=3", parallelism(3), true),
+        (SLOTS, "db=4, gpu=3", parallelism(4), false),
+        (SLOTS, "gpu", parallelism(2), false),
+        (SLOTS, "db=1, gpu=2", with_slots("db=1, gpu=5"), true),
+        (SLOTS, "db=1, gpu=2", with_slots("db=1,gpu=2"), false),
+        (SLOTS, "gpu=2", with_slots("gpu=1"), false),
+        ("sluice.dev/locks", "db", parallelism(9), true),
+        ("sluice.dev/rate-limits", "api", parallelism(9), true),
+    ]
+    .into_iter()
+    .enumerate()
+    {
+        let job = whole_job("Job", &json!({"annotations": {key: request}}));
+        let job = with(&job, &json!({"spec": {"completions": 9}}));
+        let job = named(&format!("job-{index}"), &job);
+        cluster.create(&cluster.dev(), &job).await.unwrap();
+
+        let edited = cluster.edit_dry_run(&job, &edit).await;
+        if is_allowed {
+            edited.unwrap_or_else(|error| panic!("{request} {edit}: {error}"));
+        } else {
+            assert_denied("job-guard", edited, "in the same write");
+        }
+    }
+}
+
+#[tokio::test]
+async fn granted_job_raises_its_parallelism_only_up_to_its_record() {
     let cluster = PolicyCluster::with_warnings("raised").await;
     let controller = cluster.controller().await;
-    let granted = async |name: &str, key: &str, value: &str, fields: Value| {
-        let job = whole_job("Job", &json!({"annotations": {key: value}}));
-        let job = with(&named(name, &job), &json!({"spec": {"parallelism": 2}}));
-        let job = with(&job, &fields);
+    let edit = async |job: &Value, edit: &Value| {
+        let edited = patch_at(&cluster.dev(), &path(&cluster.namespace, job), edit, false).await;
+        edited.unwrap_or_else(|error| panic!("{edit}: {error}"));
+    };
+    let granted = async |name: &str, fields: Value, record: Value| {
+        let job = whole_job("Job", &json!({"annotations": {SLOTS: "db=4, gpu=3"}}));
+        let job = with(&with(&named(name, &job), &parallelism(2)), &fields);
         cluster.create(&cluster.dev(), &job).await.unwrap();
         let resume = json!({"spec": {"suspend": false}});
-        let grant = with(&resume, &annotated("sluice.dev/granted", "{}"));
+        let grant = with(&resume, &annotated("sluice.dev/granted", record.to_string()));
         let patched = patch_at(&controller, &path(&cluster.namespace, &job), &grant, false).await;
         patched.unwrap();
         job
     };
-    let parallelism = |pods: u32| json!({"spec": {"parallelism": pods}});
+    let leases = json!([{"slots": 4}, {"slots": 3}]);
+    let record = |pods: u32| json!({"leases": leases, "parallelPods": pods});
     let advice = "Create a new Job with a higher count";
+    let assert_maximum = async |job: &Value, pods: u32| {
+        assert_eq!(cluster.patch_warnings(job, &parallelism(pods)), "");
+        let raised = cluster.edit_dry_run(job, &parallelism(pods + 1)).await;
+        assert_denied("job-guard", raised, advice);
+    };
 
-    let job = granted("counted", SLOTS, "gpu=2", json!({})).await;
-    let raised = cluster.edit_dry_run(&job, &parallelism(3)).await;
-    assert_denied("job-guard", raised, advice);
-    for pods in [0, 1, 2] {
-        assert_eq!(cluster.patch_warnings(&job, &parallelism(pods)), "");
-    }
+    let job = granted("paused", json!({}), record(2)).await;
+    edit(&job, &parallelism(0)).await;
+    assert_maximum(&job, 2).await;
+    edit(&job, &annotated(SLOTS, Value::Null)).await;
+    assert_maximum(&job, 2).await;
+
+    let cron_job = workload("CronJob", "owner", &json!({}));
+    let cron_job = cluster.create(&cluster.dev(), &cron_job).await.unwrap();
+    let mut scheduled = owned_by("batch/v1", "CronJob", &json!({}));
+    scheduled["metadata"]["ownerReferences"][0]["uid"] = json!(cron_job.metadata.uid);
+    assert_maximum(&granted("scheduled", scheduled, record(2)).await, 2).await;
+    assert_maximum(&granted("empty", parallelism(0), record(0)).await, 3).await;
 
     let indexed = json!({"spec": {"completionMode": "Indexed", "completions": 1}});
-    let job = granted("indexed", SLOTS, "gpu", indexed).await;
+    let job = granted("indexed", indexed, record(1)).await;
+    assert_eq!(cluster.patch_warnings(&job, &parallelism(9)), "");
     let completions = json!({"spec": {"completions": 2}});
     let raised = cluster.edit_dry_run(&job, &completions).await;
     assert_denied("job-guard", raised, advice);
 
-    let job = granted("locked", "sluice.dev/locks", "db", json!({})).await;
-    assert_eq!(cluster.patch_warnings(&job, &parallelism(3)), "");
+    let only_a_lock = json!({"leases": [{"mode": "Exclusive"}], "parallelPods": 2});
+    let job = granted("locked", json!({}), only_a_lock).await;
+    assert_eq!(cluster.patch_warnings(&job, &parallelism(9)), "");
 
-    let job = granted("restored", SLOTS, "gpu=2", labelled(RESTORED, "backup")).await;
+    // An older controller does not record the pods.
+    let older = json!({"leases": leases});
+    assert_maximum(&granted("older", json!({}), older.clone()).await, 2).await;
+    let job = granted("restored", labelled(RESTORED, "backup"), older).await;
     let warnings = cluster.patch_warnings(&job, &parallelism(3));
     assert!(warnings.contains(advice), "{warnings}");
 }

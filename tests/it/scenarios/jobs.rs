@@ -128,6 +128,9 @@ async fn job_starts_when_it_has_all_its_slots() {
     assert!(holders.contains("job/a"), "{holders}");
     delete(&fixture, "a", PropagationPolicy::Background).await;
     complete(&fixture, "b").await;
+    let record =
+        fixture.run_kubectl(r"get job b -o 'jsonpath={.metadata.annotations.sluice\.dev/granted}'");
+    assert!(record.ends_with(r#","parallelPods":3}"#), "{record}");
     fixture.wait_for_holders("gpu", [""; 0]).await;
     fixture.finish().await;
 }

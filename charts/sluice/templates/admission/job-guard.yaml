@@ -1,7 +1,7 @@
 {{- if .Values.admission.guards }}
 # Only the controller and users with the "bypass" verb on concurrencylimits.sluice.dev can change Sluice's state on a
 # Job that requests slots as a whole. Other users can edit the request of a waiting Job, but cannot start it. No user can
-# start a Job that the controller is failing, or raise the parallelism of one that has its slots.
+# start a Job that the controller is failing, or let one run more pods than its slots are for.
 #
 # The match conditions inspect oldObject, because a user could remove the label first.
 apiVersion: admissionregistration.k8s.io/v1
@@ -27,9 +27,11 @@ spec:
       || 'sluice.dev/granted' in object.metadata.?annotations.orValue({})
   - name: not-the-controller
     expression: request.userInfo.username != {{ include "sluice.controllerUser" . | squote }}
+  # A granted Job keeps its slots if its request is removed.
   - name: requested-as-a-whole
     expression: >-
-      {{ include "sluice.job.requestsSlots" "oldObject" }}
+      'sluice.dev/granted' in oldObject.metadata.?annotations.orValue({})
+      || {{ include "sluice.job.requestsSlots" "oldObject" }}
   variables:
   - name: annotations
     expression: object.metadata.?annotations.orValue({})
@@ -93,6 +95,29 @@ spec:
       object.spec.?parallelism.orValue(1) == 0 && !object.spec.?suspend.orValue(false)
       && object.spec.?activeDeadlineSeconds == oldObject.spec.?activeDeadlineSeconds
       && variables.keepsAttempt && variables.keepsManagedLabel
+  - name: parallelPods
+    expression: >-
+      {{ include "sluice.job.parallelPods" "object.spec" }}
+  - name: addsPods
+    expression: >-
+      {{ include "sluice.job.addsPods" . }}
+  - name: counts
+    expression: >-
+      {{ include "sluice.job.counts" "variables.annotations" }}
+  - name: oldCounts
+    expression: >-
+      {{ include "sluice.job.counts" "variables.oldAnnotations" }}
+  {{- $record := "variables.oldAnnotations[?'sluice.dev/granted'].orValue('')" }}
+  # The record has no counts for locks and rates.
+  - name: grantedCounts
+    expression: >-
+      {{ include "sluice.job.recorded" (list "slots" $record) }}
+  # The most pods that the grant record allows, if it has a limit. A Job that was granted without pods gets one slot per pod.
+  - name: grantedPods
+    expression: >-
+      variables.grantedCounts.size() == 0 ? []
+      : {{ include "sluice.job.recorded" (list "parallelPods" $record) }}
+        .map(pods, pods == 0 ? variables.grantedCounts.min() : pods)
   - name: bypasses
     expression: >-
       {{ include "sluice.bypasses" . }}
@@ -144,9 +169,18 @@ spec:
       Sluice is failing this Job, because it timed out waiting for slots or was superseded. Retry this write once the Job
       has failed; to run the work, create a new Job
     reason: Forbidden
+  # Pods can share a slot, so a write that also requests more slots is as valid as a new Job.
   - expression: >-
-      !{{ include "sluice.job.outgrowsSlots" . }}
-      || {{ include "sluice.mistakes.isOwnedOrRestored" . }}
+      !variables.addsPods || !variables.wasWaiting || variables.counts.all(count, count >= variables.parallelPods)
+      || variables.counts.sum() > variables.oldCounts.sum()
+    message: >-
+      this Job is waiting for fewer slots than it would run pods in parallel, which would exceed the limit. Raise the count in
+      sluice.dev/slots in the same write; for a Job that scales, put the annotation in spec.template.metadata.annotations
+    reason: Forbidden
+  - expression: >-
+      !variables.addsPods || (variables.grantedPods.all(pods, pods >= variables.parallelPods)
+        && (!{{ include "sluice.job.outgrowsOldGrant" . }}
+          || {{ include "sluice.mistakes.isOwnedOrRestored" . }}))
     message: >-
       {{- include "sluice.job.outgrowsSlotsMessage" . | nindent 6 }}
     reason: Forbidden

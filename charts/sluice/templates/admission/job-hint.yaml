@@ -37,7 +37,7 @@ spec:
       || {{ $dropsRequest }}
       || {{ $isReprioritised }}
       || ({{ $isGranted }} && ({{ $isSuspended }} || {{ $isEdited }}
-        || {{ include "sluice.job.outgrowsSlots" . }}))
+        || {{ include "sluice.job.outgrowsOldGrant" . }}))
   # If the pod template also has a request, that one applies, and the "hint" policy compares the two.
   - name: requests-outside-its-template
     expression: >-
@@ -127,7 +127,7 @@ spec:
       automatically
   # The "job-guard" policy denies this edit of other Jobs.
   - expression: >-
-      !variables.hasSlots || !{{ include "sluice.job.outgrowsSlots" . }}
+      !variables.hasSlots || !{{ include "sluice.job.outgrowsOldGrant" . }}
       || !{{ include "sluice.mistakes.isOwnedOrRestored" . }}
     message: >-
       {{- include "sluice.job.outgrowsSlotsMessage" . | nindent 6 }}

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use super::claim_view::{ClaimPhase, LeaseTerms, RevokeReason};
 use super::command::PatchKind;
 use super::ids::{Attempt, Batch, HolderKind, Name, SlotCount, Uid, Version};
+use super::job_view::JobSize;
 use super::limit_key::LimitKey;
 use super::limit_object::{Condition, Decay, LimitSpec, LimitState};
 use super::request_view::{GrantedLease, RequestText, Workload};
@@ -307,6 +308,8 @@ pub struct OpenGate {
     pub labels: Vec<(Name, Option<Name>)>,
     /// The labels that a whole Job has only in its pod template.
     pub inherited_labels: Vec<Name>,
+    /// The size of a whole Job. The patch records it, and tests that it is unchanged.
+    pub job_size: Option<JobSize>,
     /// The attempt being granted.
     pub attempt: Attempt,
     /// The granted leases.

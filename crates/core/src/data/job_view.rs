@@ -20,6 +20,25 @@ pub struct JobView {
     /// The Job has stopped waiting and was resumed without pods, so that the Job controller fails
     /// it.
     pub failing: bool,
+    /// The fields that bound the number of its pods.
+    pub size: JobSize,
+}
+
+/// The fields of a Job's spec that bound the number of its pods. A field is `None` if it is absent.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
+pub struct JobSize {
+    /// The value of `spec.parallelism`.
+    pub parallelism: Option<u32>,
+    /// The value of `spec.completions`.
+    pub completions: Option<u32>,
+}
+
+impl JobSize {
+    /// Returns the highest number of pods that run in parallel.
+    pub fn parallel_pods(self) -> u32 {
+        let parallelism = self.parallelism.unwrap_or(1);
+        parallelism.min(self.completions.unwrap_or(parallelism))
+    }
 }
 
 /// The summary of a consistent list of a Job's pods.

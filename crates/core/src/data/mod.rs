@@ -38,7 +38,7 @@ pub(crate) use ids::sum;
 pub use ids::{
     Amount, Attempt, Batch, Epoch, HolderKind, LOCK_SLOTS, Name, SlotCount, Token, Uid, Version,
 };
-pub use job_view::{JobPodList, JobPods, JobView};
+pub use job_view::{JobPodList, JobPods, JobSize, JobView};
 pub use labels::Labels;
 pub use limit_key::{LimitKey, LimitKeyParts, LimitKind, SEGMENT_SEPARATOR};
 pub(crate) use limit_object::INACTIVE;

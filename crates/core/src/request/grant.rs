@@ -298,6 +298,7 @@ impl Request {
             text: Arc::clone(&plan.text),
             labels: plan.labels.clone(),
             inherited_labels,
+            job_size: self.view.job.map(|job| job.size),
             attempt: plan.attempt,
             leases,
             finalizers: adds_finalizer.then(|| Arc::clone(&self.view.finalizers)),

@@ -14,6 +14,10 @@ pub(crate) const SUSPENDED: JobView = JobView {
     is_unready: false,
     terminating: 0,
     failing: false,
+    size: crate::data::JobSize {
+        parallelism: Some(1),
+        completions: Some(1),
+    },
 };
 
 /// Returns a fault-free cluster with one controller and these limits, given as names and slot
