@@ -5149,6 +5149,8 @@ spec:
 ---
 # Validates the request annotations of a new pod, and reports the invalid entry. The "guard" policy validates edits.
 # In an excluded namespace, it only denies a request that would have no effect.
+#
+# It also denies a pod that has missed an enforcing pod rule, because no mutation was active.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:

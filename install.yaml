@@ -2633,6 +2633,7 @@ metadata:
     app.kubernetes.io/instance: sluice
     app.kubernetes.io/version: "0.1.0"
     app.kubernetes.io/part-of: sluice
+    app.kubernetes.io/component: mutation
   annotations:
     argocd.argoproj.io/sync-wave: "-1"
 spec:
@@ -2742,6 +2743,7 @@ metadata:
     app.kubernetes.io/instance: sluice
     app.kubernetes.io/version: "0.1.0"
     app.kubernetes.io/part-of: sluice
+    app.kubernetes.io/component: mutation
   annotations:
     argocd.argoproj.io/sync-wave: "-1"
 spec:
@@ -2786,6 +2788,7 @@ metadata:
     app.kubernetes.io/instance: sluice
     app.kubernetes.io/version: "0.1.0"
     app.kubernetes.io/part-of: sluice
+    app.kubernetes.io/component: mutation
   annotations:
     argocd.argoproj.io/sync-wave: "-1"
 spec:
@@ -2866,6 +2869,7 @@ metadata:
     app.kubernetes.io/instance: sluice
     app.kubernetes.io/version: "0.1.0"
     app.kubernetes.io/part-of: sluice
+    app.kubernetes.io/component: mutation
   annotations:
     argocd.argoproj.io/sync-wave: "-1"
 spec:
@@ -2968,6 +2972,7 @@ metadata:
     app.kubernetes.io/instance: sluice
     app.kubernetes.io/version: "0.1.0"
     app.kubernetes.io/part-of: sluice
+    app.kubernetes.io/component: mutation
   annotations:
     argocd.argoproj.io/sync-wave: "-1"
 spec:
@@ -3133,6 +3138,7 @@ metadata:
     app.kubernetes.io/instance: sluice
     app.kubernetes.io/version: "0.1.0"
     app.kubernetes.io/part-of: sluice
+    app.kubernetes.io/component: mutation
   annotations:
     argocd.argoproj.io/sync-wave: "-1"
 spec:
@@ -3226,6 +3232,7 @@ metadata:
     app.kubernetes.io/instance: sluice
     app.kubernetes.io/version: "0.1.0"
     app.kubernetes.io/part-of: sluice
+    app.kubernetes.io/component: mutation
   annotations:
     argocd.argoproj.io/sync-wave: "-1"
 spec:
@@ -3273,6 +3280,7 @@ metadata:
     app.kubernetes.io/instance: sluice
     app.kubernetes.io/version: "0.1.0"
     app.kubernetes.io/part-of: sluice
+    app.kubernetes.io/component: mutation
   annotations:
     argocd.argoproj.io/sync-wave: "-1"
 spec:
@@ -3287,6 +3295,7 @@ metadata:
     app.kubernetes.io/instance: sluice
     app.kubernetes.io/version: "0.1.0"
     app.kubernetes.io/part-of: sluice
+    app.kubernetes.io/component: mutation
   annotations:
     argocd.argoproj.io/sync-wave: "-1"
 spec:
@@ -3301,6 +3310,7 @@ metadata:
     app.kubernetes.io/instance: sluice
     app.kubernetes.io/version: "0.1.0"
     app.kubernetes.io/part-of: sluice
+    app.kubernetes.io/component: mutation
   annotations:
     argocd.argoproj.io/sync-wave: "-1"
 spec:
@@ -3315,6 +3325,7 @@ metadata:
     app.kubernetes.io/instance: sluice
     app.kubernetes.io/version: "0.1.0"
     app.kubernetes.io/part-of: sluice
+    app.kubernetes.io/component: mutation
   annotations:
     argocd.argoproj.io/sync-wave: "-1"
 spec:
@@ -3329,6 +3340,7 @@ metadata:
     app.kubernetes.io/instance: sluice
     app.kubernetes.io/version: "0.1.0"
     app.kubernetes.io/part-of: sluice
+    app.kubernetes.io/component: mutation
   annotations:
     argocd.argoproj.io/sync-wave: "-1"
 spec:
@@ -3343,6 +3355,7 @@ metadata:
     app.kubernetes.io/instance: sluice
     app.kubernetes.io/version: "0.1.0"
     app.kubernetes.io/part-of: sluice
+    app.kubernetes.io/component: mutation
   annotations:
     argocd.argoproj.io/sync-wave: "-1"
 spec:
@@ -3357,6 +3370,7 @@ metadata:
     app.kubernetes.io/instance: sluice
     app.kubernetes.io/version: "0.1.0"
     app.kubernetes.io/part-of: sluice
+    app.kubernetes.io/component: mutation
   annotations:
     argocd.argoproj.io/sync-wave: "-1"
 spec:
@@ -5842,6 +5856,8 @@ spec:
 ---
 # Validates the request annotations of a new pod, and reports the invalid entry. The "guard" policy validates edits.
 # In an excluded namespace, it only denies a request that would have no effect.
+#
+# It also denies a pod that has missed an enforcing pod rule, because no mutation was active.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:

@@ -29,6 +29,7 @@ The type and metadata of a mutating policy or its binding. Argument: a list of t
 the release's prefix, and the kind.
 
 Argo CD waits two seconds between waves, so API servers load the policies before it removes the webhook that they replace.
+With kubectl, users apply the objects with the component label first.
 */}}
 {{- define "sluice.mutatingHeader" -}}
 {{- $root := index . 0 -}}
@@ -37,6 +38,7 @@ kind: {{ index . 2 }}
 metadata:
   name: {{ include "sluice.fullname" $root }}-{{ index . 1 }}
   labels: {{- include "sluice.labels" $root | nindent 4 }}
+    app.kubernetes.io/component: mutation
   annotations:
     argocd.argoproj.io/sync-wave: "-1"
 {{- end -}}

@@ -1,5 +1,5 @@
 {{/*
-Pod rules (admission.podRules): validation, and their translation to CEL for the "gate" policy.
+Pod rules (admission.podRules): validation, and their translation to CEL for the "gate" and "request" policies.
 
 The webhook applies the same rules in src/webhook/pod_rules.rs. tests/data/cases/pod_rules.yaml is run against both.
 */}}
@@ -142,6 +142,12 @@ name. Argument: the rule. */}}
 {{- if eq .nodeNamePolicy "Skip" }} && {{ include "sluice.canWait" . | replace "\n         " "" }}{{ end }})
 {{- end -}}
 
+{{/* CEL: a rule selects the pod. Argument: the rule. */}}
+{{- define "sluice.rules.matches" -}}
+{{ include "sluice.rules.mayMatch" . }}
+{{- include "sluice.rules.selects" (dict "labels" "namespaceObject.metadata.labels" "requirements" .namespaces) }}
+{{- end -}}
+
 {{/* CEL: no rule applies to mirror pods, or to Sluice's own pods. Any user can set the mirror annotation or an owner reference. */}}
 {{- define "sluice.rules.notExempt" -}}
 !('kubernetes.io/config.mirror' in object.metadata.?annotations.orValue({}) && 'system:nodes' in request.userInfo.groups)
@@ -159,6 +165,11 @@ variables.annotations[?'{{ . }}'].orValue('').split(',').map(e, e.trim())
 .map(e, e.startsWith('{{ . }}/') ? request.namespace + e.substring({{ len . }}) : e.contains('/') ? e : request.namespace + '/' + e)
 {{- end -}}
 
+{{/* CEL: removes the default mode from a list of locks. */}}
+{{- define "sluice.rules.withoutDefaultMode" -}}
+.map(e, e.endsWith(':exclusive') ? e.substring(0, e.size() - 10) : e)
+{{- end -}}
+
 {{/* CEL: what a rule adds to a pod, including its record. Entries are compared by "id". Argument: the rule. */}}
 {{- define "sluice.rules.additions" -}}
 {{- $additions := list -}}
@@ -174,17 +185,8 @@ variables.annotations[?'{{ . }}'].orValue('').split(',').map(e, e.trim())
 [{{ join ", " $additions }}]
 {{- end -}}
 
-{{/* The variables of the "gate" policy that find the entries to add. The ledger sums repeated entries, so an entry that is
-already listed is not added, which also makes a reinvocation idempotent. */}}
-{{- define "sluice.rules.variables" -}}
-- name: additions
-  expression: >-
-    !({{ include "sluice.rules.notExempt" . }}) ? [] : []
-    {{- range include "sluice.rules" . | fromJsonArray }}
-    + ({{ include "sluice.rules.mayMatch" . }}
-    {{- include "sluice.rules.selects" (dict "labels" "namespaceObject.metadata.labels" "requirements" .namespaces) }}
-      ? {{ include "sluice.rules.additions" . }} : [])
-    {{- end }}
+{{/* The variable with the entries that a pod lists, by annotation, in the form in which they are compared. */}}
+{{- define "sluice.rules.listedVariable" -}}
 - name: listed
   expression: >-
     {'sluice.dev/rules': {{ include "sluice.rules.listed" "sluice.dev/rules" }},
@@ -193,8 +195,21 @@ already listed is not added, which also makes a reinvocation idempotent. */}}
       {{ include "sluice.rules.qualified" "climit" }},
     {{- end }}
     'sluice.dev/locks': {{ include "sluice.rules.listed" "sluice.dev/locks" }}
-      .map(e, e.endsWith(':exclusive') ? e.substring(0, e.size() - 10) : e)
+      {{ include "sluice.rules.withoutDefaultMode" . }}
       {{ include "sluice.rules.qualified" "lock" }}}
+{{- end -}}
+
+{{/* The variables of the "gate" policy that find the entries to add. The ledger sums repeated entries, so an entry that is
+already listed is not added, which also makes a reinvocation idempotent. */}}
+{{- define "sluice.rules.variables" -}}
+- name: additions
+  expression: >-
+    !({{ include "sluice.rules.notExempt" . }}) ? [] : []
+    {{- range include "sluice.rules" . | fromJsonArray }}
+    + ({{ include "sluice.rules.matches" . }}
+      ? {{ include "sluice.rules.additions" . }} : [])
+    {{- end }}
+{{ include "sluice.rules.listedVariable" . }}
 - name: ids
   expression: variables.additions.map(a, a['key'] + ' ' + a['id'])
 - name: missing
@@ -214,4 +229,35 @@ already listed is not added, which also makes a reinvocation idempotent. */}}
         .map(k, JSONPatch{op: 'add', path: '/metadata/annotations/' + jsonpatch.escapeKey(k),
           value: (variables.annotations[?k].orValue('').trim() == '' ? '' : variables.annotations[k] + ', ')
             + variables.missing.filter(a, a['key'] == k).map(a, a['entry']).join(', ')})
+{{- end -}}
+
+{{/* The enforcing rules as a JSON list: those without a pod selector. A later webhook can add the label that any other rule
+selects, and a tenant can omit it. */}}
+{{- define "sluice.rules.enforcing" -}}
+{{- $rules := list -}}
+{{- range include "sluice.rules" . | fromJsonArray }}{{ if not .pods }}{{ $rules = append $rules . }}{{ end }}{{ end -}}
+{{- toJson $rules -}}
+{{- end -}}
+
+{{/* The variables of the "request" policy that find the enforcing rules that a pod has missed.
+
+API servers load that policy and the mutation separately, and old controllers serve the webhook during a rollout. The pod's own
+record therefore defines the entries, so that editing a rule denies no pod. */}}
+{{- define "sluice.rules.missedVariables" -}}
+{{ include "sluice.rules.listedVariable" . }}
+- name: requested
+  expression: >-
+    variables.listed['sluice.dev/slots'] + variables.listed['sluice.dev/rate-limits'] + variables.listed['sluice.dev/locks']
+- name: enforcingRules
+  expression: >-
+    !(variables.isServed && {{ include "sluice.rules.notExempt" . }}) ? [] : []
+    {{- range include "sluice.rules.enforcing" . | fromJsonArray }}
+    + ({{ include "sluice.rules.matches" . }} ? [{{ squote .name }}] : [])
+    {{- end }}
+- name: missedRules
+  expression: >-
+    variables.enforcingRules.filter(rule, [variables.listed['sluice.dev/rules'].filter(pair, pair.startsWith(rule + '='))
+        .map(pair, pair.split('=')[1]){{ include "sluice.rules.withoutDefaultMode" . }}
+        .map(e, e.contains('/') ? e : request.namespace + '/' + e)]
+      .all(recorded, recorded.size() == 0 || !sets.contains(variables.requested, recorded)))
 {{- end -}}

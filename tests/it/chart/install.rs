@@ -19,6 +19,8 @@ const NEWER: &str = "install.yaml";
 /// For Kubernetes 1.33 to 1.35.
 const OLDER: &str = "install-before-1.36.yaml";
 const SHOP_RULE: &str = r#"admission.podRules=[{"name": "shop", "namespaceSelector": {}, "podSelector": {"matchLabels": {"app": "shop"}}, "slots": ["gpu"]}]"#;
+/// The warning of `sluice check` between the two steps that replace the webhook.
+const BOTH: &str = "both the mutating policies and the webhook";
 /// Prints a pod that [`SHOP_RULE`] selects.
 const CREATE_SHOP_POD: &str = "kubectl run p --image=none -l app=shop --dry-run=server -o yaml";
 
@@ -38,6 +40,17 @@ async fn install_manifests_match_the_chart() {
             std::fs::read(&path).unwrap() == manifest.as_bytes(),
             "{file} is out of date: run `SLUICE_BLESS=1 tests/run --test it chart::install`"
         );
+    }
+}
+
+/// docs/upgrading.md applies these objects first.
+#[tokio::test]
+async fn component_label_selects_exactly_the_mutating_policies() {
+    for object in rendered(NEWEST, &[]).await {
+        let kind = object["kind"].as_str().unwrap();
+        let component = &object["metadata"]["labels"]["app.kubernetes.io/component"];
+        let is_mutating = kind.starts_with("MutatingAdmissionPolicy");
+        assert_eq!(component == "mutation", is_mutating, "{}", object["metadata"]);
     }
 }
 
@@ -91,8 +104,12 @@ async fn policies_replace_the_webhook_without_pruning() {
             ))
             .await;
         prints(CREATE_SHOP_POD, "failed calling webhook").await;
+        let staged = format!("{flag} -l app.kubernetes.io/component=mutation");
+        apply(&staged, &policies).await;
+        prints("sluice check", BOTH).await;
         apply(flag, &policies).await;
         prints(CREATE_SHOP_POD, "schedulingGates").await;
+        assert!(!shell.run("sluice check || true").await.contains(BOTH));
         wait_until_gating(&pods).await;
     }
     apply("", &configuration).await;

@@ -78,6 +78,45 @@ async fn way_back_under_flux_does_not_use_helm() {
 
 mod long {
     use super::*;
+    use crate::chart::running_release::{run_hook, wait_for_hook_pod};
+
+    #[tokio::test]
+    async fn enforcing_rule_ends_with_switch_off_and_uninstall_under_both_mechanisms() {
+        let cluster = HelmCluster::start().await;
+        let shell = Shell::open(&cluster.plane, &cluster.team).await;
+        let rule = serde_json::json!([{"name": "tenants", "podSelector": {}, "slots": ["gpu"],
+            "namespaceSelector": {"matchLabels": {"kubernetes.io/metadata.name": cluster.team}}}]);
+        let rule = format!("admission.podRules={rule}");
+        let webhook = [&rule, r#"admission.policy="webhook""#];
+        let expect_pod = async |expected: &str| {
+            let create = "kubectl run p --image=none --dry-run=server \
+                          -o 'jsonpath=gates:{.spec.schedulingGates}.' 2>&1 || true";
+            wait_for(expected, async || {
+                let output = shell.run(create).await;
+                output.contains(expected).then_some(()).ok_or(output)
+            })
+            .await;
+        };
+        let add_policies = async || {
+            cluster.helm.upgrade(&[&rule]).await.unwrap();
+            expect_pod("failed calling webhook").await;
+            let check = shell.run("sluice check || true").await;
+            assert!(check.contains("both the mutating policies and"), "{check}");
+        };
+
+        cluster.helm.install(&webhook).await.unwrap();
+        add_policies().await;
+        shell.run("sluice switch-off").await;
+        expect_pod("gates:.").await;
+
+        cluster.helm.upgrade(&webhook).await.unwrap();
+        add_policies().await;
+        let mut uninstall = cluster.helm.start(&["uninstall", RELEASE, "-n", NAMESPACE]);
+        let hook = wait_for_hook_pod(&cluster.plane.client()).await;
+        run_hook(&cluster.plane, &hook).await;
+        assert!(uninstall.wait().await.unwrap().success());
+        expect_pod("gates:.").await;
+    }
 
     #[tokio::test]
     async fn switch_off_fails_if_it_cannot_find_what_gates_pods() {

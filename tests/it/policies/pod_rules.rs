@@ -3,6 +3,7 @@
 //!
 //! Rules change the "gate" policy, so these tests have dedicated control planes.
 
+mod enforcement;
 mod later_webhook;
 mod table;
 
@@ -11,6 +12,7 @@ use std::process::Command;
 use serde_json::{Value, json};
 use sluice_testenv::{ControlPlane, Options};
 
+use self::enforcement::missed_rule_is_denied;
 use self::table::Table;
 use super::cluster::{OLDEST, annotation, create_dry, is_gated, pod, workload};
 use super::replicas::Replicas;
@@ -25,6 +27,7 @@ async fn by_policy() {
     table.run(release.fixture.plane()).await;
     pods_wait_for_the_limit(&release.fixture).await;
     workloads_wait_like_pods(&release.fixture).await;
+    missed_rule_is_denied(release.fixture.plane(), "mutatingadmissionpolicybinding").await;
 
     let moved = table.value().replace("shared/batch", "shared/moved");
     let without_controller = async |fixture: &Fixture| {
@@ -48,18 +51,22 @@ async fn by_webhook() {
     let plane = ControlPlane::start(options.without_scheduler())
         .await
         .unwrap();
-    Helm::on(&plane)
-        .await
-        .install(&[&table.value()])
-        .await
-        .unwrap();
+    let helm = Helm::on(&plane).await;
+    helm.install(&[&table.value()]).await.unwrap();
     let mut replicas = Replicas::start(&plane).await;
     table.run(&plane).await;
 
     replicas.kill().await;
+    missed_rule_is_denied(&plane, "mutatingwebhookconfiguration").await;
+
+    helm.upgrade(&[&table.value()]).await.unwrap();
     let (client, plain) = (plane.client(), pod("plain", json!({})));
-    let error = create_dry(&client, "tenant", &plain).await.unwrap_err();
-    assert!(error.contains("tenants.rules.sluice.dev"), "{error}");
+    wait_for("the restored webhook to fail", async || {
+        let error = create_dry(&client, "tenant", &plain).await.unwrap_err();
+        let is_webhook = error.contains("tenants.rules.sluice.dev");
+        is_webhook.then_some(()).ok_or(error)
+    })
+    .await;
     create_dry(&client, "plain", &plain).await.unwrap();
 
     sluice(&plane, "switch-off");

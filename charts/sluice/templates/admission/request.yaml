@@ -1,6 +1,9 @@
 {{- if .Values.admission.guards }}
+{{- $enforcing := include "sluice.rules.enforcing" . | fromJsonArray }}
 # Validates the request annotations of a new pod, and reports the invalid entry. The "guard" policy validates edits.
 # In an excluded namespace, it only denies a request that would have no effect.
+#
+# It also denies a pod that has missed an enforcing pod rule, because no mutation was active.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -30,7 +33,10 @@ spec:
         || {{ include "sluice.hasOurs" "object.metadata.finalizers" }}
         || (has(object.spec.schedulingGates) && object.spec.schedulingGates.exists(g, g.name == 'sluice.dev/slots'))
         || (!{{ include "sluice.hasWorkloadController" "object" }}
-          && {{ include "sluice.mistakes.hasRequestLabel" "object.metadata" }}))
+          && {{ include "sluice.mistakes.hasRequestLabel" "object.metadata" }})
+        {{- range $enforcing }}
+        || {{ include "sluice.rules.mayMatch" . }}
+        {{- end }})
       && (({{ include "sluice.serves" . }})
         || ({{ include "sluice.watches" . }} && {{ include "sluice.hasOurs" "object.metadata.annotations" }}))
       && request.userInfo.username != {{ include "sluice.controllerUser" . | squote }}
@@ -63,6 +69,9 @@ spec:
         || object.metadata.?labels[?'sluice.dev/managed'].orValue('') == 'true' ? []
       : [{{ include "sluice.keys.resources" . }}].filter(k, k in object.metadata.?annotations.orValue({}))
         .map(k, {{ include "sluice.mistakes.namespaceIsExcluded" (dict "key" "k" "path" "'metadata.'") }})
+  {{- if $enforcing }}
+  {{- include "sluice.rules.missedVariables" . | nindent 2 }}
+  {{- end }}
   validations:
   - expression: >-
       !variables.requestsSlots || object.spec.?nodeName.orValue('') == ''
@@ -119,6 +128,13 @@ spec:
       the controller watches only pods with that label
   - expression: variables.mistakes.size() == 0
     messageExpression: variables.mistakes[0]
+  {{- if $enforcing }}
+  - expression: variables.missedRules.size() == 0
+    messageExpression: >-
+      'the pod rule ' + variables.missedRules[0] + ' (chart value admission.podRules) was not applied, so this pod would run'
+      + ' without its limit. Retry, because Sluice may be changing its rules; if this persists, ask a cluster administrator to'
+      + ' run `sluice check`'
+  {{- end }}
 ---
 {{ include "sluice.binding" (list . "request" "Deny") }}
 {{- end }}

@@ -10,6 +10,7 @@ use super::deployment::Release;
 use super::preflight::{LEGACY_MANIFEST, MANIFEST, WEBHOOK_VALUES};
 use super::{CheckStatus, Finding};
 use crate::api::names;
+use crate::cli::admin::ungate_all::bindings;
 use crate::cli::api_error;
 use crate::cli::args::is_namespace_absent;
 use crate::cli::command_line::changes;
@@ -63,6 +64,30 @@ async fn check_in(
     [gates, guards]
 }
 
+/// Warns if the webhook is still served and registered beside the mutating policies that replace it.
+pub(super) async fn both_mechanisms(client: &Client, release: &Release) -> Option<Finding> {
+    release.webhook_port()?;
+    // The dry run has tested the gate, so a user who cannot read these objects misses only this advice.
+    let name = gate_name(release);
+    let has_both = bindings::has_policy_and_webhook(client, &name).await;
+    has_both.then(|| {
+        Finding::warning(
+            "admission",
+            "both the mutating policies and the webhook are installed, so pods that request slots \
+             are denied while no controller is running",
+            format!(
+                "to remove the webhook, {}",
+                release.admission_remedy("admission.policy=webhook")
+            ),
+        )
+    })
+}
+
+/// Returns the name of a release's webhook configuration, and of the policy binding that replaces it.
+fn gate_name(release: &Release) -> String {
+    format!("{}-gate", kube::ResourceExt::name_any(&release.deployment))
+}
+
 /// Returns whether Sluice would gate or deny a new pod with a request, according to a dry run.
 pub(crate) async fn blocks_new_pods(
     client: &Client,
@@ -97,7 +122,7 @@ fn lacks_gate(response: &Result<Pod, Error>) -> bool {
 }
 
 fn leftover_webhook(release: &Release) -> Finding {
-    let name = format!("{}-gate", kube::ResourceExt::name_any(&release.deployment));
+    let name = gate_name(release);
     Finding::failed(
         "admission",
         format!(

@@ -121,6 +121,7 @@ async fn check_installation(context: &CheckContext, namespace: Option<&str>) -> 
                 findings.extend(
                     admission::check(&context.client, Some(release), &server.namespace).await,
                 );
+                findings.extend(admission::both_mechanisms(&context.client, release).await);
                 findings.push(release.replicas());
                 findings.extend(placement::check(context, release).await);
                 findings.push(release.leader(context).await);

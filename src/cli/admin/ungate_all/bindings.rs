@@ -101,6 +101,21 @@ pub(crate) async fn find(
     Ok(found)
 }
 
+/// Returns whether both a mutating policy binding and a configuration with webhooks have this name.
+/// An object that cannot be read counts as missing.
+pub(crate) async fn has_policy_and_webhook(client: &Client, name: &str) -> bool {
+    let reads = MUTATING_KINDS
+        .map(|(version, kind)| async move { api(client, version, kind).get(name).await.ok() });
+    let found = futures::future::join_all(reads).await;
+    let has = |field: &str| {
+        found
+            .iter()
+            .flatten()
+            .any(|object| !object.data[field].is_null())
+    };
+    has("spec") && has("webhooks")
+}
+
 /// Returns `true` if an object has this suffix, and either the chart's label or a release's name.
 fn is_ours(object: &DynamicObject, suffix: &str, releases: &[Release]) -> bool {
     let name = object.name_any();
