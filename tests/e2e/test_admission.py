@@ -11,7 +11,7 @@ def mechanism(request, installation):
     if request.param == "policies" and installation.default_mechanism != "policies":
         pytest.skip("mutating admission policies need Kubernetes 1.36")
     installation.ensure(request.param)
-    webhooks = run("kubectl get mutatingwebhookconfiguration sluice-gate -o jsonpath={.webhooks}").stdout
+    webhooks = run("kubectl get mutatingwebhookconfiguration sluice-gate --ignore-not-found -o yaml").stdout
     assert ("clientConfig" in webhooks) == (request.param == "webhook")
     return request.param
 

@@ -166,6 +166,12 @@ The webhook has one configuration for pods and Jobs. */}}
 {{- toJson $names -}}
 {{- end -}}
 
+{{/* Non-empty if Helm can query a cluster. Every cluster has this ClusterRole, and every installer may get it, because the chart
+has ClusterRoles. */}}
+{{- define "sluice.isConnected" -}}
+{{- if lookup "rbac.authorization.k8s.io/v1" "ClusterRole" "" "system:discovery" }}true{{ end -}}
+{{- end -}}
+
 {{/* Non-empty on GKE. Some tools pass the version without its suffix, so GKE is also recognised by an API group. */}}
 {{- define "sluice.isGke" -}}
 {{- if or (contains "-gke" .Capabilities.KubeVersion.Version) (.Capabilities.APIVersions.Has "networking.gke.io/v1") }}true{{ end -}}

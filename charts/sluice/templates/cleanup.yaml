@@ -1,7 +1,6 @@
 {{- /* Only Helm runs a hook at the right time: kubectl would create this Job during the install, and switch Sluice off.
-`lookup` finds nothing unless Helm is connected to a cluster; a connected render also needs --no-hooks. Every cluster
-has this ClusterRole, and every installer may get it, because the chart has ClusterRoles. */}}
-{{- if and .Values.cleanup.ungateOnUninstall (lookup "rbac.authorization.k8s.io/v1" "ClusterRole" "" "system:discovery") }}
+A connected render therefore needs --no-hooks. */}}
+{{- if and .Values.cleanup.ungateOnUninstall (include "sluice.isConnected" .) }}
 {{- $name := include "sluice.cleanupName" . }}
 {{- $labels := include "sluice.labels" . }}
 {{- $bindings := include "sluice.gatingBindings" . | fromJsonArray }}

@@ -50,7 +50,12 @@ async fn component_label_selects_exactly_the_mutating_policies() {
         let kind = object["kind"].as_str().unwrap();
         let component = &object["metadata"]["labels"]["app.kubernetes.io/component"];
         let is_mutating = kind.starts_with("MutatingAdmissionPolicy");
-        assert_eq!(component == "mutation", is_mutating, "{}", object["metadata"]);
+        assert_eq!(
+            component == "mutation",
+            is_mutating,
+            "{}",
+            object["metadata"]
+        );
     }
 }
 
@@ -171,9 +176,10 @@ async fn helm_removes_the_webhook_one_upgrade_after_it_adds_the_policies() {
     assert_eq!(parts().await, [true; 5]);
     assert!(notes.contains("Repeat the upgrade"), "{notes}");
 
-    for _ in 0..2 {
+    // Helm would delete the Service before the configuration.
+    for has_service in [true, false, false] {
         let notes = helm.upgrade(&values).await.unwrap();
-        assert_eq!(parts().await, [false, false, false, false, true]);
+        assert_eq!(parts().await, [false, false, has_service, false, true]);
         assert!(!notes.contains("webhook"), "{notes}");
     }
     let pod = shell.run(CREATE_SHOP_POD).await;
@@ -182,6 +188,7 @@ async fn helm_removes_the_webhook_one_upgrade_after_it_adds_the_policies() {
 
 mod long {
     use super::*;
+    use crate::chart::routes::HELM_4;
 
     /// On an older server, only the unsupported kinds fail to apply, and kubectl's error names the correct file. Applying that file
     /// completes the partial install.
@@ -196,6 +203,44 @@ mod long {
         let hooks: Api<MutatingWebhookConfiguration> = Api::all(plane.client());
         let hook = hooks.get("sluice-gate").await.unwrap();
         assert_eq!(hook.webhooks.unwrap_or_default().len(), 6);
+    }
+
+    /// kubectl still owns the entries after the switch, so a server-side apply cannot remove them.
+    #[tokio::test]
+    async fn helm_4_removes_a_webhook_that_kubectl_has_applied() {
+        let program = sluice_testenv::assets::helm_version(HELM_4).await.unwrap();
+        let bare = Options::default()
+            .without_scheduler()
+            .without_controller_manager();
+        let plane = ControlPlane::start(bare).await.unwrap();
+        let team = plane.namespace("team").await.unwrap();
+        let shell = Shell::open(&plane, &team).await;
+        shell.install("helm", &format!("exec '{}' \"$@\"", program.display()));
+        apply(&plane, OLDER).unwrap();
+        let staged = "-l app.kubernetes.io/component=mutation";
+        shell
+            .run(&format!("kubectl apply -f {NEWER} {staged}"))
+            .await;
+
+        let release = format!(
+            "sluice charts/sluice -n {NAMESPACE} --set image.registry=localhost --force-conflicts"
+        );
+        let parts = async || {
+            let get = format!(
+                "kubectl get deployment,mutatingwebhookconfiguration -n {NAMESPACE} -o yaml"
+            );
+            let objects = shell.run(&get).await;
+            ["- --webhook-addr", "name: gate.sluice.dev"].map(|part| objects.contains(part))
+        };
+        shell
+            .run(&format!("helm install {release} --take-ownership"))
+            .await;
+        assert_eq!(parts().await, [true; 2]);
+        for _ in 0..2 {
+            shell.run(&format!("helm upgrade {release}")).await;
+            assert_eq!(parts().await, [false; 2]);
+        }
+        wait_until_gating(&Api::namespaced(plane.client(), &team)).await;
     }
 
     #[tokio::test]

@@ -9,7 +9,7 @@ use super::running_release::{
 use crate::support::transcript::{documented_output, has_shape};
 use crate::support::{PodFacts as _, Shell, read_repository_file};
 
-const HELM_4: &str = "4.3.3";
+pub(super) const HELM_4: &str = "4.3.3";
 /// Replaces the labels that platform teams usually set.
 const KUSTOMIZATION: &str = "{resources: [install.yaml], labels: [{includeSelectors: true, pairs: \
     {app.kubernetes.io/part-of: platform, app.kubernetes.io/managed-by: kustomize, team: ops}}]}";

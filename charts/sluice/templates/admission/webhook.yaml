@@ -62,19 +62,7 @@ precedes "gate", which then matches. */}}
   matchConditions: {{- toYaml $policy.matchConditions | nindent 2 }}
 {{- end }}
 ---
-apiVersion: v1
-kind: Service
-metadata:
-  name: {{ $service }}
-  namespace: {{ toYaml .Release.Namespace }}
-  labels: {{- $labels | nindent 4 }}
-  annotations:
-    # Argo CD otherwise prunes the Service before it empties the webhook configuration.
-    argocd.argoproj.io/sync-options: PruneLast=true
-spec:
-  selector: {{- include "sluice.selectorLabels" . | nindent 4 }}
-  ports:
-  - {name: webhook, port: 443, targetPort: webhook}
+{{ include "sluice.webhook.serviceObject" . }}
 {{- if .Values.rbac.create }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
@@ -139,7 +127,11 @@ spec:
 ---
 {{ include "sluice.binding" (list . "webhook-cage" "Deny") }}
 {{- end }}
-{{- else if include "sluice.mutates" . }}
+{{- else if (include "sluice.webhook.installed" . | fromJson).hasWebhooks }}
+# This upgrade deletes the webhook configuration. Helm would delete the Service first, so that remains until the next one.
+{{ include "sluice.webhook.serviceObject" . }}
+{{- else if and (include "sluice.mutates" .) (not (include "sluice.isConnected" .)) }}
+{{- /* Helm deletes the configuration instead: its server-side apply would leave the entries that kubectl also owns. */}}
 # Empties the configuration from before the cluster supported mutating admission policies. `kubectl apply`, and Argo CD
 # without pruning, delete no objects, and a fail-closed webhook without a server would deny pods.
 apiVersion: admissionregistration.k8s.io/v1
