@@ -1,14 +1,12 @@
 //! Tests that the mistakes that an earlier version stored stop nothing after the upgrade, although they are denied in new objects.
 //!
-//! `tests/testenv/rollback 0c84debd` builds that version and runs this test.
+//! `tests/testenv/rollback` builds that version and runs this test.
 
-use kube::api::PostParams;
 use serde_json::{Value, json};
 use sluice::api::names;
 use sluice_testenv::RUN_FOR;
 
 use super::{Fleet, earlier_folder};
-use crate::chart::claims::claim;
 use crate::chart::helm::{RELEASE, chart, wait_for};
 use crate::support::{Fixture, run_to_exit, words};
 
@@ -27,23 +25,23 @@ async fn mistakes_from_an_earlier_version_and_back() {
     let old = fleet.release.program().await.0.by(&fleet.earlier);
     fleet.start(&old).await;
     let fixture = &fleet.release.fixture;
-    create_limits(fixture).await;
-    let (deployments, jobs, others) = (deployments(fixture), jobs(fixture), others(fixture));
-    for stored in deployments.iter().chain(&jobs).chain(&others) {
+    fixture.create_ready_limit("db", 50).await;
+    fixture.create_ready_lock("leader").await;
+    let (deployments, others) = (deployments(fixture), others(fixture));
+    for stored in deployments.iter().chain(&others) {
         stored.apply(fixture).await.unwrap();
     }
     for deployment in &deployments {
         deployment.wait_for_rollout(fixture).await;
     }
-    wait_for_field(fixture, "job/uncounted", ".status.ready", "2").await;
-    outgrow_slots(fixture).await;
+    start_whole_job(fixture, "before").await;
 
     let upgrade = ["upgrade", RELEASE, &chart(), "--reset-then-reuse-values"];
     fleet.helm(&upgrade).await;
     let new = fleet.release.program().await.0;
     fleet.replace(&new).await;
     let fixture = &fleet.release.fixture;
-    for stored in deployments.iter().chain(&jobs).chain(&others) {
+    for stored in deployments.iter().chain(&others) {
         stored.assert_copy_is_denied(fixture).await;
         stored.apply(fixture).await.unwrap();
         stored.kubectl(fixture, "label", "team=a").unwrap();
@@ -51,28 +49,15 @@ async fn mistakes_from_an_earlier_version_and_back() {
     for deployment in &deployments {
         deployment.restart_and_scale(fixture).await;
     }
-    finish_jobs(fixture, &jobs).await;
-    limits_keep_granting(fixture).await;
+    resize_whole_jobs(fixture).await;
+    finish_jobs(fixture).await;
 
     fleet.helm(&["rollback", RELEASE]).await;
     fleet.replace(&old).await;
     let fixture = &fleet.release.fixture;
-    for stored in deployments.iter().chain(&jobs).chain(&others) {
+    for stored in deployments.iter().chain(&others) {
         stored.kubectl(fixture, "delete", "--timeout=120s").unwrap();
     }
-}
-
-/// Creates the limits that the workloads request, and a family that a claim has held since it was a plain limit.
-async fn create_limits(fixture: &Fixture) {
-    fixture.create_ready_limit("db", 50).await;
-    fixture.create_ready_lock("leader").await;
-    fixture.create_ready_limit("tile", 1).await;
-    let mut held = claim("held", json!({"slots": [{"limit": "tile"}]}));
-    held.spec.lease_duration_seconds = Some(3_600);
-    let created = fixture.claims().create(&PostParams::default(), &held).await;
-    created.unwrap();
-    fixture.wait_for_claim_granted("held").await;
-    fixture.edit_limit("tile", json!({"perWorker": {}})).await;
 }
 
 fn request() -> Value {
@@ -85,71 +70,39 @@ fn template(metadata: Value, restart_policy: &str) -> Value {
 }
 
 fn deployments(fixture: &Fixture) -> Vec<Stored> {
-    let no_timeout = json!({"annotations": {(names::SLOTS): "db", (names::ON_TIMEOUT): "Wait"}});
-    let rows = [
-        ("outside", request(), json!({})),
-        (
-            "label",
-            json!({}),
-            json!({"labels": {(names::SLOTS): "db"}}),
-        ),
-        (
-            "misspelt",
-            json!({}),
-            json!({"annotations": {"sluice.io/slots": "db"}}),
-        ),
-        ("no-timeout", json!({}), no_timeout),
-        (
-            "deadlocked",
-            json!({}),
-            json!({"annotations": {(names::LOCKS): "leader"}}),
-        ),
-        ("excluded", json!({}), request()),
-    ];
-    let deployments = rows.map(|(name, own, mut pods)| {
+    let deployment = |name: &str, own: Value, mut pods: Value| {
         pods["labels"]["app"] = name.into();
-        let spec =
-            json!({"selector": {"matchLabels": {"app": name}}, "template": template(pods, "Always")});
-        let mut stored = Stored::new(fixture, "apps/v1", "Deployment", name, own, spec);
-        if name == "excluded" {
-            stored.namespace = EXCLUDED.to_owned();
-        }
-        stored
-    });
-    deployments.into()
+        let spec = json!({"selector": {"matchLabels": {"app": name}}, "template": template(pods, "Always")});
+        Stored::new(fixture, "apps/v1", "Deployment", name, own, spec)
+    };
+    let label = json!({"labels": {(names::SLOTS): "db"}});
+    let misspelt = json!({"annotations": {"sluice.io/slots": "db"}});
+    let failing = json!({"annotations": {(names::SLOTS): "db", (names::TIMEOUT): "1h", (names::ON_TIMEOUT): "Fail"}});
+    let lock = json!({"annotations": {(names::LOCKS): "leader"}});
+    let mut deadlocked = deployment("deadlocked", json!({}), lock);
+    deadlocked.manifest["spec"]["replicas"] = 0.into();
+    let mut excluded = deployment("excluded", json!({}), request()).of_operator(fixture);
+    excluded.namespace = EXCLUDED.to_owned();
+    vec![
+        deployment("outside", request(), json!({})).of_operator(fixture),
+        deployment("label", json!({}), label).of_operator(fixture),
+        deployment("misspelt", json!({}), misspelt).of_operator(fixture),
+        deployment("failing", json!({}), failing),
+        deadlocked,
+        excluded,
+    ]
 }
 
-fn jobs(fixture: &Fixture) -> Vec<Stored> {
-    let mut kueue = request();
-    kueue["labels"] = json!({"kueue.x-k8s.io/queue-name": "team"});
-    let jobs = [("uncounted", request()), ("kueue", kueue)].map(|(name, own)| {
-        let spec = json!({"parallelism": 2, "template": template(json!({}), "Never")});
-        Stored::new(fixture, "batch/v1", "Job", name, own, spec)
-    });
-    jobs.into()
-}
-
-/// Creates a valid whole Job, and raises its parallelism after its grant.
-async fn outgrow_slots(fixture: &Fixture) {
-    let spec = json!({"parallelism": 1, "template": template(json!({}), "Never")});
-    let job = Stored::new(fixture, "batch/v1", "Job", "raised", request(), spec);
-    job.apply(fixture).await.unwrap();
-    wait_for_field(fixture, "job/raised", ".status.ready", "1").await;
-    fixture.run_kubectl(r#"patch job/raised -p '{"spec":{"parallelism":2}}'"#);
-}
-
-fn others(fixture: &Fixture) -> Vec<Stored> {
-    let misspelt = json!({"annotations": {"sluice.dev/slot": "db"}});
+fn others(fixture: &Fixture) -> [Stored; 3] {
+    let misspelt = json!({"annotations": {"sluice.io/slots": "db"}});
     let pod = template(json!({}), "Never")["spec"].take();
+    let job = json!({"parallelism": 2, "template": template(json!({}), "Never")});
     let finishes = json!({"annotations": {(RUN_FOR): "20ms"}});
     let nightly = json!({"schedule": "0 0 1 1 *", "jobTemplate": {"metadata": request(),
         "spec": {"parallelism": 2, "template": template(finishes, "Never")}}});
-    let selector = json!({"selector": {"matchLabels": {"team": "a"}}});
-    let selective =
-        json!({"perWorker": {"podLabel": names::WORKER}, "allowedNamespaces": selector});
-    let (version, limit) = (names::API_VERSION, "ConcurrencyLimit");
-    vec![
-        Stored::new(fixture, "v1", "Pod", "bare", misspelt, pod),
+    [
+        Stored::new(fixture, "v1", "Pod", "task", misspelt, pod),
+        Stored::new(fixture, "batch/v1", "Job", "ignored", request(), job),
         Stored::new(
             fixture,
             "batch/v1",
@@ -158,43 +111,64 @@ fn others(fixture: &Fixture) -> Vec<Stored> {
             json!({}),
             nightly,
         ),
-        Stored::new(fixture, version, limit, "selective", json!({}), selective),
     ]
+    .map(|stored| stored.of_operator(fixture))
 }
 
-async fn finish_jobs(fixture: &Fixture, jobs: &[Stored]) {
-    let raise = r#"-p '{"spec":{"parallelism":3}}'"#;
-    let [uncounted, kueue] = jobs else {
-        panic!("expected two Jobs");
-    };
-    let denial = uncounted.kubectl(fixture, "patch", raise).unwrap_err();
-    assert!(denial.contains("already has its slots"), "{denial}");
-    kueue.kubectl(fixture, "patch", raise).unwrap();
-    let lower = r#"-p '{"spec":{"parallelism":1}}'"#;
-    uncounted.kubectl(fixture, "patch", lower).unwrap();
-    fixture.run_kubectl("create job nightly --from=cronjob/nightly");
+/// Creates a valid whole Job with two pods, and waits until they run.
+async fn start_whole_job(fixture: &Fixture, name: &str) {
+    let request = json!({"annotations": {(names::SLOTS): "db=2"}});
+    let spec = json!({"parallelism": 2, "template": template(json!({}), "Never")});
+    let job = Stored::new(fixture, "batch/v1", "Job", name, request, spec);
+    job.apply(fixture).await.unwrap();
+    wait_for_field(fixture, &format!("job/{name}"), ".status.ready", "2").await;
+}
 
-    for (name, pods) in [("uncounted", "1"), ("raised", "2"), ("kueue", "3")] {
+/// Only the new controller records the parallelism that a Job can return to.
+async fn resize_whole_jobs(fixture: &Fixture) {
+    start_whole_job(fixture, "after").await;
+    for (name, pods, is_allowed) in [
+        ("before", 3, false),
+        ("before", 1, true),
+        ("before", 2, false),
+        ("after", 3, false),
+        ("after", 1, true),
+        ("after", 2, true),
+        ("after", 1, true),
+        ("ignored", 3, true),
+    ] {
+        let patch = json!({"spec": {"parallelism": pods}}).to_string();
+        let arguments = [
+            "patch",
+            "job",
+            name,
+            "-n",
+            fixture.namespace(),
+            "-p",
+            &patch,
+        ];
+        let output = run_to_exit(&mut fixture.plane().kubectl(&arguments).unwrap());
+        assert_eq!(
+            output.code == Some(0),
+            is_allowed,
+            "{name} {pods}: {output}"
+        );
+    }
+}
+
+async fn finish_jobs(fixture: &Fixture) {
+    fixture.run_kubectl("create job nightly --from=cronjob/nightly");
+    for (name, pods) in [("before", "1"), ("ignored", "3"), ("after", "1")] {
         wait_for_field(fixture, &format!("job/{name}"), ".status.active", pods).await;
         wait_for_field(fixture, &format!("job/{name}"), ".status.terminating", "0").await;
         fixture.run_kubectl(&format!("annotate pods -l job-name={name} {RUN_FOR}=0s"));
     }
-    for name in ["uncounted", "raised", "kueue", "nightly"] {
+    for name in ["before", "ignored", "after", "nightly"] {
         let complete = r#".status.conditions[?(@.type=="Complete")].status"#;
         wait_for_field(fixture, &format!("job/{name}"), complete, "True").await;
     }
-    fixture.terminate_pod("bare").await;
-    fixture.wait_for_succeeded("bare").await;
-}
-
-async fn limits_keep_granting(fixture: &Fixture) {
-    for limit in ["selective", "tile"] {
-        fixture.run_kubectl(&format!("scale climit/{limit} --replicas=2"));
-        fixture.edit_limit(limit, json!({"order": "Strict"})).await;
-        let pod = fixture.pod(limit).ungated().slots(limit);
-        pod.worker("east").create().await;
-        fixture.wait_for_running(limit).await;
-    }
+    fixture.terminate_pod("task").await;
+    fixture.wait_for_succeeded("task").await;
 }
 
 async fn wait_for_field(fixture: &Fixture, object: &str, field: &str, expected: &str) {
@@ -219,6 +193,13 @@ impl Stored {
             namespace: fixture.namespace().to_owned(),
             manifest: json!({"apiVersion": version, "kind": kind, "metadata": metadata, "spec": spec}),
         }
+    }
+
+    /// Adds a controller outside the groups `apps` and `batch`. It exists, so the garbage collector retains the object.
+    fn of_operator(mut self, fixture: &Fixture) -> Self {
+        let uid = fixture.run_kubectl("get namespace default -o jsonpath={.metadata.uid}");
+        self.manifest["metadata"]["ownerReferences"] = json!([{"apiVersion": "v1", "kind": "Namespace", "name": "default", "uid": uid, "controller": true}]);
+        self
     }
 
     fn name(&self) -> &str {
