@@ -10,7 +10,7 @@ use super::cluster::{
 };
 use super::grammar::{WORKLOADS, whole_job};
 use super::manifests::{RESTORED, owned_by, restored};
-use crate::support::run_to_exit;
+use crate::support::{Shell, read_page, run_to_exit};
 
 const SLOTS: &str = "sluice.dev/slots";
 const KUEUE: &str = "kueue.x-k8s.io/queue-name";
@@ -108,10 +108,18 @@ impl Mistake {
 
     /// Returns whether the mistake lets pods run uncounted, so that it is denied to an operator too (docs/workloads.md).
     fn loses_request(&self) -> bool {
-        let is_whole_job = self.valid["kind"] == "Job" && self.valid["metadata"]["annotations"].is_object();
+        let is_whole_job =
+            self.valid["kind"] == "Job" && self.valid["metadata"]["annotations"].is_object();
         // An operator's Job cannot request slots as a whole.
         is_whole_job
-            || ["is unknown", "use annotations", "move it to", "Kueue", "write gpu=2"].contains(&self.advice)
+            || [
+                "is unknown",
+                "use annotations",
+                "move it to",
+                "Kueue",
+                "write gpu=2",
+            ]
+            .contains(&self.advice)
     }
 
     /// Returns the policies that deny the creation and the edit.
@@ -287,14 +295,30 @@ async fn operators_object_is_denied_only_if_its_pods_would_run_uncounted() {
         (annotated(SLOTS, "db, gpu"), json!({SLOTS: "db"}), true),
         (annotated(locks, "db"), json!({SLOTS: "db"}), true),
         (annotated("sluice.dev/solts", "db"), json!({}), true),
-        (annotated("sluice.dev/lock", "a"), json!({SLOTS: "db"}), true),
+        (
+            annotated("sluice.dev/lock", "a"),
+            json!({SLOTS: "db"}),
+            true,
+        ),
         (labelled(SLOTS, "db"), json!({}), true),
         (annotated(SLOTS, "db"), json!({SLOTS: "gpu, db=2"}), false),
         (annotated(locks, "a"), json!({locks: "a:shared"}), false),
         (annotated(SLOTS, ""), json!({SLOTS: "db"}), false),
-        (annotated("sluice.io/slots", "db"), json!({SLOTS: "db"}), false),
-        (annotated("sluice.dev/timout", "1h"), json!({SLOTS: "db"}), false),
-        (annotated("sluice.dev/timeout", "1h"), json!({SLOTS: "db"}), false),
+        (
+            annotated("sluice.io/slots", "db"),
+            json!({SLOTS: "db"}),
+            false,
+        ),
+        (
+            annotated("sluice.dev/timout", "1h"),
+            json!({SLOTS: "db"}),
+            false,
+        ),
+        (
+            annotated("sluice.dev/timeout", "1h"),
+            json!({SLOTS: "db"}),
+            false,
+        ),
         (labelled("sluice.dev/priority", "1"), json!({}), false),
     ] {
         for kind in ["StatefulSet", "Job"] {
@@ -302,9 +326,47 @@ async fn operators_object_is_denied_only_if_its_pods_would_run_uncounted() {
             let object = owned_by("example.com/v1", "Owner", &object);
             let denial = cluster.create_dry_run(&object).await.err();
             let has_advice = denial.as_ref().map(|text| text.contains("has no effect"));
-            assert_eq!(has_advice, is_denied.then_some(true), "{object}: {denial:?}");
+            assert_eq!(
+                has_advice,
+                is_denied.then_some(true),
+                "{object}: {denial:?}"
+            );
         }
     }
+}
+
+#[tokio::test]
+async fn changelog_lists_the_owners_whose_next_object_is_denied() {
+    let cluster = policy_cluster("listed").await;
+    let correct = json!({"annotations": {SLOTS: "db=2, gpu", "sluice.dev/timeout": "1h"},
+        "labels": {"sluice.dev/worker": "w1"}});
+    let mut objects = vec![pod("case", json!({})), pod("case", correct.clone())];
+    for kind in WORKLOADS {
+        let valid = workload(kind, "case", &correct);
+        objects.push(with(&valid, &annotated(SLOTS, "gpu,db")));
+    }
+    let wrong = mistakes().into_iter().map(|it| with(&it.valid, &it.edit));
+    objects.extend(wrong.filter(|object| object["apiVersion"] != "sluice.dev/v1alpha1"));
+
+    let mut denied = Vec::new();
+    for (index, object) in objects.iter().enumerate() {
+        let name = format!("case-{index:02}");
+        let mut object = owned_by("example.com/v1", "Owner", &named(&name, object));
+        object["metadata"]["ownerReferences"][0]["name"] = name.as_str().into();
+        let created = create_dry(&cluster.operator(), &cluster.namespace, &object).await;
+        denied.extend(created.err().map(|_| format!("Owner/{name}")));
+        cluster.store(&object).await;
+    }
+
+    let changelog = read_page("CHANGELOG.md");
+    let command = changelog.blocks("sh").find(|it| it.contains("$owner"));
+    let shell = Shell::open(cluster.plane, &cluster.namespace).await;
+    let output = shell.run(command.unwrap()).await;
+    let prefix = format!("{} ", cluster.namespace);
+    let listed = output.lines().filter_map(|line| line.strip_prefix(&prefix));
+    assert_eq!(listed.collect::<Vec<_>>(), denied);
+    assert!(denied.len() > 10 && denied.len() < objects.len() - 8);
+    cluster.delete_namespace().await;
 }
 
 #[tokio::test]
@@ -398,7 +460,10 @@ async fn granted_job_raises_its_parallelism_only_up_to_its_record() {
         let job = with(&with(&named(name, &job), &parallelism(2)), &fields);
         cluster.create(&cluster.dev(), &job).await.unwrap();
         let resume = json!({"spec": {"suspend": false}});
-        let grant = with(&resume, &annotated("sluice.dev/granted", record.to_string()));
+        let grant = with(
+            &resume,
+            &annotated("sluice.dev/granted", record.to_string()),
+        );
         let patched = patch_at(&controller, &path(&cluster.namespace, &job), &grant, false).await;
         patched.unwrap();
         job
