@@ -4,7 +4,7 @@
 //! beyond the start of the latest grant. An idle namespace therefore saves no credit.
 //!
 //! Takes from allotments never reach the ledger. Allotments are instead balanced towards an *even
-//! share*, the limit's slots divided among the namespaces that use it (`pooled_claims.rs`).
+//! share*, the limit's slots divided among the namespaces that use it (`ledger/recall.rs`).
 //!
 //! Nothing here is persisted. Tested in `limit/rate/tests/fair_sharing.rs` and `tests/sdk-sim`.
 

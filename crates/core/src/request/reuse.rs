@@ -9,7 +9,7 @@ use super::{Actions, Request};
 use crate::data::{ClaimAction, ClaimPhase, LimitKey, RequestAction, ReusePurpose};
 use crate::limit::Limit;
 use crate::messages::Cause;
-use crate::queue::Context;
+use crate::queue::{Context, PooledClaim};
 
 impl Request {
     /// Records the UID and generation of a limit on which a lease for a reusable claim was just queued.
@@ -46,6 +46,40 @@ impl Request {
                 && context.back_off_of(key, namespace).is_none()
         };
         !context.claims.reuse || !granted.leases.iter().all(|lease| is_reusable(&lease.limit))
+    }
+
+    /// Returns the entry for the index of pooled claims, if this is a reusable claim with a lease on
+    /// the limit.
+    pub(crate) fn as_pooled(&self, key: &LimitKey, context: &Context) -> Option<PooledClaim> {
+        let reuse = self.view.reuse()?;
+        let claim = self.view.claim.as_ref()?;
+        // An order that was withdrawn during its grant has a lease until the abort is durable. A
+        // try-once request must not fail on that lease.
+        if claim.phase == ClaimPhase::Pending && !claim.release {
+            return None;
+        }
+
+        let lease = context.limits.get(key)?.lease(self.uid())?;
+        let mut granted = self.view.granted.iter().flat_map(|grant| &*grant.leases);
+        let granted = granted.find(|granted| granted.limit == *key);
+        let slots = granted
+            .map_or(lease.amount, |granted| granted.amount)
+            .slots();
+        let now = context.now.tick;
+        Some(PooledClaim {
+            client: reuse.program.clone(),
+            namespace: self.view.namespace.clone(),
+            priority: self.view.priority,
+            is_allotment: reuse.purpose == ReusePurpose::Rate,
+            since: now,
+            slots_per_copy: slots.checked_div(reuse.copies.into()).unwrap_or(slots),
+            copies: reuse.copies,
+            allowed: reuse.allowed,
+            recalled_at: now,
+            acknowledged: reuse.allowed,
+            acknowledged_at: now,
+            is_releasing: claim.phase != ClaimPhase::Granted || claim.release,
+        })
     }
 
     /// Asks the client to retain at most `allowed` copies, and to release the rest once their

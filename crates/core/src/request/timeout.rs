@@ -15,7 +15,7 @@ use crate::data::bounds::{
 use crate::data::{Attempt, LimitKey, Now, ParsedRequest, RequestAction, Span};
 use crate::limit::RecountPhase;
 use crate::messages::{Cause, EventMessage, WaitMessage, timed_out};
-use crate::queue::{Context, QueueState, RecallRequester};
+use crate::queue::{Context, QueueState};
 
 /// Kubernetes timestamps are truncated to whole seconds.
 const TIMESTAMP_RESOLUTION: Span = Span::seconds(1);
@@ -43,23 +43,18 @@ impl Request {
     pub(super) fn exceeds_timeout(&self, timeout: Span, context: &Context) -> bool {
         // A client may be about to release pooled slots.
         let may_be_released = |key: &LimitKey, within| {
-            let requester = RecallRequester {
-                fair_share: None,
-                client: self.view.reuse().map(|reuse| &reuse.program),
-                priority: self.view.priority,
-                is_outranked: false,
-                within,
-            };
             let waited = self.waited(context.now);
             // A recall takes two writes and two watch events, so its round trip gets more time
             // than the decision to recall.
             let round_trip = SLOW_WRITE.plus(SLOW_WRITE);
-            let is_recalled = context
-                .pooled
-                .awaits_release(key, requester, context.now.tick);
-            (is_recalled && waited < TRY_ONCE_RECALL_TIMEOUT.plus(round_trip))
-                || (waited < TRY_ONCE_RECALL_TIMEOUT
-                    && context.pooled.recallable_slots(key, requester) > 0)
+            let own = self.view.reuse().map(|reuse| &reuse.program);
+            context.pooled.claims(key, within).any(|(_, claim)| {
+                if claim.awaits_release(context.now.tick) {
+                    waited < TRY_ONCE_RECALL_TIMEOUT.plus(round_trip)
+                } else {
+                    waited < TRY_ONCE_RECALL_TIMEOUT && own != Some(&claim.client)
+                }
+            })
         };
 
         let is_transient = || match context.wait_cause(&self.queue_state) {
