@@ -9,12 +9,13 @@ use std::{
     task::{Context as TaskContext, Poll},
 };
 
-use super::{
-    CallError, Cancel, Cancelled, IoThread, Job, Portal,
-    shared::{CallReceiver, pair},
-};
+use crate::cancel::Cancel;
+use crate::cancelled::Cancelled;
+use crate::error::CallError;
+use crate::portal::{Job, Portal};
+use crate::shared::{CallReceiver, pair};
 
-/// Work that [`call`] accepts: a closure for any portal, or a future for an [`IoThread`].
+/// Work that [`call`] accepts: a closure for any portal, or a future for an [`IoThread`](super::IoThread).
 ///
 /// `Kind` only disambiguates the two implementations, and is always inferred.
 ///
@@ -75,23 +76,7 @@ where
     }
 }
 
-impl<F> Work<IoThread, Asynchronous> for F
-where
-    F: Future + Send + 'static,
-    F::Output: Send + 'static,
-{
-    type Output = F::Output;
-
-    fn start(self, portal: &IoThread, cancel: Cancel) -> Call<F::Output> {
-        let (runner, receiver) = pair(cancel, portal.name(), portal.thread(), true);
-        if let Err(closed) = portal.start_future(runner, self) {
-            receiver.shared.reject(closed);
-        }
-        Call { receiver }
-    }
-}
-
-/// Runs a closure on a portal, or a future on an [`IoThread`], and returns a handle to its result.
+/// Runs a closure on a portal, or a future on an [`IoThread`](super::IoThread), and returns a handle to its result.
 ///
 /// The new call is cancelled together with the enclosing call, if any (see [`Cancel::current`]). If
 /// the portal rejects the work, the call completes with [`CallError::Closed`].
@@ -150,7 +135,7 @@ where
 /// ```
 #[must_use = "dropping a call cancels it; wait for it, await it or detach it"]
 pub struct Call<T> {
-    receiver: CallReceiver<T>,
+    pub(super) receiver: CallReceiver<T>,
 }
 
 impl<T> Call<T> {
@@ -194,11 +179,6 @@ impl<T> Call<T> {
     /// Lets the work continue in the background, discarding its result.
     pub fn detach(mut self) {
         self.receiver.cancel_on_drop = false;
-    }
-
-    /// Returns the receiving half, for custom wait loops.
-    pub(super) fn receiver(&self) -> &CallReceiver<T> {
-        &self.receiver
     }
 }
 

@@ -17,10 +17,8 @@ use std::{
     time::{Duration, Instant},
 };
 
-use super::{
-    CallError, Cancelled, io,
-    shared::{lock, with_local},
-};
+use crate::error::CallError;
+use crate::sync::{lock, with_local};
 
 thread_local! {
     static CURRENT: RefCell<Option<Cancel>> = const { RefCell::new(None) };
@@ -183,24 +181,6 @@ impl Cancel {
             }
         }
         Ok(())
-    }
-
-    /// Returns a future that resolves to the error once [`check`](Cancel::check) fails. Works on
-    /// any executor.
-    pub fn cancelled(&self) -> Cancelled {
-        Cancelled::new(self, io::timer)
-    }
-
-    /// Like [`Cancel::cancelled`], but uses the current runtime's timer. Must only be polled on an
-    /// I/O thread.
-    pub(super) fn cancelled_on_io(&self) -> Cancelled {
-        Cancelled::new(self, |deadline| {
-            let sleep = tokio::time::sleep_until(deadline.into());
-            Box::pin(async move {
-                sleep.await;
-                Ok(())
-            })
-        })
     }
 
     /// Defers cancellation of this token and its descendants until the guard is dropped.

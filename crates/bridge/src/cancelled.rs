@@ -9,10 +9,9 @@ use std::{
     time::Instant,
 };
 
-use super::{CallError, Cancel, Closed, cancel::ListenerGuard};
-
-/// A future that completes at a deadline, or fails if no thread can run the timer.
-pub(super) type Timer = Pin<Box<dyn Future<Output = Result<(), CallError>> + Send>>;
+use crate::cancel::{Cancel, ListenerGuard};
+use crate::engine::{self, Timer};
+use crate::error::{CallError, Closed};
 
 /// A future that completes when a [`Cancel`] is cancelled or its deadline passes. See
 /// [`Cancel::cancelled`].
@@ -34,6 +33,14 @@ pub struct Cancelled {
     listener: Option<(Waker, ListenerGuard)>,
     timer: Option<(Instant, Timer)>,
     make_timer: fn(Instant) -> Timer,
+}
+
+impl Cancel {
+    /// Returns a future that resolves to the error once [`check`](Cancel::check) fails. Works on
+    /// any executor.
+    pub fn cancelled(&self) -> Cancelled {
+        Cancelled::new(self, engine::timer)
+    }
 }
 
 impl Cancelled {

@@ -15,7 +15,7 @@ use std::{
 
 use tracing::{Dispatch, Span, dispatcher, subscriber::NoSubscriber};
 
-use super::shared::with_local;
+use crate::sync::with_local;
 
 /// One value per type, so the size is bounded by the number of types in use.
 type Values = Arc<BTreeMap<TypeId, Arc<dyn Any + Send + Sync>>>;

@@ -1,34 +1,27 @@
 //! I/O thread internals: the runtime, capacity limits and shutdown.
 //!
-//! Jobs are counted so that a drain can detect when none remain. A future is dropped when its call
-//! is cancelled. The engine never blocks its own thread.
+//! Jobs are counted so that a drain can detect when none remain. The engine never blocks its own
+//! thread.
 
 use std::{
     cell::RefCell,
     io,
-    panic::AssertUnwindSafe,
-    pin::pin,
+    pin::Pin,
     sync::{Arc, Condvar, Mutex, mpsc},
     thread::{self, ThreadId},
     time::{Duration, Instant},
 };
 
-use futures::{
-    FutureExt,
-    future::{Either, select},
-};
 use tokio::{
     runtime::{Builder, Handle},
     sync::Notify,
     time::sleep_until,
 };
 
-use super::{
-    CallError, Cancel, Closed, InContext,
-    cancelled::Timer,
-    portal::start_thread,
-    shared::{Runner, lock, wait_on},
-};
+use crate::cancel::Cancel;
+use crate::error::{CallError, Closed};
+use crate::portal::start_thread;
+use crate::sync::{lock, wait_on};
 
 /// Maximum number of concurrent jobs and futures on an I/O thread. Further ones are rejected.
 pub const IO_JOBS: usize = 16_384;
@@ -36,8 +29,47 @@ pub const IO_JOBS: usize = 16_384;
 /// Maximum number of concurrent timers that an I/O thread runs for futures on other executors.
 pub const IO_TIMERS: usize = 16_384;
 
+/// The name of the process-wide I/O thread.
+const GLOBAL_NAME: &str = "sluice-io";
+
+/// The process-wide I/O thread. [`global`] replaces it if it has been closed.
+static GLOBAL: Mutex<Option<Arc<Owner>>> = Mutex::new(None);
+
 thread_local! {
     static CURRENT_ENGINE: RefCell<Option<Arc<Engine>>> = const { RefCell::new(None) };
+}
+
+/// A future that completes at a deadline, or fails if no thread can run the timer.
+pub(super) type Timer = Pin<Box<dyn Future<Output = Result<(), CallError>> + Send>>;
+
+/// An engine, or the reason why it did not start. Dropping the owner closes the engine.
+pub(super) struct Owner {
+    pub(super) name: String,
+    pub(super) engine: Result<Arc<Engine>, Closed>,
+}
+
+impl Owner {
+    pub(super) fn new(name: &str, started: io::Result<Arc<Engine>>) -> Arc<Owner> {
+        let name = name.to_owned();
+        let engine = started.map_err(|error| Closed::NotStarted {
+            portal: name.clone(),
+            reason: error.to_string(),
+        });
+        Arc::new(Owner { name, engine })
+    }
+
+    pub(super) fn is_open(&self) -> bool {
+        let engine = self.engine.as_ref();
+        engine.is_ok_and(|engine| !lock(&engine.state).closed)
+    }
+}
+
+impl Drop for Owner {
+    fn drop(&mut self) {
+        if let Ok(engine) = &self.engine {
+            engine.close();
+        }
+    }
 }
 
 /// State shared by the thread, its tasks and its handles.
@@ -128,10 +160,6 @@ impl Engine {
         Ok(())
     }
 
-    pub(super) fn is_open(&self) -> bool {
-        !lock(&self.state).closed
-    }
-
     pub(super) fn close(&self) {
         let mut state = lock(&self.state);
         state.closed = true;
@@ -142,7 +170,7 @@ impl Engine {
         self.closing.cancel();
     }
 
-    pub(super) fn timer(self: &Arc<Self>, deadline: Instant) -> Result<Timer, Closed> {
+    fn timer(self: &Arc<Self>, deadline: Instant) -> Result<Timer, Closed> {
         let permit = self.acquire(true)?;
         let portal = self.name.clone();
         let ended = CallError::from(Closed::Ended { portal });
@@ -198,8 +226,29 @@ impl Drop for AbortOnDrop {
     }
 }
 
+/// Returns the process-wide I/O thread, starting it unless it is open.
+pub(super) fn global() -> Arc<Owner> {
+    let mut global = lock(&GLOBAL);
+    if let Some(running) = global.as_ref().filter(|running| running.is_open()) {
+        return Arc::clone(running);
+    }
+    let next = Owner::new(GLOBAL_NAME, Engine::start(GLOBAL_NAME));
+    let previous = global.replace(Arc::clone(&next));
+    // Unlock first: dropping the old handle may wake threads that call this function.
+    drop(global);
+    drop(previous);
+    next
+}
+
+/// Creates a timer that works on any executor.
+pub(super) fn timer(deadline: Instant) -> Timer {
+    let engine = current_engine().map_or_else(|| global().engine.clone(), Ok);
+    let timer = engine.and_then(|engine| engine.timer(deadline));
+    timer.unwrap_or_else(|closed| Box::pin(std::future::ready(Err(closed.into()))))
+}
+
 /// Returns the current thread's engine, if it is an I/O thread.
-pub(super) fn current_engine() -> Option<Arc<Engine>> {
+fn current_engine() -> Option<Arc<Engine>> {
     CURRENT_ENGINE
         .try_with(|current_engine| current_engine.borrow().clone())
         .unwrap_or_default()
@@ -207,34 +256,5 @@ pub(super) fn current_engine() -> Option<Arc<Engine>> {
 
 /// Returns whether the current thread is an I/O thread, which must never block.
 pub(super) fn is_io_thread() -> bool {
-    CURRENT_ENGINE
-        .try_with(|current_engine| current_engine.borrow().is_some())
-        .unwrap_or(false)
-}
-
-/// Polls a future to completion, or drops it when its call is cancelled or times out.
-pub(super) async fn drive<T, F>(runner: Runner<T>, mut work: InContext<F>)
-where
-    F: Future<Output = T>,
-{
-    let cancel = runner.cancel().clone();
-    if let Err(error) = cancel.check() {
-        return runner.finish(Err(error));
-    }
-    let cancelled = pin!(cancel.cancelled_on_io());
-    let current = Some(cancel.clone());
-    let work = std::future::poll_fn(move |task| {
-        Cancel::with_current(current.clone(), || work.poll_unpin(task))
-    });
-    let work = Box::pin(AssertUnwindSafe(work).catch_unwind());
-    match select(work, cancelled).await {
-        Either::Left((outcome, _)) => {
-            runner.finish(outcome.map_err(|payload| CallError::from_panic(&*payload)));
-        }
-        Either::Right((error, work)) => {
-            // Run the future's destructors before reporting the result.
-            drop(work);
-            runner.finish(Err(error));
-        }
-    }
+    current_engine().is_some()
 }

@@ -6,36 +6,22 @@
 
 use std::{
     panic::AssertUnwindSafe,
-    sync::{Arc, Mutex},
+    sync::Arc,
     thread::ThreadId,
     time::{Duration, Instant},
 };
 
 use futures::FutureExt;
+use futures::future::{Either, select};
 
-use super::{
-    CallError, Cancel, Closed, Context, Job, Portal, call_with,
-    cancelled::Timer,
-    engine::{Engine, current_engine, drive, is_io_thread},
-    shared::{Runner, lock},
-};
-
-/// The name of the thread returned by [`io_thread`].
-const NAME: &str = "sluice-io";
-
-/// The process-wide I/O thread. [`io_thread`] replaces it if it has been closed.
-static GLOBAL_IO_THREAD: Mutex<Option<IoThread>> = Mutex::new(None);
-
-/// Creates a timer that works on any executor.
-pub(super) fn timer(deadline: Instant) -> Timer {
-    let timer = match current_engine() {
-        Some(engine) => engine.timer(deadline),
-        None => io_thread()
-            .engine()
-            .and_then(|engine| engine.timer(deadline)),
-    };
-    timer.unwrap_or_else(|closed| Box::pin(std::future::ready(Err(closed.into()))))
-}
+use crate::call::{Asynchronous, Call, Work, call_with};
+use crate::cancel::Cancel;
+use crate::cancelled::Cancelled;
+use crate::context::{Context, InContext};
+use crate::engine::{Engine, Owner, global, is_io_thread};
+use crate::error::{CallError, Closed};
+use crate::portal::{Job, Portal};
+use crate::shared::{Runner, pair};
 
 /// Returns the process-wide I/O thread, `sluice-io`, starting it on first use.
 ///
@@ -43,16 +29,7 @@ pub(super) fn timer(deadline: Instant) -> Timer {
 /// returned handle fail with [`Closed::NotStarted`], and the next `io_thread` call tries again. The
 /// process does not wait for this thread on exit; see [`IoThread::drain`].
 pub fn io_thread() -> IoThread {
-    let mut global = lock(&GLOBAL_IO_THREAD);
-    if let Some(running) = global.as_ref().filter(|running| running.is_open()) {
-        return running.clone();
-    }
-    let next = IoThread::start_or_closed(NAME);
-    let previous = global.replace(next.clone());
-    // Unlock first: dropping the old handle may wake threads that call this function.
-    drop(global);
-    drop(previous);
-    next
+    IoThread { owner: global() }
 }
 
 /// An OS thread with a dedicated tokio runtime, for futures and short jobs.
@@ -72,20 +49,7 @@ pub fn io_thread() -> IoThread {
 /// ```
 #[derive(Clone)]
 pub struct IoThread {
-    owner: Arc<Owner>,
-}
-
-struct Owner {
-    name: String,
-    engine: Result<Arc<Engine>, Closed>,
-}
-
-impl Drop for Owner {
-    fn drop(&mut self) {
-        if let Ok(engine) = &self.engine {
-            engine.close();
-        }
-    }
+    pub(super) owner: Arc<Owner>,
 }
 
 impl IoThread {
@@ -95,22 +59,8 @@ impl IoThread {
     ///
     /// Returns the OS error if the thread or its event queue cannot be created.
     pub fn start(name: &str) -> std::io::Result<IoThread> {
-        Engine::start(name).map(|engine| IoThread::from_engine(name, Ok(engine)))
-    }
-
-    pub(super) fn start_or_closed(name: &str) -> IoThread {
-        let engine = Engine::start(name).map_err(|error| Closed::NotStarted {
-            portal: name.to_owned(),
-            reason: error.to_string(),
-        });
-        IoThread::from_engine(name, engine)
-    }
-
-    fn from_engine(name: &str, engine: Result<Arc<Engine>, Closed>) -> IoThread {
-        let name = name.to_owned();
-        IoThread {
-            owner: Arc::new(Owner { name, engine }),
-        }
+        let owner = Owner::new(name, Ok(Engine::start(name)?));
+        Ok(IoThread { owner })
     }
 
     fn engine(&self) -> Result<&Arc<Engine>, Closed> {
@@ -190,15 +140,6 @@ impl IoThread {
         }))
     }
 
-    pub(super) fn start_future<T, F>(&self, runner: Runner<T>, future: F) -> Result<(), Closed>
-    where
-        T: Send + 'static,
-        F: Future<Output = T> + Send + 'static,
-    {
-        let work = Context::current().wrap(future);
-        self.engine()?.spawn(drive(runner, work))
-    }
-
     /// Returns a [`Cancel`] that is cancelled when the thread is closed, for stopping long-running
     /// services.
     ///
@@ -221,7 +162,7 @@ impl IoThread {
 
     /// Returns whether the thread is accepting work.
     pub fn is_open(&self) -> bool {
-        self.engine().is_ok_and(|engine| engine.is_open())
+        self.owner.is_open()
     }
 
     /// Stops accepting new work. Work that was already accepted runs to completion.
@@ -252,6 +193,53 @@ impl IoThread {
     /// When called on an I/O thread, this only closes the thread, without waiting or dropping jobs.
     pub fn drain(&self, within: Duration) -> usize {
         self.engine().map_or(0, |engine| engine.drain(within))
+    }
+}
+
+impl<F> Work<IoThread, Asynchronous> for F
+where
+    F: Future + Send + 'static,
+    F::Output: Send + 'static,
+{
+    type Output = F::Output;
+
+    fn start(self, portal: &IoThread, cancel: Cancel) -> Call<F::Output> {
+        let (runner, receiver) = pair(cancel, portal.name(), portal.thread(), true);
+        let work = drive(runner, Context::current().wrap(self));
+        if let Err(closed) = portal.engine().and_then(|engine| engine.spawn(work)) {
+            receiver.shared.reject(closed);
+        }
+        Call { receiver }
+    }
+}
+
+/// Polls a future to completion, or drops it when its call is cancelled or times out.
+async fn drive<T, F>(runner: Runner<T>, mut work: InContext<F>)
+where
+    F: Future<Output = T>,
+{
+    let cancel = runner.cancel().clone();
+    if let Err(error) = cancel.check() {
+        return runner.finish(Err(error));
+    }
+    // This runtime's own timer does not count towards `IO_TIMERS`.
+    let cancelled = Cancelled::new(&cancel, |deadline| {
+        Box::pin(tokio::time::sleep_until(deadline.into()).map(Ok))
+    });
+    let current = Some(cancel.clone());
+    let work = std::future::poll_fn(move |task| {
+        Cancel::with_current(current.clone(), || work.poll_unpin(task))
+    });
+    let work = Box::pin(AssertUnwindSafe(work).catch_unwind());
+    match select(work, cancelled).await {
+        Either::Left((outcome, _)) => {
+            runner.finish(outcome.map_err(|payload| CallError::from_panic(&*payload)));
+        }
+        Either::Right((error, work)) => {
+            // Run the future's destructors before reporting the result.
+            drop(work);
+            runner.finish(Err(error));
+        }
     }
 }
 

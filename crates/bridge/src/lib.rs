@@ -39,9 +39,11 @@ mod cancelled;
 mod context;
 mod engine;
 mod error;
+mod inbox;
 mod io;
 mod portal;
 mod shared;
+mod sync;
 mod waiter;
 mod worker;
 
@@ -54,9 +56,10 @@ pub use cancelled::Cancelled;
 pub use context::{Context, InContext};
 pub use engine::{IO_JOBS, IO_TIMERS};
 pub use error::{CallError, Closed};
+pub use inbox::{Callbacks, LOCAL_JOBS};
 pub use io::{IoThread, io_thread};
 pub use portal::{Job, Portal};
-pub use waiter::{Callbacks, LOCAL_JOBS, LocalJobs, Waiter, from_async};
+pub use waiter::{LocalJobs, Waiter, from_async};
 pub use worker::{WORKER_JOBS, WorkerThread};
 
 /// Checks that the code in the README compiles.

@@ -7,7 +7,9 @@ use std::{
     thread::{self, ThreadId},
 };
 
-use super::{CallError, Cancel, Closed, Context};
+use crate::cancel::Cancel;
+use crate::context::Context;
+use crate::error::{CallError, Closed};
 
 /// A closure to run on another thread, with the [`Context`] of the thread that created it.
 ///

@@ -4,77 +4,16 @@
 //! rejected. A job that will never run is dropped, which fails its call.
 
 use std::{
-    collections::VecDeque,
-    fmt,
-    future::poll_fn,
-    marker::PhantomData,
-    pin::pin,
-    sync::{Arc, Mutex},
-    task::{Poll, Waker},
-    thread::{self, ThreadId},
-    time::Duration,
+    fmt, future::poll_fn, marker::PhantomData, pin::pin, sync::Arc, task::Poll, time::Duration,
 };
 
-use super::{Call, CallError, Cancel, Closed, Job, Portal, shared::lock};
-
-/// Maximum number of jobs queued for a waiting thread. Further ones are rejected.
-pub const LOCAL_JOBS: usize = 1_024;
+use crate::call::Call;
+use crate::cancel::Cancel;
+use crate::error::CallError;
+use crate::inbox::{Callbacks, Inbox};
 
 /// Maximum number of jobs to run in one poll before yielding to the executor.
 const JOBS_PER_POLL: usize = 32;
-
-/// One thread's queue of callback jobs.
-pub(super) struct Inbox {
-    state: Mutex<InboxState>,
-    thread: ThreadId,
-    name: String,
-}
-
-#[derive(Default)]
-struct InboxState {
-    jobs: VecDeque<Job>,
-    waker: Option<Waker>,
-    closed: bool,
-}
-
-impl Inbox {
-    fn for_current_thread() -> Inbox {
-        let thread = thread::current();
-        Inbox {
-            state: Mutex::default(),
-            thread: thread.id(),
-            name: thread.name().unwrap_or("the waiting thread").to_owned(),
-        }
-    }
-
-    /// Returns the next job. If there is none, registers `waker` to be woken when one arrives.
-    pub(super) fn next(&self, waker: &Waker) -> Option<Job> {
-        let mut state = lock(&self.state);
-        let job = state.jobs.pop_front();
-        let previous = match job {
-            Some(_) => None,
-            None => state.waker.replace(waker.clone()),
-        };
-        drop(state);
-        drop(previous);
-        job
-    }
-
-    /// Closes the inbox. Remaining jobs run now if the work returned or panicked, and are dropped
-    /// otherwise.
-    pub(super) fn finish<T>(&self, outcome: &Result<T, CallError>) {
-        let jobs = self.close();
-        if matches!(outcome, Ok(_) | Err(CallError::Panicked(_))) {
-            jobs.into_iter().for_each(Job::run);
-        }
-    }
-
-    fn close(&self) -> VecDeque<Job> {
-        let mut state = lock(&self.state);
-        state.closed = true;
-        std::mem::take(&mut state.jobs)
-    }
-}
 
 /// A queue of jobs to run on this thread while it awaits a call. See [`from_async`].
 ///
@@ -121,56 +60,6 @@ impl fmt::Debug for LocalJobs {
 impl Drop for LocalJobs {
     fn drop(&mut self) {
         drop(self.inbox.close());
-    }
-}
-
-/// A portal to a thread or task that is waiting for a call.
-///
-/// It accepts jobs until the wait ends, and rejects them afterwards.
-///
-/// ```
-/// use sluice_bridge::{call, io_thread, Waiter};
-///
-/// let waiter = Waiter::new();
-/// let callbacks = waiter.portal();
-/// let name = call(&io_thread(), async move {
-///     call(&callbacks, || std::thread::current().id()).await
-/// });
-/// assert_eq!(waiter.wait(name), Ok(Ok(std::thread::current().id())));
-/// ```
-#[derive(Clone)]
-pub struct Callbacks {
-    inbox: Arc<Inbox>,
-}
-
-impl Portal for Callbacks {
-    fn submit(&self, job: Job) -> Result<(), Closed> {
-        let mut state = lock(&self.inbox.state);
-        Closed::check(self.name(), state.closed, state.jobs.len(), LOCAL_JOBS)?;
-        state.jobs.push_back(job);
-        let waker = state.waker.take();
-        drop(state);
-        if let Some(waker) = waker {
-            waker.wake();
-        }
-        Ok(())
-    }
-
-    fn thread(&self) -> Option<ThreadId> {
-        Some(self.inbox.thread)
-    }
-
-    fn name(&self) -> &str {
-        &self.inbox.name
-    }
-}
-
-impl fmt::Debug for Callbacks {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Callbacks")
-            .field("thread", &self.inbox.name)
-            .field("jobs", &lock(&self.inbox.state).jobs.len())
-            .finish_non_exhaustive()
     }
 }
 
@@ -232,13 +121,13 @@ impl Waiter {
     ///
     /// Callbacks submitted before completion run before this returns. If the call is cancelled or
     /// times out, callbacks that have not started are dropped, and their calls fail with
-    /// [`Closed::Ended`]. The deadline is checked between callbacks.
+    /// [`Closed::Ended`](super::Closed::Ended). The deadline is checked between callbacks.
     ///
     /// # Errors
     ///
     /// See [`Call::result`].
     pub fn wait<T>(self, call: Call<T>) -> Result<T, CallError> {
-        call.receiver()
+        call.receiver
             .wait(Some(&self.limit), Some(&self.jobs.inbox))
     }
 }

@@ -10,11 +10,9 @@ use std::{
     time::{Duration, Instant},
 };
 
-use super::{
-    Closed, Job, Portal,
-    portal::start_thread,
-    shared::{lock, wait_on},
-};
+use crate::error::Closed;
+use crate::portal::{Job, Portal, start_thread};
+use crate::sync::{lock, wait_on};
 
 /// Maximum number of jobs queued for a worker. Further ones are rejected.
 pub const WORKER_JOBS: usize = 4_096;

@@ -136,7 +136,8 @@ fn failure_to_start_a_thread_is_an_error() {
     assert!(WorkerThread::start("\0").is_err());
     assert!(IoThread::start("\0").is_err());
     // `io_thread` returns a handle like this if the OS cannot create a thread.
-    let none = IoThread::start_or_closed("\0");
+    let owner = engine::Owner::new("\0", engine::Engine::start("\0"));
+    let none = IoThread { owner };
     let outcome = none.run(async { 1 });
     let CallError::Closed(Closed::NotStarted { reason, .. }) = outcome.unwrap_err() else {
         panic!("unexpected error");
