@@ -393,14 +393,6 @@ pub struct SlotClaimStatus {
     pub expires_at: Option<Time>,
 }
 
-impl SlotClaimStatus {
-    /// Returns whether the claim is granted as a hold. An older controller grants a claim with
-    /// `renew.until` as an ordinary claim, and does not end it on time.
-    pub fn is_hold(&self) -> bool {
-        self.phase == ClaimPhase::Granted && self.reason == HOLD_REASON
-    }
-}
-
 /// The maximum attempt, which means that the request was permanently abandoned.
 pub const LAST_ATTEMPT: i64 = 1 << 32;
 

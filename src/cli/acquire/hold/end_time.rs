@@ -132,7 +132,7 @@ fn check(claim: &ClaimVersion, duration: Duration) -> Result<(), CliError> {
             "is still waiting; to wait for it, repeat the original command with --id {name}"
         );
         (exit::REFUSED, problem)
-    } else if !claim.spec.is_hold() || !status.is_hold() {
+    } else if !claim.spec.is_hold() {
         let problem = "is not a hold, so only its own process can renew it";
         (exit::REFUSED, problem.to_owned())
     } else if duration.is_zero() {

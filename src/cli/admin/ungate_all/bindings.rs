@@ -32,23 +32,10 @@ pub(super) async fn remove(client: &Client, names: &[ObjectName]) -> Result<(), 
 
     let mut gate_was_required = false;
     for &name in &names {
-        match delete(client, "v1", VALIDATING, name).await {
-            Ok(true) => {
-                gate_was_required = true;
-                missing.remove(name);
-                output::print_line(&format!("{VALIDATING} {name} deleted"))?;
-            }
-            Ok(false) => {}
-            // The uninstall hook of an older chart lacks this permission, but must still ungate the
-            // pods.
-            Err(error) if error.is_forbidden() => {
-                missing.remove(name);
-                output::print_stderr(format!(
-                    "permission denied deleting {VALIDATING} {name}; if it exists, new pods with \
-                     Sluice annotations can be denied until a cluster administrator deletes it"
-                ));
-            }
-            Err(error) => return Err(error),
+        if delete(client, "v1", VALIDATING, name).await? {
+            gate_was_required = true;
+            missing.remove(name);
+            output::print_line(&format!("{VALIDATING} {name} deleted"))?;
         }
     }
     if gate_was_required {
