@@ -6,6 +6,7 @@
 mod policy;
 mod scenario;
 mod trace;
+mod weights;
 
 use std::process::ExitCode;
 
@@ -29,6 +30,7 @@ fn main() -> ExitCode {
         Ok(rows) => {
             println!("{} jobs at 90% load. Waits are in hours.", rows.len());
             scenario::all(&rows).iter().for_each(report);
+            weights::report(&rows);
             ExitCode::SUCCESS
         }
         Err(message) => {

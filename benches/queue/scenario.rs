@@ -5,7 +5,7 @@ use sluice::ledger::testing::replay::{Job, Workload};
 use sluice::ledger::testing::rng::Rng;
 use sluice::ledger::testing::server::limit;
 use sluice::ledger::testing::{limit_spec, lock};
-use sluice::ledger::{Amount, LOCK_SLOTS, Order, Sharing, Span};
+use sluice::ledger::{Amount, LOCK_SLOTS, NamespaceShare, Order, Sharing, Span};
 
 use super::trace::Row;
 
@@ -83,6 +83,22 @@ fn fair_slot(rows: &[Row]) -> Scenario {
         scenario.add(row, &[(0, ONE)], is_newcomer).namespace = row.tenant;
     }
     scenario.scaled_to(1)
+}
+
+/// Returns two teams, of the even and the odd tenants, that share 40 slots. The first has `weight`.
+pub(super) fn two_teams(rows: &[Row], weight: u64, largest_job: u64) -> Workload {
+    let mut scenario = Scenario::new("", "");
+    let mut spec = limit_spec(40);
+    spec.sharing = Sharing::Fair;
+    let (weight, max) = (Some(weight), None);
+    spec.namespace_shares = [("team-0".into(), NamespaceShare { weight, max })].into();
+    scenario.workload.add_limit(limit("a"), spec);
+    let largest = rows.iter().map(|row| row.slots).max().unwrap_or(1);
+    for row in rows {
+        let size = Amount::Slots((row.slots * largest_job).div_ceil(largest) as u32);
+        scenario.add(row, &[(0, size)], false).namespace = row.tenant % 2;
+    }
+    scenario.scaled_to(40).workload
 }
 
 fn shared_lock(rows: &[Row]) -> Scenario {

@@ -41,6 +41,11 @@ pub(crate) fn limit(object: &LimitObject) -> objects::Limit {
             )
             .map_or(0, |it| number(it.slots)),
         namespace_max: spec.and_then(|it| it.namespace_max).map(number),
+        max_by_namespace: spec
+            .iter()
+            .flat_map(|it| &it.namespace_shares)
+            .filter_map(|(name, share)| Some((name.to_string(), number(share.max?))))
+            .collect(),
         is_fair: spec.is_some_and(|it| it.sharing == Sharing::Fair),
         mode: match spec.map(|it| it.mode) {
             Some(Mode::Paused) => objects::Mode::Paused,

@@ -61,7 +61,9 @@ pub use claim::{
 pub use conditions::{ConditionReason, ConditionType};
 pub use granted::{AttemptText, BadRecord, Granted, GrantedKind, GrantedLease};
 pub use key::{BadKey, Key, QualifiedKey};
-pub use limit::{ConcurrencyLimit, ConcurrencyLimitSpec, Decay, PerWorker, Startup, StartupEnd};
+pub use limit::{
+    ConcurrencyLimit, ConcurrencyLimitSpec, Decay, NamespaceShare, PerWorker, Startup, StartupEnd,
+};
 pub use lock::{Lock, LockSpec};
 pub use lossless::Lossless;
 pub use rate::{BadRate, Rate};

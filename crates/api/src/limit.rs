@@ -37,6 +37,10 @@ pub const DEFAULT_RESERVE_AFTER_SECONDS: i32 = 60;
 const DEFAULT_STARTUP_TIMEOUT_SECONDS: i32 = 600;
 /// The maximum `reserveAfterSeconds`: a week, which exceeds the longest jobs of most clusters.
 pub const MAX_RESERVE_AFTER_SECONDS: i32 = 604_800;
+/// The maximum number of entries in `namespaceShares`.
+pub const MAX_NAMESPACE_SHARES: usize = 64;
+/// The maximum `weight` of a namespace.
+pub const MAX_WEIGHT: i32 = 100;
 
 /// Desired configuration of a `ConcurrencyLimit`.
 #[derive(CustomResource, Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -89,6 +93,7 @@ pub const MAX_RESERVE_AFTER_SECONDS: i32 = 604_800;
     &rules::STARTUP_ALONE,
     &rules::STARTUP_STAYS,
     &rules::PAUSED_WORKERS_APPLY,
+    &rules::WEIGHTS_NEED_FAIR,
 ])))]
 pub struct ConcurrencyLimitSpec {
     /// Number of slots. Defaults to 1. Lowering it never evicts running pods; new grants stop until
@@ -148,8 +153,9 @@ pub struct ConcurrencyLimitSpec {
     #[schemars(range(min = 0, max = MAX_RESERVE_AFTER_SECONDS))]
     pub reserve_after_seconds: i32,
     /// Fairness policy among waiting pods of equal priority. With `FirstCome` (default), the oldest
-    /// pod is next. With `Fair`, the next pod is from the namespace that holds the fewest slots.
-    /// Namespaces that hold equally many take turns. With `decay`, they share the rate equally.
+    /// pod is next. With `Fair`, the next pod is from the namespace that holds the fewest slots per
+    /// weight. Namespaces that hold equally many take turns. With `decay`, they share the rate
+    /// equally.
     #[serde(default)]
     pub sharing: Sharing,
     /// Namespaces whose pods can use this limit. Defaults to the limit's namespace only.
@@ -188,6 +194,14 @@ pub struct ConcurrencyLimitSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = MAX_SLOTS))]
     pub max_slots_per_namespace: Option<i32>,
+    /// Weights and maximums of individual namespaces, by name. They do not allow a namespace to use
+    /// the limit; see `allowedNamespaces`. With `perWorker`, they apply to each worker.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    #[schemars(extend(
+        "maxProperties" = MAX_NAMESPACE_SHARES,
+        "x-kubernetes-validations" = rules::at(&[&rules::SHARE_KEYS_VALID]),
+    ))]
+    pub namespace_shares: BTreeMap<String, NamespaceShare>,
     /// Maximum and default number of seconds that a claim's grant lasts without a renewal. A dead
     /// client blocks others for that long, unless it requested a shorter lease. If unset, a claim
     /// gets 60 and can request up to 3600.
@@ -199,6 +213,23 @@ pub struct ConcurrencyLimitSpec {
     #[serde(default)]
     #[schemars(range(min = 0, max = MAX_SECONDS))]
     pub lock_delay_seconds: i32,
+}
+
+/// Weight and maximum of one namespace.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct NamespaceShare {
+    /// Weight of the namespace. Defaults to 1. A free slot goes to the waiting namespace with the
+    /// fewest held slots per weight. Nothing is reserved or preempted. Requires `sharing: Fair`,
+    /// and is not allowed with `decay`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1, max = MAX_WEIGHT))]
+    pub weight: Option<i32>,
+    /// Maximum number of slots that the namespace can hold. Replaces `maxSlotsPerNamespace`, and
+    /// can be higher or lower.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1, max = MAX_SLOTS))]
+    pub max_slots: Option<i32>,
 }
 
 /// Configuration of the per-worker limits of a family.
@@ -294,6 +325,7 @@ impl ConcurrencyLimitSpec {
             startup: None,
             decay: None,
             max_slots_per_namespace: None,
+            namespace_shares: BTreeMap::new(),
             lease_duration_seconds: None,
             lock_delay_seconds: 0,
         }

@@ -42,7 +42,7 @@ pub struct SchemaRule {
 }
 
 /// All rules. Each kind's definition lists the ones that apply to it.
-pub const ALL: [&SchemaRule; 39] = [
+pub const ALL: [&SchemaRule; 41] = [
     &NAME_IS_KEY,
     &NAME_IS_LOCK_KEY,
     &SELECTOR_GIVEN,
@@ -61,6 +61,8 @@ pub const ALL: [&SchemaRule; 39] = [
     &STARTUP_STAYS,
     &PAUSED_WORKERS_VALID,
     &PAUSED_WORKERS_APPLY,
+    &SHARE_KEYS_VALID,
+    &WEIGHTS_NEED_FAIR,
     &NAMES_VALID,
     &NAMES_RANGE_BOUNDED,
     &NAMES_DISTINCT,
@@ -279,6 +281,22 @@ pub const PAUSED_WORKERS_APPLY: SchemaRule = SchemaRule {
     name: "paused-workers-apply",
     message: "spec.pausedWorkers requires spec.perWorker; resume the workers before you remove it",
     cel: "!has(self.pausedWorkers) || self.pausedWorkers.size() == 0 || has(self.perWorker)",
+};
+
+/// Limits, on `spec.namespaceShares`: a key that is not a namespace's name, such as a pattern, would
+/// silently match nothing.
+pub const SHARE_KEYS_VALID: SchemaRule = SchemaRule {
+    name: "share-keys-valid",
+    message: "a key of spec.namespaceShares must be the name of one namespace, such as team-a",
+    cel: "self.all(k, k.size() <= 63 && k.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?$'))",
+};
+
+/// Limits, on the spec: only fair sharing of held slots reads a weight.
+pub const WEIGHTS_NEED_FAIR: SchemaRule = SchemaRule {
+    name: "weights-need-fair",
+    message: "a weight in spec.namespaceShares requires sharing: Fair, and cannot be combined with decay",
+    cel: "!has(self.namespaceShares) || (has(self.sharing) && self.sharing == 'Fair' && !has(self.decay)) \
+          || self.namespaceShares.all(k, !has(self.namespaceShares[k].weight))",
 };
 
 /// Limits and locks: `from: Selector` requires a selector.

@@ -64,7 +64,7 @@ pub enum Sharing {
     /// The oldest request is next, regardless of its namespace's usage.
     #[default]
     FirstCome,
-    /// The next request is from the namespace that holds the fewest slots.
+    /// The next request is from the namespace that holds the fewest slots per weight.
     Fair,
 }
 

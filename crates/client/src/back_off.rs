@@ -30,8 +30,8 @@ impl Client {
     /// response with `Retry-After`. Afterwards the slots refill from empty.
     ///
     /// This client's requests wait from the moment of the call, and all others a round trip later,
-    /// at every priority. Concurrent back-offs overlap. On a limit with `maxSlotsPerNamespace`, only
-    /// the client's namespace is suspended. The back-off ends early if this client is closed.
+    /// at every priority. Concurrent back-offs overlap. If the limit caps the client's namespace, only
+    /// that namespace is suspended. The back-off ends early if this client is closed.
     ///
     /// Returns immediately. More than one hour is clamped. Logs a warning in that case, and if only
     /// this client could be suspended.

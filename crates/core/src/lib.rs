@@ -115,12 +115,12 @@ pub use data::{
     GrantedLease, Guard, HolderKind, InvalidRequest, JobPodList, JobPods, JobSize, JobView,
     LOCK_SLOTS, Labels, Lease, LeaseSlotNames, LeaseTerms, Level, LimitConditions, LimitKey,
     LimitKeyParts, LimitKind, LimitObject, LimitSpec, LimitState, MemoryBounds, Mention, Micros,
-    Mode, NAMES_SCHEMA, Name, NamedSlot, NamedSlots, NamespaceAccess, Now, OpenGate, Operator,
-    Options, Order, Owner, Parsed, ParsedRequest, PatchKind, PatchOutcome, PodPhase, Progress,
-    ReleasePolicy, RequestAction, RequestPatch, RequestText, RequestView, Requirement, Reuse,
-    ReusePurpose, RevokeReason, SEGMENT_SEPARATOR, Sharing, Shortage, SlotCount, Span, Stats,
-    StatusWrite, Tick, Token, Uid, Version, WorkerLabels, Workload, WriteOutcome, is_misspelt,
-    later_format,
+    Mode, NAMES_SCHEMA, Name, NamedSlot, NamedSlots, NamespaceAccess, NamespaceShare, Now,
+    OpenGate, Operator, Options, Order, Owner, Parsed, ParsedRequest, PatchKind, PatchOutcome,
+    PodPhase, Progress, ReleasePolicy, RequestAction, RequestPatch, RequestText, RequestView,
+    Requirement, Reuse, ReusePurpose, RevokeReason, SEGMENT_SEPARATOR, Sharing, Shortage,
+    SlotCount, Span, Stats, StatusWrite, Tick, Token, Uid, Version, WorkerLabels, Workload,
+    WriteOutcome, is_misspelt, later_format,
 };
 pub use data::{HistoryEntry, ReleaseCause, Stall, Transition, TransitionKind, Via};
 pub use data::{LimitGroup, Timing, TimingKind};

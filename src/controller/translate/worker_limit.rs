@@ -125,9 +125,18 @@ pub fn spec_json(spec: &LimitSpec) -> Value {
         "terminatingTimeoutSeconds": spec.terminating_timeout.map(seconds),
         "decay": spec.decay.map(api_decay),
         "maxSlotsPerNamespace": spec.namespace_max,
+        "namespaceShares": shares_json(spec),
         "leaseDurationSeconds": spec.lease.map(seconds),
         "lockDelaySeconds": seconds(spec.lock_delay),
     }))
+}
+
+fn shares_json(spec: &LimitSpec) -> Option<Value> {
+    let shares = spec.namespace_shares.iter().map(|(namespace, share)| {
+        let share = json!({"weight": share.weight, "maxSlots": share.max});
+        (namespace.as_str(), without_nulls(share))
+    });
+    (!spec.namespace_shares.is_empty()).then(|| shares.collect())
 }
 
 fn paused_json(names: &NamedSlots) -> Option<Value> {

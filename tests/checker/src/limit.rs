@@ -1,6 +1,6 @@
 //! The checker's view of one version of a limit or lock.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 
@@ -30,8 +30,10 @@ pub struct Limit {
     pub paused_names: BTreeSet<String>,
     /// How many of these slots are used outside Sluice, as last reported.
     pub outside: i64,
-    /// How many of these slots the holders of one namespace may have.
+    /// How many of these slots the holders of one namespace may have, unless it has its own maximum.
     pub namespace_max: Option<i64>,
+    /// The `maxSlots` of individual namespaces.
+    pub max_by_namespace: BTreeMap<String, i64>,
     /// Whether the queue order depends on each namespace's usage.
     pub is_fair: bool,
     pub mode: Mode,
@@ -131,6 +133,12 @@ pub struct Status {
 }
 
 impl Limit {
+    /// Returns how many slots the holders of a namespace may have, if that is bounded.
+    pub(crate) fn max_of(&self, namespace: &str) -> Option<i64> {
+        let own = self.max_by_namespace.get(namespace);
+        own.copied().or(self.namespace_max)
+    }
+
     pub(super) fn read(kind: Kind, object: &Value) -> Self {
         let metadata = &object["metadata"];
         let spec = &object["spec"];
@@ -141,6 +149,7 @@ impl Limit {
         let owners = metadata["ownerReferences"].as_array().into_iter().flatten();
         let paused = spec["pausedNames"].as_object().into_iter().flatten();
         let paused_workers = spec["pausedWorkers"].as_object().into_iter().flatten();
+        let shares = spec["namespaceShares"].as_object().into_iter().flatten();
         let is_derived = metadata["annotations"][PARENT].is_string();
         Self {
             kind,
@@ -151,6 +160,9 @@ impl Limit {
             paused_names: paused.map(|(name, _)| name.clone()).collect(),
             outside: outside(kind, object),
             namespace_max: spec["maxSlotsPerNamespace"].as_i64(),
+            max_by_namespace: shares
+                .filter_map(|(name, share)| Some((name.clone(), share["maxSlots"].as_i64()?)))
+                .collect(),
             is_fair: spec["sharing"] == "Fair",
             mode: match spec["mode"].as_str() {
                 Some("Paused") => Mode::Paused,

@@ -239,7 +239,7 @@ fn fit(
 
     let allowed = requester.namespace == object_ref.namespace || limit.allows == Allows::All;
     let share = if limit.decay.is_none() {
-        limit.namespace_max
+        limit.max_of(requester.namespace)
     } else {
         None
     };

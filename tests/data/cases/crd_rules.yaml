@@ -269,4 +269,25 @@
    spec: {perWorker: {}, pausedWorkers: {}}, steps: [{spec: {pausedWorkers: {}}}]}
 - {story: perWorker removed during a pause, rule: paused-workers-apply, kinds: [limit], verdict: refused,
    spec: {perWorker: {}, pausedWorkers: {w: ""}}, steps: [{spec: {pausedWorkers: {w: ""}}}]}
+- {story: a namespace that starts with a digit, rule: share-keys-valid, kinds: [limit], verdict: accepted,
+   spec: {namespaceShares: {3d-vision: {maxSlots: 4}, interns: {}}}}
+- {story: a pattern of namespaces, rule: share-keys-valid, kinds: [limit], verdict: refused,
+   spec: {namespaceShares: {"team-*": {maxSlots: 4}}}}
+- {story: a team's name in capitals, rule: share-keys-valid, kinds: [limit], verdict: refused,
+   spec: {namespaceShares: {Vision: {maxSlots: 4}}}}
+- {story: weights with fair sharing, rule: weights-need-fair, kinds: [limit], verdict: accepted,
+   spec: {sharing: Fair, namespaceShares: {vision: {weight: 100}, interns: {weight: 1, maxSlots: 4}}}}
+- {story: a maximum on a rate limit, rule: weights-need-fair, kinds: [limit], verdict: accepted,
+   spec: {decay: {slots: 1}, namespaceShares: {interns: {maxSlots: 4}}}}
+- {story: a weight without fair sharing, rule: weights-need-fair, kinds: [limit], verdict: refused,
+   spec: {namespaceShares: {interns: {maxSlots: 4}, vision: {weight: 3}}}}
+- {story: decay added beside a weight, rule: weights-need-fair, kinds: [limit], verdict: refused,
+   spec: {sharing: Fair, namespaceShares: {vision: {weight: 3}}},
+   steps: [{spec: {sharing: Fair, decay: {slots: 1}, namespaceShares: {vision: {weight: 3}}}}]}
+- {story: a weight of zero, kinds: [limit], verdict: refused, message: greater than or equal to 1,
+   spec: {sharing: Fair, namespaceShares: {vision: {weight: 0}}}}
+- {story: a weight above 100, kinds: [limit], verdict: refused, message: less than or equal to 100,
+   spec: {sharing: Fair, namespaceShares: {vision: {weight: 101}}}}
+- {story: a maximum of zero, kinds: [limit], verdict: refused, message: greater than or equal to 1,
+   spec: {namespaceShares: {interns: {maxSlots: 0}}}}
 - {story: a reason without a pause, kinds: [limit, lock], verdict: accepted, spec: {pauseReason: backup}}

@@ -4,6 +4,7 @@
 
 mod generate;
 mod patched;
+mod weights;
 
 use std::ops::Range;
 

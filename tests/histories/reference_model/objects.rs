@@ -8,13 +8,13 @@ use sluice_core::testing::server::limit;
 use sluice_core::testing::{claim, lock, pod};
 use sluice_core::{
     Admits, Amount, Decay, FamilySpec, JobView, LOCK_SLOTS, Labels, LimitKey, LimitSpec, Mention,
-    Micros, Mode, Name, NamedSlots, Operator, Order, ParsedRequest, ReleasePolicy, RequestView,
-    Requirement, Sharing, Span,
+    Micros, Mode, Name, NamedSlots, NamespaceShare, Operator, Order, ParsedRequest, ReleasePolicy,
+    RequestView, Requirement, Sharing, Span,
 };
 use sluice_reference_model::{self as manual, IfMissing, Kind, Namespace, Request};
 
 /// The name of [`Namespace::Guest`].
-pub(super) const GUEST: &str = "guest";
+pub(super) const GUEST: &str = Namespace::Guest.name();
 /// The lease that claims request. It outlasts a history, unless a limit shortens it.
 const LEASE: Span = Span::seconds(3_600);
 
@@ -74,6 +74,12 @@ pub(super) fn spec(json: &Value) -> LimitSpec {
             .map(Arc::from),
         decay: decay(&json["decay"]),
         namespace_max: json["maxSlotsPerNamespace"].as_u64(),
+        namespace_shares: fields(&json["namespaceShares"])
+            .map(|(namespace, share)| {
+                let (weight, max) = (share["weight"].as_u64(), share["maxSlots"].as_u64());
+                (namespace, NamespaceShare { weight, max })
+            })
+            .collect(),
         lease: seconds(&json["leaseDurationSeconds"]),
         lock_delay: seconds(&json["lockDelaySeconds"]).unwrap_or_default(),
         idle: seconds(&json["idleSeconds"]),

@@ -27,7 +27,7 @@ const GUIDES: [(&str, &[&str]); 8] = [
     ),
     ("docs/rate-limits.md", &[]),
     ("docs/scripts.md", &["Hold slots without a process"]),
-    ("docs/teams.md", &[]),
+    ("docs/teams.md", &["Give teams unequal shares"]),
     ("docs/workers.md", &["Named slots"]),
 ];
 

@@ -68,6 +68,16 @@ pub enum Namespace {
     Guest,
 }
 
+impl Namespace {
+    /// Returns the name by which a spec refers to the namespace.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Home => "ns",
+            Self::Guest => "guest",
+        }
+    }
+}
+
 /// The policy for a limit that does not exist.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum IfMissing {

@@ -90,7 +90,7 @@ impl Model {
             Some("the limit serves no whole Job")
         } else if demand.slots + paused.count() as u64 > limit.slots {
             Some("the request exceeds the limit")
-        } else if !demand.is_rate && demand.slots > namespace_max(limit) {
+        } else if !demand.is_rate && demand.slots > namespace_max(limit, request) {
             Some("the request exceeds the namespace's share")
         } else if limit.has("slotNames") && counts.any(|(_, count)| is_unnamed(count)) {
             Some("a holder has no names")
@@ -127,7 +127,9 @@ impl Model {
 
         if used + demand.slots > limit.slots {
             Verdict::Full("the limit is full")
-        } else if !demand.is_rate && used_by_namespace + demand.slots > namespace_max(limit) {
+        } else if !demand.is_rate
+            && used_by_namespace + demand.slots > namespace_max(limit, request)
+        {
             Verdict::Full("the namespace's share is full")
         } else if limit.worker.is_some() && !self.is_worker_admitted(demand, estimate) {
             Verdict::Full("the family has too many workers")
@@ -224,8 +226,10 @@ impl Model {
     }
 }
 
-/// "`spec.maxSlotsPerNamespace: 2` caps each namespace at two slots."
-fn namespace_max(limit: Limit<'_>) -> u64 {
-    let max = limit.spec["maxSlotsPerNamespace"].as_u64();
-    max.unwrap_or(u64::MAX)
+/// "`maxSlotsPerNamespace` caps each namespace", and "`maxSlots` replaces it for one namespace"
+/// (teams.md). A weight only changes the order, so it has no effect here.
+fn namespace_max(limit: Limit<'_>, request: &Request) -> u64 {
+    let own = limit.spec["namespaceShares"][request.namespace.name()]["maxSlots"].as_u64();
+    own.or(limit.spec["maxSlotsPerNamespace"].as_u64())
+        .unwrap_or(u64::MAX)
 }

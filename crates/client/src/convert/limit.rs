@@ -6,13 +6,16 @@ use std::sync::Arc;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 
-use sluice_api::rules::{PAUSED_WORKERS_APPLY, PAUSED_WORKERS_VALID, STARTUP_ALONE};
+use sluice_api::limit::{MAX_NAMESPACE_SHARES, MAX_WEIGHT};
+use sluice_api::rules::{
+    PAUSED_WORKERS_APPLY, PAUSED_WORKERS_VALID, STARTUP_ALONE, WEIGHTS_NEED_FAIR,
+};
 use sluice_api::slot_names::{MAX_PAUSE_REASON_LENGTH, split_paused_key};
 use sluice_api::spec::{self as api, AllowedNamespaces, FromNamespaces};
 use sluice_api::{ConcurrencyLimitSpec, Decay as ApiDecay, LockSpec};
 use sluice_core::{
-    Admits, Decay, FamilySpec, LOCK_SLOTS, LimitSpec, Mode, Name, NamedSlots, Operator, Order,
-    ReleasePolicy, Requirement, Sharing, Span,
+    Admits, Decay, FamilySpec, LOCK_SLOTS, LimitSpec, Mode, Name, NamedSlots, NamespaceShare,
+    Operator, Order, ReleasePolicy, Requirement, Sharing, Span,
 };
 
 /// Validates the spec of a limit and converts it to the ledger's spec.
@@ -20,6 +23,7 @@ pub fn limit_spec(spec: ConcurrencyLimitSpec) -> Result<LimitSpec, String> {
     let names = named_slots(&spec)?;
     let startup_timeout = startup_timeout(&spec)?;
     let paused = paused_workers(&spec)?;
+    let namespace_shares = namespace_shares(&spec)?;
     let family = spec.per_worker.map(|per_worker| {
         // If a worker is listed by both its segment and its name, the name comes last and applies.
         let mut overrides = Vec::from_iter(per_worker.overrides);
@@ -62,6 +66,7 @@ pub fn limit_spec(spec: ConcurrencyLimitSpec) -> Result<LimitSpec, String> {
         family: family.transpose()?,
         decay: spec.decay.map(decay).transpose()?,
         namespace_max: share.transpose()?,
+        namespace_shares,
         lease: seconds_if_given("spec.leaseDurationSeconds", spec.lease_duration_seconds)?,
         lock_delay: seconds("spec.lockDelaySeconds", spec.lock_delay_seconds)?,
         idle: None,
@@ -87,6 +92,7 @@ pub fn lock_spec(spec: LockSpec) -> Result<LimitSpec, String> {
         family: None,
         decay: None,
         namespace_max: None,
+        namespace_shares: BTreeMap::new(),
         lease: seconds_if_given("spec.leaseDurationSeconds", spec.lease_duration_seconds)?,
         lock_delay: seconds("spec.lockDelaySeconds", spec.lock_delay_seconds)?,
         idle: seconds_if_given("spec.idleSeconds", spec.idle_seconds)?,
@@ -122,6 +128,34 @@ fn paused_workers(spec: &ConcurrencyLimitSpec) -> Result<BTreeMap<Name, Arc<str>
         }
     }
     Ok(paused)
+}
+
+fn namespace_shares(spec: &ConcurrencyLimitSpec) -> Result<BTreeMap<Name, NamespaceShare>, String> {
+    if spec.namespace_shares.len() > MAX_NAMESPACE_SHARES {
+        return Err(format!(
+            "spec.namespaceShares has too many entries: list at most {MAX_NAMESPACE_SHARES} namespaces"
+        ));
+    }
+
+    let allows_weights = spec.sharing == api::Sharing::Fair && spec.decay.is_none();
+    let mut shares = BTreeMap::new();
+    for (namespace, share) in &spec.namespace_shares {
+        if share.weight.is_some() && !allows_weights {
+            return Err(WEIGHTS_NEED_FAIR.message.to_owned());
+        }
+        let bounded = |field: &str, value: Option<i32>, max: i32| match value {
+            Some(value) if !(1..=max).contains(&value) => Err(format!(
+                "a {field} in spec.namespaceShares is {value}; it must be 1 to {max}"
+            )),
+            _ => Ok(value.map(|value| u64::from(value.unsigned_abs()))),
+        };
+        let share = NamespaceShare {
+            weight: bounded("weight", share.weight, MAX_WEIGHT)?,
+            max: bounded("maxSlots", share.max_slots, api::MAX_SLOTS)?,
+        };
+        shares.insert(namespace.as_str().into(), share);
+    }
+    Ok(shares)
 }
 
 fn bounded_reason(field: &str, reason: &str) -> Result<Arc<str>, String> {

@@ -181,8 +181,17 @@ pub enum Order {
 pub enum Sharing {
     /// Requests are served regardless of namespace.
     FirstCome,
-    /// The namespace that holds the fewest slots is served first.
+    /// The namespace that holds the fewest slots per weight is served first.
     Fair,
+}
+
+/// The settings of one namespace that differ from the limit's.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
+pub struct NamespaceShare {
+    /// The weight for fair sharing, instead of 1. Set only with [`Sharing::Fair`] and without decay.
+    pub weight: Option<u64>,
+    /// The maximum number of slots, instead of [`LimitSpec::namespace_max`].
+    pub max: Option<SlotCount>,
 }
 
 /// The evidence required before a holder's slots are reassigned.
@@ -223,8 +232,10 @@ pub struct LimitSpec {
     pub family: Option<FamilySpec>,
     /// The refill rate, if this is a limit with decay.
     pub decay: Option<Decay>,
-    /// The maximum number of slots that one namespace may hold.
+    /// The maximum number of slots that one namespace may hold, unless it has its own.
     pub namespace_max: Option<SlotCount>,
+    /// The weights and maximums of individual namespaces.
+    pub namespace_shares: BTreeMap<Name, NamespaceShare>,
     /// The maximum lease duration for claims, and the default for claims that specify none.
     pub lease: Option<Span>,
     /// How long slots remain occupied after a claim's lease expires.
@@ -256,11 +267,23 @@ impl LimitSpec {
             family: None,
             decay: None,
             namespace_max: None,
+            namespace_shares: BTreeMap::new(),
             lease: None,
             lock_delay: Span(0),
             idle: None,
             names: None,
         }
+    }
+
+    /// Returns a namespace's entry in `namespace_shares`, or an empty one.
+    pub fn share_of(&self, namespace: &Name) -> NamespaceShare {
+        let share = self.namespace_shares.get(namespace);
+        share.copied().unwrap_or_default()
+    }
+
+    /// Returns the most slots that a namespace may hold, if there is such a bound.
+    pub fn max_slots_of(&self, namespace: &Name) -> Option<SlotCount> {
+        self.share_of(namespace).max.or(self.namespace_max)
     }
 
     /// Returns `true` if a running holder of this kind gets a lease when it has none.
@@ -290,6 +313,7 @@ impl LimitSpec {
             family: None,
             names: names.map(Arc::new),
             admits: self.admits.clone(),
+            namespace_shares: self.namespace_shares.clone(),
             ..*self
         }
     }

@@ -44,7 +44,7 @@ pub use limit_key::{LimitKey, LimitKeyParts, LimitKind, SEGMENT_SEPARATOR};
 pub(crate) use limit_object::INACTIVE;
 pub use limit_object::{
     Condition, Decay, ExternalUsage, Extra, FamilySpec, Lease, Level, LimitObject, LimitSpec,
-    LimitState, Mode, Order, Owner, Parsed, ReleasePolicy, Sharing,
+    LimitState, Mode, NamespaceShare, Order, Owner, Parsed, ReleasePolicy, Sharing,
 };
 pub use misspelt::is_misspelt;
 pub use named_slots::{LeaseSlotNames, NamedSlot, NamedSlots};

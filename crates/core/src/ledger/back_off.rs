@@ -5,7 +5,7 @@
 //!
 //! When a back-off ends, the level rises to fill the free slots, because a burst could trigger the
 //! next one. A failover before the next status write loses that increase, which permits one burst
-//! within the rate's bound. With `maxSlotsPerNamespace`, only the caller's namespace is suspended
+//! within the rate's bound. If the caller's namespace has a maximum, only that namespace is suspended
 //! and the level is unchanged, so a tenant gains nothing beyond its share.
 
 use super::Ledger;

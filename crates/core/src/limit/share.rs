@@ -1,28 +1,29 @@
-//! Per-namespace usage of a limit, and its bound (`spec.maxSlotsPerNamespace`).
+//! Per-namespace usage of a limit, with its bound and weight (`spec.maxSlotsPerNamespace` and
+//! `spec.namespaceShares`).
 //!
 //! Released slots that await refill count against no namespace. A share uses the limit's own
 //! ordering and reservations (`queue/pass.rs`). With fair sharing (`spec.sharing`), the fraction
-//! that each namespace holds determines which request is next (`queue/order.rs`). Tested in
-//! `shares.rs`, `fair_sharing.rs` and `isolation.rs` under `ledger/tests/`.
+//! that each namespace holds per weight determines which request is next (`queue/order.rs`). Tested
+//! in `shares.rs`, `fair_sharing.rs` and `isolation.rs` under `ledger/tests/`.
 
 use super::Limit;
 use crate::data::{Amount, LimitState, Name, Sharing, SlotCount, Tick, sum};
 
-/// The fixed-point scale for fractions of a limit, large enough that different slot counts map to
-/// different values.
-const FRACTION_SCALE: u64 = 1_000_000_000;
+/// The fixed-point scale for fractions of a limit, large enough that different numbers of slots per
+/// weight map to different values, with a million slots and weights up to 100.
+const FRACTION_SCALE: u64 = 100_000_000_000;
 
 impl Limit {
     /// Returns the unused part of a namespace's share, or `SlotCount::MAX` if there is no bound.
     pub(crate) fn share_left(&self, namespace: &Name) -> SlotCount {
-        self.share().map_or(SlotCount::MAX, |max| {
+        self.share(namespace).map_or(SlotCount::MAX, |max| {
             max.saturating_sub(self.taken_by(namespace))
         })
     }
 
-    /// Returns `true` if `amount` is more than any one namespace may hold.
-    pub(crate) fn exceeds_share(&self, amount: Amount) -> bool {
-        self.share().is_some_and(|max| amount.held() > max)
+    /// Returns `true` if `amount` is more than a namespace may hold.
+    pub(crate) fn exceeds_share(&self, namespace: &Name, amount: Amount) -> bool {
+        self.share(namespace).is_some_and(|max| amount.held() > max)
     }
 
     /// Returns the slots currently available to a request in this namespace.
@@ -30,9 +31,9 @@ impl Limit {
         self.free(now).min(self.share_left(namespace))
     }
 
-    /// Returns the most slots that one namespace may hold, if there is such a bound.
-    pub(crate) fn share(&self) -> Option<SlotCount> {
-        self.spec().and_then(|spec| spec.namespace_max)
+    /// Returns the most slots that a namespace may hold, if there is such a bound.
+    pub(crate) fn share(&self, namespace: &Name) -> Option<SlotCount> {
+        self.spec()?.max_slots_of(namespace)
     }
 
     /// Returns the slots that a namespace holds or is about to hold.
@@ -40,7 +41,7 @@ impl Limit {
         self.usage.by_namespace.get(namespace).copied().unwrap_or(0)
     }
 
-    /// Returns `true` if the namespace that holds the fewest slots is served first.
+    /// Returns `true` if the namespace that holds the fewest slots per weight is served first.
     pub(crate) fn shares_held_slots(&self) -> bool {
         self.shares_fairly() && self.decay().is_none()
     }
@@ -56,10 +57,22 @@ impl Limit {
         self.shares_fairly() && self.decay().is_some()
     }
 
-    /// Returns `slots` as a fraction of the capacity.
-    pub(crate) fn fraction(&self, slots: SlotCount) -> u64 {
+    /// Returns a namespace's `slots` as a fraction of the capacity, divided by its weight.
+    pub(crate) fn fraction(&self, namespace: &Name, slots: SlotCount) -> u64 {
+        let weight = self.spec().and_then(|spec| spec.share_of(namespace).weight);
+        let whole = self.capacity().max(1).saturating_mul(weight.unwrap_or(1));
         let parts = slots.saturating_mul(FRACTION_SCALE);
-        parts.checked_div(self.capacity()).unwrap_or(parts)
+        parts.checked_div(whole).unwrap_or(parts)
+    }
+
+    /// Returns the [fraction](Self::fraction) that a namespace holds, or 0 if held slots do not
+    /// affect the order.
+    pub(crate) fn held_fraction(&self, namespace: &Name) -> u64 {
+        if self.shares_held_slots() {
+            self.fraction(namespace, self.taken_by(namespace))
+        } else {
+            0
+        }
     }
 
     /// Returns `true` if adding `amount` to the draft `status` would put the namespace over its
@@ -70,7 +83,7 @@ impl Limit {
         namespace: &Name,
         amount: Amount,
     ) -> bool {
-        let Some(max) = self.share() else {
+        let Some(max) = self.share(namespace) else {
             return false;
         };
         // A take holds nothing, so the queue grants it even in a namespace above its share.

@@ -61,7 +61,7 @@ impl Context {
             .requestable(key)
             .filter(|limit| limit.decay().is_some());
         match limit {
-            Some(limit) if self.serves(key, namespace) => match limit.share() {
+            Some(limit) if self.serves(key, namespace) => match limit.share(namespace) {
                 Some(_) => BackOffScope::Namespace,
                 None => BackOffScope::All,
             },

@@ -10,8 +10,8 @@
 //!
 //! A holder of equal priority from the same second never counts, because a new leader cannot order
 //! the two. Nor do the pods of long-running workloads, except in startup limits. With fair sharing,
-//! another namespace's holder does not count if that namespace would hold fewer slots than the
-//! request's without it, unless the request is pinned.
+//! another namespace's holder does not count if that namespace would hold fewer slots per weight than
+//! the request's without it, unless the request is pinned.
 
 use super::{Context, Rank, Shape, Shortfall, SortKey};
 use crate::data::{Amount, LimitKey, LimitKind, Micros, Name, SlotCount, Span};
@@ -98,7 +98,7 @@ impl Context {
         };
 
         let capacity = limit.capacity().saturating_sub(limit.blocked_by_names());
-        let share = limit.share().unwrap_or(SlotCount::MAX);
+        let share = limit.share(&shape.namespace).unwrap_or(SlotCount::MAX);
         let held_in_namespace = holders.long_running_slots_in(&shape.namespace);
         amount.slots() > capacity.saturating_sub(held)
             || amount.held() > share.saturating_sub(held_in_namespace)
@@ -182,7 +182,6 @@ impl Context {
 /// Returns whether fair sharing would serve a holder's namespace before `other` again, if the holder
 /// released its `slots`. Waiting for that holder would then gain nothing.
 fn holds_fewer(limit: &Limit, namespace: &Name, slots: SlotCount, other: &Name) -> bool {
-    limit.shares_held_slots()
-        && namespace != other
-        && limit.taken_by(namespace).saturating_sub(slots) < limit.taken_by(other)
+    let rest = limit.taken_by(namespace).saturating_sub(slots);
+    namespace != other && limit.fraction(namespace, rest) < limit.held_fraction(other)
 }

@@ -102,7 +102,7 @@ impl Context {
         if shape.is_for_rate(amount) && spec.decay.is_none() {
             return Some(Cause::NoDecay(key.clone()));
         }
-        if limit.exceeds_share(amount) {
+        if limit.exceeds_share(&shape.namespace, amount) {
             return Some(Cause::ExceedsShare(key.clone()));
         }
 

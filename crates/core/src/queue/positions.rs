@@ -6,15 +6,15 @@ use std::collections::BTreeMap;
 
 use super::Context;
 use crate::data::bounds::AHEAD_COUNTED_MAX;
-use crate::data::{LimitKey, Name, SlotCount, Uid};
+use crate::data::{LimitKey, Name, Uid};
 use crate::messages::Ahead;
 
 /// The first [`AHEAD_COUNTED_MAX`] requests in the queue of a limit.
 #[derive(Debug, Default)]
 pub(crate) struct Positions {
     by_uid: BTreeMap<Uid, Ahead>,
-    /// The number of those requests, by the slots that their namespace holds.
-    by_held: BTreeMap<SlotCount, usize>,
+    /// The number of those requests, by the fraction that their namespace holds.
+    by_held: BTreeMap<u64, usize>,
 }
 
 impl Positions {
@@ -45,8 +45,8 @@ impl Positions {
             .unwrap_or_else(|| self.behind_all(held_by(context, key, namespace)))
     }
 
-    /// Returns the position after all counted requests, for a namespace that holds `held` slots.
-    fn behind_all(&self, held: SlotCount) -> Ahead {
+    /// Returns the position after all counted requests, for a namespace that holds this fraction.
+    fn behind_all(&self, held: u64) -> Ahead {
         Ahead {
             requests: self.by_uid.len(),
             hold_fewer: self.by_held.range(..held).map(|(_, count)| count).sum(),
@@ -54,10 +54,7 @@ impl Positions {
     }
 }
 
-/// Returns the slots that a namespace holds, or 0 if they do not affect the order.
-fn held_by(context: &Context, key: &LimitKey, namespace: &Name) -> SlotCount {
-    match context.limits.get(key) {
-        Some(limit) if limit.shares_held_slots() => limit.taken_by(namespace),
-        Some(_) | None => 0,
-    }
+fn held_by(context: &Context, key: &LimitKey, namespace: &Name) -> u64 {
+    let limit = context.limits.get(key);
+    limit.map_or(0, |limit| limit.held_fraction(namespace))
 }

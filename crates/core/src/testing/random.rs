@@ -124,6 +124,8 @@ fn create_special_limits(harness: &mut Harness) {
         ("even", 3, |it| {
             it.sharing = Sharing::Fair;
             it.admits = Admits::All;
+            let (weight, max) = (Some(3), Some(2));
+            it.namespace_shares = [("guest".into(), crate::NamespaceShare { weight, max })].into();
         }),
     ];
     for (name, slots, edit) in limits {

@@ -213,6 +213,14 @@ pub fn spec(slots: &str, options: &[&str]) -> LimitSpec {
                 spec.namespace_max = Some(slots.parse().unwrap());
                 spec.admits = Admits::All;
             }
+            (field @ ("weight" | "max-of"), entry) => {
+                let (namespace, value) = entry.split_once(':').unwrap();
+                let share = spec.namespace_shares.entry(namespace.into()).or_default();
+                match field {
+                    "weight" => share.weight = value.parse().ok(),
+                    _ => share.max = value.parse().ok(),
+                }
+            }
             ("fair", _) => {
                 spec.sharing = Sharing::Fair;
                 spec.admits = Admits::All;

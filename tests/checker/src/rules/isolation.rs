@@ -38,20 +38,17 @@ impl Rule for Isolation {
     }
 }
 
-/// Reports a namespace that was given more than `maxSlotsPerNamespace`.
+/// Reports a namespace that was given more than its `maxSlots`, or else `maxSlotsPerNamespace`.
 /// A recount counts all running pods, whatever the share.
 fn over_share(change: &LimitChange, new: &Limit) -> Option<String> {
-    let most = new.namespace_max?;
     // The share bounds held slots, and a take holds none.
-    let holders = change.fresh.iter().filter(|it| !it.rate);
-    let mut granted = holders.map(|it| &it.namespace);
-    let over = granted.find(|namespace| {
+    let mut holders = change.fresh.iter().filter(|it| !it.rate);
+    holders.find_map(|granted| {
+        let namespace = granted.namespace.as_deref().unwrap_or_default();
+        let most = new.max_of(namespace)?;
         let held = new.status.entries().filter(|it| !it.rate);
-        let theirs = held.filter(|it| it.namespace == **namespace);
-        theirs.map(|it| it.amount.slots()).sum::<i64>() > most
-    });
-    let namespace = over?.as_deref().unwrap_or_default();
-    Some(format!(
-        "namespace {namespace} was given more than {most} slots"
-    ))
+        let theirs = held.filter(|it| it.namespace == granted.namespace);
+        let is_over = theirs.map(|it| it.amount.slots()).sum::<i64>() > most;
+        is_over.then(|| format!("namespace {namespace} was given more than {most} slots"))
+    })
 }

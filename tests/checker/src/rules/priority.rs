@@ -187,8 +187,8 @@ impl Priority {
     ) -> Option<String> {
         let object_ref = &change.object_ref;
         let limit = change.new.as_deref()?;
-        let is_plain =
-            limit.decay.is_none() && limit.namespace_max.is_none() && limit.owners.is_empty();
+        let has_shares = limit.namespace_max.is_some() || !limit.max_by_namespace.is_empty();
+        let is_plain = limit.decay.is_none() && !has_shares && limit.owners.is_empty();
         if !is_plain {
             return None;
         }

@@ -95,6 +95,19 @@ fn exceeded_namespace_share_is_reported() {
 }
 
 #[test]
+fn own_maximum_replaces_the_general_one() {
+    let history = |general: u8, namespace: &str, own: u8| {
+        let shares = format!(r#"namespaceShares={{"{namespace}":{{"maxSlots":{own}}}}}"#);
+        let limit = format!("limit gpu 3 maxSlotsPerNamespace={general} {shares}");
+        Script::from(&*format!("{limit}; holder a gpu; pod b gpu; write gpu +b"))
+    };
+    assert_valid(&history(1, "ns", 2));
+    assert_valid(&history(2, "other", 1));
+    assert_violation(&history(2, "ns", 1), Isolation, "more than 1 slots");
+    assert_violation(&history(1, "other", 2), Isolation, "more than 1 slots");
+}
+
+#[test]
 fn holder_from_unrecorded_namespace_is_reported() {
     let history = r#"limit gpu 1 allowedNamespaces={"from":"All"}; pod a gpu
         write gpu +a(uid=elsewhere,namespace=other); write gpu -a"#;

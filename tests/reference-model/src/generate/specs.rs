@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use super::{Generator, LOCK, POD_LABELS, Scope};
 use crate::action::Action;
-use crate::request::GUEST_LABEL;
+use crate::request::{GUEST_LABEL, Namespace};
 
 /// A duration that outlasts every history, in seconds.
 const DAY: u64 = 86_400;
@@ -106,11 +106,23 @@ impl Generator {
             Scope::Pods => json!([DAY]),
         };
         let decay = json!({"slots": 1, "perSeconds": seconds[0]});
+        let (home, guest) = (Namespace::Home.name(), Namespace::Guest.name());
+        let shares = match self.scope {
+            Scope::Everything => json!([
+                null,
+                {home: {"maxSlots": 1}},
+                {home: {"maxSlots": 3}, guest: {"maxSlots": 1}},
+                {home: {"weight": 3}, guest: {"weight": 2, "maxSlots": 2}},
+            ]),
+            // A control plane generates the names of its namespaces.
+            Scope::Pods => json!([null]),
+        };
         vec![
             ("perWorker.idleSeconds", json!([0, 2, 600])),
             ("reserveAfterSeconds", json!([0, 60, DAY])),
             ("sharing", json!(["FirstCome", "Fair"])),
             ("maxSlotsPerNamespace", json!([null, 1, 2])),
+            ("namespaceShares", shares),
             ("decay", json!([null, decay])),
             ("decay", json!([decay])),
             ("decay.slots", json!([1, 2])),
@@ -159,8 +171,11 @@ fn is_valid(old: &Value, new: &Value) -> bool {
     let is_removed = |field: &str| !old[field].is_null() && !has(field);
     let is_confirmed = new["releasePolicy"] == "Confirmed";
     let mut paused = new["pausedNames"].as_object().into_iter().flatten();
+    let mut shares = new["namespaceShares"].as_object().into_iter().flatten();
+    let has_weight = shares.any(|(_, share)| !share["weight"].is_null());
 
     let violations = [
+        has_weight && (new["sharing"] != "Fair" || has("decay")),
         has("slotNames") && (has("decay") || new["mode"] == "Disabled"),
         has("pausedNames") && !has("slotNames"),
         paused.any(|(key, _)| key.contains(':')) && !has("perWorker"),

@@ -52,6 +52,8 @@ const EXCLUDED: &[&str] = &[
     "ConcurrencyLimit.allowedNamespaces.selector Lock.allowedNamespaces.selector",
     // It reaches clients as the `slots` of the worker's limit.
     "ConcurrencyLimit.perWorker.overrides",
+    // A client cannot distinguish `maxSlots` from `maxSlotsPerNamespace`, which is generated. A weight only reorders namespaces.
+    "ConcurrencyLimit.namespaceShares",
     // A claim waits with the same reason as for `mode: Paused`, which is generated.
     "ConcurrencyLimit.pausedWorkers",
     // It changes only messages.

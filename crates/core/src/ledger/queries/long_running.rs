@@ -19,11 +19,11 @@ pub struct WorkloadCapacity {
     pub requested: SlotCount,
     /// The slots that its pods hold.
     pub held: SlotCount,
-    /// The most slots that one namespace can hold.
+    /// The most slots that its namespace can hold.
     pub total: SlotCount,
     /// The capacity that other long-running workloads, outside usage and paused names leave.
     pub in_limit: SlotCount,
-    /// The part of `maxSlotsPerNamespace` that other long-running workloads leave.
+    /// The part of its namespace's share that other long-running workloads leave.
     pub in_namespace: SlotCount,
     /// The holders that belong to any long-running workload.
     pub holders: Vec<Uid>,
@@ -188,14 +188,13 @@ impl Ledger {
 
         let external_usage = limit.external_usage().map_or(0, |usage| usage.slots);
         let unusable = external_usage.saturating_add(limit.blocked_by_names());
+        let share = limit.share(&shape.namespace).unwrap_or(SlotCount::MAX);
         let mut capacity = WorkloadCapacity {
             requested: shape.demand.get(key)?.held(),
             held: 0,
-            total: limit
-                .capacity()
-                .min(limit.share().unwrap_or(SlotCount::MAX)),
+            total: limit.capacity().min(share),
             in_limit: limit.capacity().saturating_sub(unusable),
-            in_namespace: limit.share().unwrap_or(SlotCount::MAX),
+            in_namespace: share,
             holders: Vec::new(),
         };
         for lease in limit.status()?.entries() {

@@ -306,3 +306,30 @@ mod long {
         assert_equal_shares(12);
     }
 }
+
+/// Returns a fair spec in which namespace `a` has this weight.
+fn weighted(slots: u64, weight: u64) -> LimitSpec {
+    let (weight, max) = (Some(weight), None);
+    LimitSpec {
+        namespace_shares: [("a".into(), NamespaceShare { weight, max })].into(),
+        ..fair(slots)
+    }
+}
+
+#[test]
+fn weight_neither_reserves_nor_preempts_and_applies_to_each_worker() {
+    let family = LimitSpec {
+        family: Some(crate::testing::random::family("worker")),
+        ..weighted(8, 3)
+    };
+    for (spec, slots) in [(weighted(8, 3), "gpu=1"), (family, "gpu:w=1")] {
+        let mut harness = harness_with_specs([("gpu", spec)]);
+        submit_many(&mut harness, "b", 30, slots);
+        submit_many(&mut harness, "a", 30, slots);
+        assert_eq!([count(&harness, "a"), count(&harness, "b")], [0, 8]);
+        for _ in 0..10 {
+            terminate_one(&mut harness, "b");
+        }
+        assert_eq!([count(&harness, "a"), count(&harness, "b")], [6, 2]);
+    }
+}

@@ -149,3 +149,41 @@ fn take_is_granted_while_its_namespace_is_above_its_share() {
     harness.settle_seconds(1);
     assert!(is_gate_open(&harness, &take));
 }
+
+#[test]
+fn own_maximum_replaces_the_general_one_in_both_directions() {
+    let mut harness = harness(BACKFILL, 1);
+    edit(&mut harness, "gpu", |spec| {
+        spec.capacity = 10;
+        for (namespace, max) in [("more", Some(3)), ("less", Some(1))] {
+            let share = NamespaceShare { weight: None, max };
+            spec.namespace_shares.insert(namespace.into(), share);
+        }
+    });
+    for (namespace, expected) in [("more", 3), ("less", 1), ("other", 2)] {
+        let mut request = |number| {
+            submit_and_settle(
+                &mut harness,
+                namespace,
+                &format!("{namespace}{number}"),
+                "gpu=1",
+            )
+        };
+        let pods = [0, 1, 2, 3].map(&mut request);
+        let running = pods.iter().filter(|uid| is_gate_open(&harness, uid));
+        assert_eq!(running.count(), expected, "{namespace}");
+    }
+}
+
+#[test]
+fn size_of_a_request_is_bounded_by_its_own_maximum() {
+    let mut harness = harness(BACKFILL, 1);
+    edit(&mut harness, "gpu", |spec| {
+        let (weight, max) = (None, Some(3));
+        spec.namespace_shares = [("more".into(), NamespaceShare { weight, max })].into();
+    });
+    let excessive = submit_and_settle(&mut harness, "other", "excessive", "gpu=3");
+    harness.settle_seconds(70);
+    let large = submit_and_settle(&mut harness, "more", "large", "gpu=3");
+    assert!(is_gate_open(&harness, &large) && !is_gate_open(&harness, &excessive));
+}

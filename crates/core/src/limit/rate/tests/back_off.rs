@@ -99,3 +99,21 @@ fn back_off_needs_a_rate_limit_that_admits_its_namespace() {
     submit(&mut harness, back_off("pause"));
     assert_eq!(phase(&harness, &uid("pause")), Some(ClaimPhase::Denied));
 }
+
+#[test]
+fn own_maximum_confines_only_that_namespaces_back_off() {
+    for (caller, is_confined) in [("capped", true), ("free", false)] {
+        let (weight, max) = (None, Some(5));
+        let spec = LimitSpec {
+            admits: Admits::All,
+            namespace_shares: [("capped".into(), NamespaceShare { weight, max })].into(),
+            ..rated(10, decay(10, 1))
+        };
+        let mut harness = harness_with_specs([("api", spec)]);
+        let mut pause = back_off("pause");
+        pause.namespace = caller.into();
+        submit(&mut harness, pause);
+        submit(&mut harness, rate_claim("take", "api=1"));
+        assert_eq!(is_granted(&harness, "take"), is_confined, "{caller}");
+    }
+}
