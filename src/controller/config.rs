@@ -87,6 +87,12 @@ pub(super) const HISTORY_LINES_MAX: usize = 8_192;
 /// Time without a history line after which the leader logs `alive`, so that a reader can tell an
 /// idle period from a gap in the log.
 pub(super) const HISTORY_ALIVE_AFTER: Span = Span::seconds(60);
+/// The interval in which a namespace has [`UNGRANTED_LINES_MAX`], and after which the rest is counted.
+pub(super) const UNGRANTED_WINDOW: Span = Span::seconds(60);
+/// Maximum number of ungranted requests that the history lists per namespace and interval.
+pub(super) const UNGRANTED_LINES_MAX: usize = 100;
+/// Maximum number of counts of omitted requests per namespace and interval. It covers a whole family.
+pub(super) const OMITTED_GROUPS_MAX: usize = 1_000;
 /// How long shutdown waits for queued history lines to be logged.
 pub(super) const HISTORY_FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 /// Maximum number of new terms queued for announcement.

@@ -20,6 +20,7 @@ mod event_time;
 mod events;
 mod execute;
 mod history;
+mod history_quota;
 mod http_server;
 mod kube_transport;
 mod leader_election;

@@ -245,6 +245,35 @@ fn lasting_errors_fire_every_error_alert() {
 }
 
 #[test]
+fn documented_query_returns_slot_hours_per_team() {
+    let section = read_page("docs/monitoring.md").section("Slot-hours per team");
+    let held = |name: &str, team: &str, pod: &str, values: &str| {
+        let limit = format!(r#"kind="limit",namespace="licences",name="{name}""#);
+        let series =
+            format!(r#"sluice_slots_held{{{limit},holder_namespace="{team}",pod="{pod}"}}"#);
+        json!({"series": series, "values": values})
+    };
+    let hours = |team: &str, value: u32| json!({"labels": format!(r#"{{holder_namespace="{team}"}}"#), "value": value});
+
+    let tests = json!({"tests": [{
+        "name": "vision holds 30 slots for two hours, and two leaders overlap; interns holds 4 for 30 minutes",
+        "interval": "30s",
+        "input_series": [
+            held("matlab", "vision", "a", "30x129 stale"),
+            held("matlab", "vision", "b", "_x120 30x119 stale"),
+            held("matlab", "interns", "a", "_x20 4x59 stale"),
+            held("ansys", "vision", "a", "9x400"),
+        ],
+        "promql_expr_test": [{
+            "expr": section.blocks("promql").next().unwrap(),
+            "eval_time": "10h",
+            "exp_samples": [hours("vision", 60), hours("interns", 2)],
+        }],
+    }]});
+    assert_promtool_passes_with(tests, &[]);
+}
+
+#[test]
 fn documented_rule_fires_only_for_a_long_wait_for_its_limit() {
     let section = read_page("docs/monitoring.md").section("Alert on a long wait");
     let rule: Value = serde_yaml::from_str(section.blocks("yaml").next().unwrap()).unwrap();

@@ -124,6 +124,7 @@ pub use data::{
 };
 pub use data::{HistoryEntry, ReleaseCause, Stall, Transition, TransitionKind, Via};
 pub use data::{LimitGroup, Timing, TimingKind};
+pub use data::{OmittedGroup, OmittedTotal, Ungranted, UngrantedCause};
 pub use ledger::{
     BlockedRequests, Ledger, LimitSummary, ModeSummary, RequestState, StatusReader, StuckHolders,
     Wait, Waiter, WorkloadCapacity, audit,

@@ -22,7 +22,7 @@ pub(super) struct Position {
 pub(super) struct Mark {
     pub(super) position: Position,
     pub(super) at: Micros,
-    /// Whether the line is only a sign of life, which a deposed leader can log too.
+    /// Whether the line needs no write, so that a deposed leader can log it too.
     pub(super) is_heartbeat: bool,
 }
 

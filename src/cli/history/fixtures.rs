@@ -27,6 +27,8 @@ pub(super) struct Term {
     pub(super) in_use: u64,
     pub(super) capacity: u64,
     pub(super) paused: u64,
+    /// The namespace of the next requests.
+    pub(super) namespace: &'static str,
     pub(super) lines: Vec<String>,
 }
 
@@ -38,6 +40,7 @@ impl Term {
             in_use,
             capacity: 3,
             paused: 0,
+            namespace: "team",
             lines: Vec::new(),
         };
         term.log(at, json!({"event": "started"}));
@@ -47,6 +50,7 @@ impl Term {
     pub(super) fn log(&mut self, at: u64, mut fields: Value) {
         self.sequence += 1;
         fields["at"] = rfc3339(at).into();
+        fields["version"] = 2.into();
         fields["sequence"] = self.sequence.into();
         fields["leader"] = self.leader.as_str().into();
         let line = json!({
@@ -63,12 +67,21 @@ impl Term {
             _ => self.in_use + slots,
         };
         let fields = json!({
-            "event": event, "kind": "limit", "limit": "team/db", "holder": format!("job team/{name}"),
+            "event": event, "kind": "limit", "limit": "team/db", "holder": format!("job {}/{name}", self.namespace),
             "uid": name, "slots": slots, "token": 1_795_255_800_000_042_u64,
             "granted_at": rfc3339(granted_at),
             "waited_seconds": (event != "adopted").then_some(slots * 10),
             "cause": (event == "released").then_some("confirmed"),
             "capacity": self.capacity, "paused": self.paused, "in_use": self.in_use,
+        });
+        self.log(at, fields);
+    }
+
+    /// Logs that pod `name` ended without a grant.
+    pub(super) fn ungranted(&mut self, at: u64, name: &str, cause: &str, waited: u64) {
+        let fields = json!({
+            "event": "ungranted", "kind": "limit", "limit": "team/db", "holder": format!("pod {}/{name}", self.namespace),
+            "uid": name, "waited_seconds": waited, "cause": cause,
         });
         self.log(at, fields);
     }

@@ -3,11 +3,11 @@
 //! A lease is identified by its limit, uid and token. A release line describes the whole lease. A
 //! lease without one is known to be held only until the lines after its grant are interrupted.
 
-use std::collections::HashMap;
 use std::collections::hash_map::Entry;
+use std::collections::{BTreeSet, HashMap, HashSet};
 
 use super::coverage::{Coverage, Mark, Position};
-use super::record::{Change, Event, LoggedLease, Record, Transition};
+use super::record::{Change, Event, LoggedLease, Record, Transition, Ungranted};
 use super::selection::Selection;
 use super::usage::{Delta, Sample, Usage};
 use crate::ledger::{LimitKey, Micros};
@@ -19,9 +19,12 @@ pub(super) const SECOND: u64 = 1_000_000;
 pub(super) struct Log {
     selection: Selection,
     period: Option<(Micros, Micros)>,
+    earlier_release: Option<(Micros, Micros)>,
     terms: HashMap<String, usize>,
     marks: Vec<Mark>,
     limits: HashMap<LimitKey, LimitLog>,
+    /// In chronological order, without repeated lines.
+    ungranted: BTreeSet<(Micros, LimitKey, Ungranted)>,
 }
 
 #[derive(Default)]
@@ -29,6 +32,7 @@ struct LimitLog {
     leases: HashMap<(String, u64), LeaseLog>,
     samples: Vec<Sample>,
     deletions: Vec<Micros>,
+    ungranted: Vec<(Micros, Ungranted)>,
 }
 
 /// The merged lines of one lease.
@@ -46,6 +50,8 @@ struct LeaseLog {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct History {
     pub(super) coverage: Coverage,
+    /// The period of the lines from controllers that did not log ungranted requests.
+    pub(super) earlier_release: Option<(Micros, Micros)>,
     /// Ordered by key.
     pub(super) limits: Vec<LimitHistory>,
 }
@@ -57,6 +63,8 @@ pub(super) struct LimitHistory {
     /// Ordered by start.
     pub(super) intervals: Vec<Interval>,
     pub(super) usage: Usage,
+    /// With the time of their end, and in that order.
+    pub(super) ungranted: Vec<(Micros, Ungranted)>,
 }
 
 /// The period for which a lease was held.
@@ -88,16 +96,24 @@ impl Log {
         Self {
             selection,
             period: None,
+            earlier_release: None,
             terms: HashMap::new(),
             marks: Vec::new(),
             limits: HashMap::new(),
+            ungranted: BTreeSet::new(),
         }
     }
 
     pub(super) fn add(&mut self, record: Record) {
         let at = record.at;
-        let (from, until) = self.period.unwrap_or((at, at));
-        self.period = Some((from.min(at), until.max(at)));
+        let extended = |period: Option<(Micros, Micros)>| {
+            let (from, until) = period.unwrap_or((at, at));
+            Some((from.min(at), until.max(at)))
+        };
+        self.period = extended(self.period);
+        if !record.logs_ungranted {
+            self.earlier_release = extended(self.earlier_release);
+        }
 
         let position = record.position.map(|(leader, sequence)| {
             let next = self.terms.len();
@@ -107,7 +123,7 @@ impl Log {
         self.marks.extend(position.map(|position| Mark {
             position,
             at,
-            is_heartbeat: record.event == Event::Other,
+            is_heartbeat: matches!(record.event, Event::Other | Event::Ungranted(..)),
         }));
 
         match record.event {
@@ -123,14 +139,27 @@ impl Log {
                     .or_default()
                     .add_deletion(at, position);
             }
+            Event::Ungranted(key, ungranted) if self.selection.contains(&key) => {
+                self.ungranted.insert((at, key, *ungranted));
+            }
             _ => {}
         }
     }
 
     /// Returns the history, or `None` if there was no record.
-    pub(super) fn finish(self) -> Option<History> {
+    pub(super) fn finish(mut self) -> Option<History> {
         let (from, until) = self.period?;
         let coverage = Coverage::new(self.marks, from, until);
+
+        // A deposed leader and its successor can both log a request, even for different limits.
+        let mut uids = HashSet::new();
+        for (at, key, ungranted) in self.ungranted {
+            let request = ungranted.request.as_ref();
+            if request.is_none_or(|request| uids.insert(request.uid.clone())) {
+                let limit = self.limits.entry(key).or_default();
+                limit.ungranted.push((at, ungranted));
+            }
+        }
 
         let mut limits: Vec<_> = self
             .limits
@@ -138,7 +167,11 @@ impl Log {
             .map(|(key, log)| log.finish(key, &coverage))
             .collect();
         limits.sort_by(|a, b| a.key.cmp(&b.key));
-        Some(History { coverage, limits })
+        Some(History {
+            coverage,
+            earlier_release: self.earlier_release,
+            limits,
+        })
     }
 }
 
@@ -216,6 +249,7 @@ impl LimitLog {
             key,
             intervals,
             usage: Usage::new(self.samples, coverage),
+            ungranted: self.ungranted,
         }
     }
 }
@@ -282,6 +316,14 @@ impl LeaseLog {
 }
 
 impl Interval {
+    /// Returns the last time until which the lease was certainly held.
+    pub(super) fn held_until(&self) -> Micros {
+        match self.end {
+            End::Released { at, .. } => at,
+            End::Open { held_at, .. } => held_at,
+        }
+    }
+
     /// Returns `true` if the input proves that the lease was held at `time`.
     pub(super) fn was_held_at(&self, time: Micros) -> bool {
         self.from <= time

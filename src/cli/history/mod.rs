@@ -1,7 +1,7 @@
-//! `sluice history`: shows who held a limit or lock, from the controller's log.
+//! `sluice history`: shows who held a limit or lock and who gave up, from the controller's log.
 //!
 //! [`reader`] and [`parse`] turn bytes into records, [`log`] turns records into intervals, and
-//! [`view`] and [`render`] select and print them. None of these does IO. Any line may be missing
+//! [`view`], [`summary`] and [`render`] select, count and print them. None of these does IO. Any line may be missing
 //! from the input, so a limit is reported as not held only where [`coverage`] proves it.
 
 use std::ffi::OsString;
@@ -39,6 +39,9 @@ mod reader;
 mod record;
 mod render;
 mod selection;
+mod summary;
+#[cfg(test)]
+mod summary_tests;
 #[cfg(test)]
 mod tests;
 mod usage;
@@ -48,6 +51,11 @@ mod view;
 const BUFFER_BYTES: usize = 256 << 10;
 /// Time after which a silent standard input is reported.
 const STDIN_NOTICE_AFTER: Duration = Duration::from_secs(5);
+/// The formats that [`parse`] and [`csv`] read.
+const FORMATS: &str = "The supported formats are the controller's own text and JSON lines, also after a prefix \
+    such as that of kubectl or logcli; the JSON of Docker, Fluent Bit, Vector, Loki, CloudWatch, \
+    Cloud Logging, Elasticsearch, journald and OpenTelemetry; and CSV with a header that names a \
+    column message, line or log";
 
 /// Arguments of `sluice history`.
 #[derive(Debug, clap::Args)]
@@ -261,7 +269,7 @@ fn read_all(input: impl std::io::Read, reader: &mut Reader) -> Result<(), InputE
 /// Returns notes about the entries that were skipped.
 fn skipped(counts: Counts) -> impl Iterator<Item = String> {
     let invalid = format!(
-        "with {} but no valid record (truncated, or in an unknown format)",
+        "with {} but no valid record: truncated, or in an unknown format. {FORMATS}",
         record::TARGET
     );
     let oversized = format!("longer than {} MiB", ENTRY_BYTES_MAX >> 20);

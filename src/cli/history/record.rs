@@ -20,6 +20,8 @@ pub(super) struct Record {
     /// The leadership term and the line's number in it. A line without them proves nothing about
     /// the time around it.
     pub(super) position: Option<(String, u64)>,
+    /// Whether the controller that wrote the line also logs ungranted requests.
+    pub(super) logs_ungranted: bool,
     pub(super) event: Event,
 }
 
@@ -29,6 +31,7 @@ pub(super) enum Event {
     Lease(LimitKey, Box<Transition>),
     /// The limit was deleted together with its leases.
     Deleted(LimitKey),
+    Ungranted(LimitKey, Box<Ungranted>),
     /// The leader was running. Includes the events of newer versions.
     Other,
 }
@@ -71,6 +74,35 @@ pub(super) struct LoggedLease {
     pub(super) waited_seconds: Option<u64>,
 }
 
+/// Requests of one namespace that ended without a grant. All strings are untrusted.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(super) struct Ungranted {
+    pub(super) namespace: String,
+    pub(super) cause: String,
+    pub(super) count: u64,
+    /// The longest of their waits.
+    pub(super) waited_seconds: u64,
+    /// `None` if the controller has omitted the requests, and logged only their count.
+    pub(super) request: Option<LoggedRequest>,
+}
+
+/// The identity of an ungranted request.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(super) struct LoggedRequest {
+    /// `KIND NAMESPACE/NAME`.
+    pub(super) holder: String,
+    pub(super) uid: String,
+    pub(super) user: Option<String>,
+    pub(super) description: Option<String>,
+}
+
+/// Splits the `holder` field into the kind, the namespace and the name.
+pub(super) fn split_holder(holder: &str) -> (&str, &str, &str) {
+    let (kind, qualified) = holder.split_once(' ').unwrap_or(("", holder));
+    let (namespace, name) = qualified.split_once('/').unwrap_or(("", qualified));
+    (kind, namespace, name)
+}
+
 /// The fields of a line. Deserialization rejects a repeated field and ignores unknown ones.
 #[derive(Default, Deserialize)]
 #[serde(default, bound(deserialize = "'de: 'a"))]
@@ -93,6 +125,9 @@ pub(super) struct Fields<'a> {
     capacity: Scalar<'a>,
     paused: Scalar<'a>,
     in_use: Scalar<'a>,
+    holder_namespace: Scalar<'a>,
+    count: Scalar<'a>,
+    version: Scalar<'a>,
     leader: Scalar<'a>,
     sequence: Scalar<'a>,
 }
@@ -101,24 +136,23 @@ impl Fields<'_> {
     /// Returns the record, or `None` if a required field is missing or invalid. `timestamp` is the
     /// time of the log line, used if the fields have none.
     pub(super) fn record(&self, timestamp: &Scalar<'_>) -> Option<Record> {
-        let change = match self.event.text()? {
-            "granted" => Some(Change::Granted),
-            "adopted" => Some(Change::Adopted),
-            "held" => Some(Change::Held),
-            "released" => Some(Change::Released {
+        let event = match self.event.text()? {
+            "granted" => self.transition(Change::Granted)?,
+            "adopted" => self.transition(Change::Adopted)?,
+            "held" => self.transition(Change::Held)?,
+            "released" => self.transition(Change::Released {
                 cause: self.cause.owned(),
-            }),
-            _ => None,
-        };
-        let event = match change {
-            Some(change) => Event::Lease(self.limit()?, Box::new(self.transition(change)?)),
-            None if self.event.text() == Some("deleted") => Event::Deleted(self.limit()?),
-            None => Event::Other,
+            })?,
+            "deleted" => Event::Deleted(self.limit()?),
+            "ungranted" => Event::Ungranted(self.limit()?, Box::new(self.ungranted()?)),
+            "omitted" => Event::Ungranted(self.limit()?, Box::new(self.omitted()?)),
+            _ => Event::Other,
         };
 
         Some(Record {
             at: self.at.time().or_else(|| timestamp.time())?,
             position: self.leader.owned().zip(self.sequence.number()),
+            logs_ungranted: self.version.number() >= Some(2),
             event,
         })
     }
@@ -134,8 +168,8 @@ impl Fields<'_> {
         Some(LimitKey::new(kind, namespace.into(), name.into()))
     }
 
-    fn transition(&self, change: Change) -> Option<Transition> {
-        Some(Transition {
+    fn transition(&self, change: Change) -> Option<Event> {
+        let transition = Transition {
             change,
             lease: LoggedLease {
                 holder: self.holder.owned()?,
@@ -154,6 +188,33 @@ impl Fields<'_> {
                 paused: self.paused.number().unwrap_or(0),
             }),
             in_use: self.in_use.number(),
+        };
+        Some(Event::Lease(self.limit()?, Box::new(transition)))
+    }
+
+    fn ungranted(&self) -> Option<Ungranted> {
+        let (_, namespace, _) = split_holder(self.holder.text()?);
+        Some(Ungranted {
+            namespace: namespace.to_owned(),
+            cause: self.cause.owned()?,
+            count: 1,
+            waited_seconds: self.waited_seconds.number()?,
+            request: Some(LoggedRequest {
+                holder: self.holder.owned()?,
+                uid: self.uid.owned()?,
+                user: self.user.owned(),
+                description: self.description.owned(),
+            }),
+        })
+    }
+
+    fn omitted(&self) -> Option<Ungranted> {
+        Some(Ungranted {
+            namespace: self.holder_namespace.owned()?,
+            cause: self.cause.owned()?,
+            count: self.count.number()?,
+            waited_seconds: self.waited_seconds.number()?,
+            request: None,
         })
     }
 }

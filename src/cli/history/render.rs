@@ -1,10 +1,12 @@
-//! Renders a [`View`] as text: the leases, what the input does and does not show, and the summary.
+//! Renders a [`View`] as text: the leases and ungranted requests, what the input does and does not
+//! show, and the summaries.
 
 use jiff::tz::TimeZone;
 
 use super::coverage::Coverage;
 use super::log::SECOND;
-use super::view::{GapView, Row, Summary, View};
+use super::summary::{Outcomes, Summary};
+use super::view::{GapView, Requester, Row, View};
 use crate::cli::output::format::{self, Time, timestamp};
 use crate::cli::output::table::{Columns, printable};
 use crate::ledger::Micros;
@@ -23,8 +25,15 @@ pub(super) fn render(view: &View<'_>, zone: &TimeZone) -> String {
         .collect();
 
     let leases = (!view.items.is_empty()).then(|| leases(view, zone));
+    let ungranted = (!view.ungranted.is_empty()).then(|| ungranted(view, zone));
     let summary = (!view.limits.is_empty()).then(|| summary(view));
-    let parts = [leases, Some(statements), summary];
+    let parts = [
+        leases,
+        ungranted,
+        Some(statements),
+        summary,
+        namespaces(view),
+    ];
     parts.into_iter().flatten().collect::<Vec<_>>().join("\n")
 }
 
@@ -41,28 +50,51 @@ fn duration(seconds: Option<u64>) -> String {
     seconds.map_or_else(|| "-".to_owned(), age)
 }
 
-fn leases(view: &View<'_>, zone: &TimeZone) -> String {
-    let local = |time: Time| zone.to_datetime(timestamp(time.0));
-    let any = |test: &dyn Fn(&Row<'_>) -> bool| view.items.iter().any(test);
+/// Returns the format for these times of a table: with dates, unless all are on the last day of the
+/// input or on that of `--at`.
+fn time_format(
+    view: &View<'_>,
+    zone: &TimeZone,
+    mut times: impl Iterator<Item = Time>,
+) -> impl Fn(Time) -> String {
+    let local = move |time: Time| zone.to_datetime(timestamp(time.0));
     let day = local(view.at.unwrap_or(view.coverage.until)).date();
-    let has_dates =
-        any(&|row| local(row.from).date() != day || local(row.held_until).date() != day);
-    let time = |time: Time| {
+    let has_dates = times.any(|time| local(time).date() != day);
+    move |time| {
         if has_dates {
             format!("{} {:.0}", local(time).date(), local(time).time())
         } else {
             format!("{:.0}", local(time).time())
         }
-    };
+    }
+}
 
-    let has_namespaces = any(&|row| row.namespace != row.limit.0.namespace.as_str());
+/// Returns a table whose first columns identify the requester of each row.
+fn requesters<'a, R>(
+    view: &View<'_>,
+    rows: &'a [R],
+    header: &str,
+    of: impl Fn(&'a R) -> &'a Requester<'a>,
+) -> Columns<'a, R> {
+    let is_guest = |row| of(row).namespace != of(row).limit.0.namespace.as_str();
+    Columns::new(rows)
+        .column_if(view.limits.len() > 1, "LIMIT", |row| {
+            view.label(of(row).limit)
+        })
+        .column_if(rows.iter().any(is_guest), "NAMESPACE", |row| {
+            of(row).namespace
+        })
+        .column(header, |row| format!("{}/{}", of(row).kind, of(row).name))
+}
+
+fn leases(view: &View<'_>, zone: &TimeZone) -> String {
+    let times = view.items.iter().flat_map(|row| [row.from, row.held_until]);
+    let time = time_format(view, zone, times);
+    let any = |test: &dyn Fn(&Row<'_>) -> bool| view.items.iter().any(test);
     let has_names = any(&|row| !row.slot_names.is_empty());
     let has_causes = any(&|row| row.cause.is_some_and(|cause| cause != "confirmed"));
 
-    Columns::new(&view.items)
-        .column_if(view.limits.len() > 1, "LIMIT", |row| view.label(row.limit))
-        .column_if(has_namespaces, "NAMESPACE", |row| row.namespace)
-        .column("HOLDER", |row| format!("{}/{}", row.kind, row.name))
+    requesters(view, &view.items, "HOLDER", |row| &row.holder)
         .column("SLOTS", |row| {
             row.mode
                 .map_or_else(|| row.slots.to_string(), str::to_owned)
@@ -75,8 +107,19 @@ fn leases(view: &View<'_>, zone: &TimeZone) -> String {
             row.until.map_or_else(open, time)
         })
         .column_if(has_causes, "CAUSE", |row| row.cause.unwrap_or_default())
-        .optional_column("USER", |row| row.user)
-        .optional_column("DESCRIPTION", |row| row.description)
+        .optional_column("USER", |row| row.holder.user)
+        .optional_column("DESCRIPTION", |row| row.holder.description)
+        .render()
+}
+
+fn ungranted(view: &View<'_>, zone: &TimeZone) -> String {
+    let time = time_format(view, zone, view.ungranted.iter().map(|row| row.until));
+    requesters(view, &view.ungranted, "NOT-GRANTED", |row| &row.requester)
+        .column("WAITED", |row| duration(Some(row.waited_seconds)))
+        .column("UNTIL", |row| time(row.until))
+        .column("CAUSE", |row| row.cause)
+        .optional_column("USER", |row| row.requester.user)
+        .optional_column("DESCRIPTION", |row| row.requester.description)
         .render()
 }
 
@@ -158,8 +201,37 @@ fn findings(view: &View<'_>, zone: &TimeZone) -> Vec<String> {
     lines
 }
 
-/// States why the listed leases may not be all that were held.
+/// States what the rows and counts lack or include.
 pub(super) fn caveats(view: &View<'_>, zone: &TimeZone) -> Vec<String> {
+    let mut lines = missing_holders(view, zone);
+    if let Some(until) = view
+        .earlier_release_until
+        .filter(|_| !view.limits.is_empty())
+    {
+        lines.push(format!(
+            "Until {}, an earlier release logged only the requests that were granted.",
+            full_time(until, zone)
+        ));
+    }
+    if view.omitted > 0 {
+        lines.push(format!(
+            "Counted but not listed: {} without a grant, beyond the log's rate limit.",
+            format::counted(view.omitted, "request")
+        ));
+    }
+    let mut outcomes = view.limits.iter().map(|summary| &summary.outcomes);
+    if outcomes.any(|outcomes| outcomes.cancelled > Some(0)) {
+        lines.push(
+            "Cancelled requests include the claims that a client withdrew, for example because its \
+             pool no longer needed them."
+                .to_owned(),
+        );
+    }
+    lines
+}
+
+/// States why the listed leases may not be all that were held.
+fn missing_holders(view: &View<'_>, zone: &TimeZone) -> Vec<String> {
     if view.limits.is_empty() {
         return vec![
             "The input has no line about the selected limit or lock. A holder from before that \
@@ -194,10 +266,50 @@ pub(super) fn caveats(view: &View<'_>, zone: &TimeZone) -> Vec<String> {
     lines
 }
 
+fn number(count: Option<u64>) -> String {
+    count.map_or_else(|| "unknown".to_owned(), |count| count.to_string())
+}
+
+/// Adds the columns about grants, ungranted requests and waits to a table.
+fn with_outcomes<'a, R>(
+    table: Columns<'a, R>,
+    rows: &'a [R],
+    of: impl Fn(&'a R) -> &'a Outcomes,
+) -> Columns<'a, R> {
+    let has_cancelled = rows.iter().any(|row| of(row).cancelled > Some(0));
+    let has_superseded = rows.iter().any(|row| of(row).superseded > Some(0));
+    table
+        .column("GRANTS", |row| of(row).grants.to_string())
+        .column("GAVE-UP", |row| number(of(row).gave_up))
+        .column_if(has_cancelled, "CANCELLED", |row| number(of(row).cancelled))
+        .column_if(has_superseded, "SUPERSEDED", |row| {
+            number(of(row).superseded)
+        })
+        .column("MEDIAN-WAIT", |row| duration(of(row).median_wait_seconds))
+        .column("LONGEST-WAIT", |row| duration(of(row).longest_wait_seconds))
+}
+
+/// Returns a row for each namespace of the limits that several used, if there are such limits.
+fn namespaces(view: &View<'_>) -> Option<String> {
+    let rows: Vec<_> = view
+        .limits
+        .iter()
+        .filter(|summary| summary.namespaces.len() > 1)
+        .flat_map(|summary| summary.namespaces.iter().map(|used| (summary.limit, used)))
+        .collect();
+    let table = Columns::new(&rows)
+        .column_if(view.limits.len() > 1, "LIMIT", |(limit, _)| {
+            view.label(*limit)
+        })
+        .column("NAMESPACE", |(_, used)| used.namespace)
+        .column("SLOT-HOURS", |(_, used)| {
+            format!("{:.2}", used.slot_seconds as f64 / 3_600.0)
+        });
+    (!rows.is_empty()).then(|| with_outcomes(table, &rows, |(_, used)| &used.outcomes).render())
+}
+
 fn summary(view: &View<'_>) -> String {
-    let number =
-        |count: Option<u64>| count.map_or_else(|| "unknown".to_owned(), |count| count.to_string());
-    Columns::new(&view.limits)
+    let table = Columns::new(&view.limits)
         .column("LIMIT", |row| view.label(row.limit))
         .column_if(view.at.is_some(), "IN-USE", |row| number(row.in_use))
         .column("PEAK", |row| match row.peak.zip(row.peak_capacity) {
@@ -207,9 +319,6 @@ fn summary(view: &View<'_>) -> String {
         .column("AT-CAPACITY", |row| {
             duration(row.peak.map(|_| row.at_capacity_seconds))
         })
-        .column("COVERED", |row| duration(Some(row.covered_seconds)))
-        .column("GRANTS", |row| row.grants.to_string())
-        .column("MEDIAN-WAIT", |row| duration(row.median_wait_seconds))
-        .column("LONGEST-WAIT", |row| duration(row.longest_wait_seconds))
-        .render()
+        .column("COVERED", |row| duration(Some(row.covered_seconds)));
+    with_outcomes(table, &view.limits, |row| &row.outcomes).render()
 }

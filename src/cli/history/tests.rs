@@ -13,11 +13,11 @@ use super::selection::Selection;
 use super::view::{Period, View};
 use crate::cli::args::target;
 
-fn text(lines: &[String], period: Period) -> String {
+pub(super) fn text(lines: &[String], period: Period) -> String {
     render(&View::new(&read(lines), period, None), &TimeZone::UTC)
 }
 
-fn json(lines: &[String], period: Period) -> Value {
+pub(super) fn json(lines: &[String], period: Period) -> Value {
     serde_json::to_value(View::new(&read(lines), period, None)).unwrap()
 }
 
@@ -40,8 +40,8 @@ job/load     1       10s      00:04:00   after 00:11:00
 
 The input covers 2026-12-26 00:00:00 UTC to 2026-12-26 00:11:00 UTC.
 
-LIMIT     PEAK     AT-CAPACITY   COVERED   GRANTS   MEDIAN-WAIT   LONGEST-WAIT
-team/db   3 of 3   6m            11m       2        15s           20s
+LIMIT     PEAK     AT-CAPACITY   COVERED   GRANTS   GAVE-UP   MEDIAN-WAIT   LONGEST-WAIT
+team/db   3 of 3   6m            11m       2        0         15s           20s
 ";
     assert_eq!(text(&sample_log(), Period::Range(None, None)), expected);
     assert!(text(&sample_log(), Period::At(time(30))).contains("not held: team/db"));
@@ -255,7 +255,7 @@ fn check(history: &History, leases: &[Held], at: u64, seed: u64) -> bool {
     let actual: BTreeSet<&str> = held.clone().map(|it| it.0.as_str()).collect();
     let view = View::new(history, Period::At(time(at)), None);
     let certain = view.items.iter().filter(|row| row.held_until.0 >= time(at));
-    let certain: BTreeSet<&str> = certain.map(|row| row.name).collect();
+    let certain: BTreeSet<&str> = certain.map(|row| row.holder.name).collect();
     assert!(certain.is_subset(&actual), "seed {seed} at {at}");
     let summary = &view.limits[0];
     if let Some(in_use) = summary.in_use {
@@ -363,7 +363,12 @@ fn logs_of_earlier_versions_are_read_whole() {
             let records = log.matches("sluice::history").count() as u64;
             assert_eq!((counts.records, counts.invalid), (records, 0), "{path}");
 
-            let limits = history.unwrap().limits;
+            let history = history.unwrap();
+            let view = View::new(&history, Period::Range(None, None), None);
+            let summary = &serde_json::to_value(view).unwrap()["limits"][0];
+            assert_eq!(summary.get("gaveUp"), Some(&Value::Null), "{path}");
+
+            let limits = history.limits;
             let db = limits.iter().find(|limit| limit.key.name.as_str() == "db");
             let [interval] = &db.unwrap().intervals[..] else {
                 panic!("{path}: {db:?}")

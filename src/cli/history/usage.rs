@@ -84,6 +84,20 @@ impl Usage {
         let step = self.0.get(after.checked_sub(1)?)?;
         (time <= step.until).then_some(step)
     }
+
+    /// Returns a function from a time to the microseconds before it for which the use is known.
+    pub(super) fn known_before(&self) -> impl Fn(Micros) -> u64 {
+        let mut totals = vec![0];
+        totals.extend(self.0.iter().scan(0, |total, step| {
+            *total += step.until.0 - step.from.0;
+            Some(*total)
+        }));
+        move |time| {
+            let ended = self.0.partition_point(|step| step.until <= time);
+            let current = self.0.get(ended);
+            totals[ended] + current.map_or(0, |step| time.0.saturating_sub(step.from.0))
+        }
+    }
 }
 
 /// Appends the steps of one run, which lasts from `from` to `until`.

@@ -4,11 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Serialize;
 
-use super::log::{End, History, Interval, LimitHistory, SECOND};
-use super::usage::Capacity;
+use super::log::{End, History, Interval, SECOND};
+use super::record::{LoggedRequest, Ungranted, split_holder};
+use super::summary::{LimitName, Summary, Window, summarize};
 use crate::api::key::quoted;
 use crate::cli::output::format::Time;
-use crate::ledger::{LimitKey, LimitKind, Micros};
+use crate::ledger::{LimitKey, Micros};
 
 /// The period that the user selected.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -25,6 +26,13 @@ pub(super) struct View<'a> {
     pub(super) since: Option<Time>,
     pub(super) until: Option<Time>,
     pub(super) items: Vec<Row<'a>>,
+    pub(super) ungranted: Vec<UngrantedRow<'a>>,
+    /// The ungranted requests that the summaries count, but that have no line.
+    #[serde(skip)]
+    pub(super) omitted: u64,
+    /// The last line of an earlier release, if the selected period overlaps its log.
+    #[serde(skip)]
+    pub(super) earlier_release_until: Option<Time>,
     pub(super) coverage: CoverageView,
     pub(super) limits: Vec<Summary<'a>>,
     /// The known names of hashed locks, by their `limit` field.
@@ -33,14 +41,9 @@ pub(super) struct View<'a> {
     pub(super) notes: Vec<String>,
 }
 
-/// The name of a limit or lock, with its namespace.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct LimitName<'a>(pub(super) &'a LimitKey);
-
-/// One lease.
+/// A pod, Job or claim, and the limit that it requested.
 #[derive(Serialize, Debug)]
-#[serde(rename_all = "camelCase")]
-pub(super) struct Row<'a> {
+pub(super) struct Requester<'a> {
     pub(super) limit: LimitName<'a>,
     pub(super) kind: &'a str,
     pub(super) namespace: &'a str,
@@ -48,6 +51,25 @@ pub(super) struct Row<'a> {
     uid: &'a str,
     pub(super) user: Option<&'a str>,
     pub(super) description: Option<&'a str>,
+}
+
+/// One request that ended without a grant.
+#[derive(Serialize, Debug)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct UngrantedRow<'a> {
+    #[serde(flatten)]
+    pub(super) requester: Requester<'a>,
+    pub(super) waited_seconds: u64,
+    pub(super) until: Time,
+    pub(super) cause: &'a str,
+}
+
+/// One lease.
+#[derive(Serialize, Debug)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct Row<'a> {
+    #[serde(flatten)]
+    pub(super) holder: Requester<'a>,
     pub(super) slots: u64,
     pub(super) mode: Option<&'a str>,
     pub(super) slot_names: Vec<&'a str>,
@@ -78,30 +100,9 @@ pub(super) struct GapView {
     pub(super) missing_lines: Option<u64>,
 }
 
-/// Statistics of one limit over all of its holders. `None` means unknown.
-#[derive(Serialize, Debug)]
-#[serde(rename_all = "camelCase")]
-pub(super) struct Summary<'a> {
-    pub(super) limit: LimitName<'a>,
-    /// The slots in use at `--at`, or else at the last time for which the use is known.
-    pub(super) in_use: Option<u64>,
-    /// The part of `in_use` that no lease in the input certainly held.
-    pub(super) unattributed: Option<u64>,
-    /// The capacity at the same time as `in_use`.
-    pub(super) capacity: Option<u64>,
-    pub(super) peak: Option<u64>,
-    /// The capacity at the time of the peak.
-    pub(super) peak_capacity: Option<u64>,
-    pub(super) at_capacity_seconds: u64,
-    /// The time for which the use is known.
-    pub(super) covered_seconds: u64,
-    pub(super) grants: usize,
-    pub(super) median_wait_seconds: Option<u64>,
-    pub(super) longest_wait_seconds: Option<u64>,
-}
-
 impl<'a> View<'a> {
-    /// Selects the leases of `period` whose holder, user or description contains `holder`.
+    /// Selects the leases and ungranted requests of `period` whose holder, user or description
+    /// contains `holder`.
     pub(super) fn new(history: &'a History, period: Period, holder: Option<&str>) -> Self {
         let (at, since, until) = match period {
             Period::At(at) => (Some(at), None, None),
@@ -109,12 +110,25 @@ impl<'a> View<'a> {
         };
         let start = since.unwrap_or(Micros(0));
         let end = until.unwrap_or(Micros(u64::MAX));
+        let earlier_release = history
+            .earlier_release
+            .filter(|(from, until)| *until >= start && *from <= end);
+        let window = Window {
+            start,
+            end,
+            at,
+            has_ungranted: earlier_release.is_none(),
+        };
 
         let holder = holder.map(str::to_lowercase);
+        let matches =
+            |requester: &Requester<'_>| holder.as_ref().is_none_or(|text| requester.matches(text));
         let mut items = Vec::new();
+        let mut ungranted = Vec::new();
+        let mut omitted: u64 = 0;
         let mut limits = Vec::new();
         for limit in &history.limits {
-            let summary = summarize(limit, start, end, at);
+            let summary = summarize(limit, window);
             let is_selected = |interval: &&Interval| match at {
                 // A lease without a release line is ruled out if others account for all slots.
                 Some(at) if summary.unattributed == Some(0) => interval.was_held_at(at),
@@ -126,12 +140,26 @@ impl<'a> View<'a> {
                 .iter()
                 .filter(is_selected)
                 .map(|interval| Row::new(&limit.key, interval));
-            items.extend(
-                rows.filter(|row| holder.as_ref().is_none_or(|pattern| row.matches(pattern))),
-            );
+            items.extend(rows.filter(|row| matches(&row.holder)));
+
+            for (end, entry) in limit
+                .ungranted
+                .iter()
+                .filter(|(end, _)| window.contains(*end))
+            {
+                let Some(request) = &entry.request else {
+                    omitted = omitted.saturating_add(entry.count);
+                    continue;
+                };
+                let row = UngrantedRow::new(&limit.key, *end, entry, request);
+                if at.is_none_or(|at| row.was_waiting_at(at)) && matches(&row.requester) {
+                    ungranted.push(row);
+                }
+            }
             limits.push(summary);
         }
         items.sort_by_key(|row| row.from);
+        ungranted.sort_by_key(|row| row.until);
 
         let gaps = history
             .coverage
@@ -149,6 +177,9 @@ impl<'a> View<'a> {
             since: since.map(Time),
             until: until.map(Time),
             items,
+            ungranted,
+            omitted,
+            earlier_release_until: earlier_release.map(|(_, until)| Time(until)),
             coverage: CoverageView {
                 from: Time(history.coverage.from),
                 until: Time(history.coverage.until),
@@ -184,21 +215,22 @@ impl<'a> View<'a> {
 impl<'a> Row<'a> {
     fn new(limit: &'a LimitKey, interval: &'a Interval) -> Self {
         let lease = &interval.lease;
-        let (kind, holder) = lease.holder.split_once(' ').unwrap_or(("", &lease.holder));
-        let (namespace, name) = holder.split_once('/').unwrap_or(("", holder));
-        let (until, held_until, cause) = match &interval.end {
-            End::Released { at, cause } => (Some(Time(*at)), *at, cause.as_deref()),
-            End::Open { held_at, .. } => (None, *held_at, None),
+        let (kind, namespace, name) = split_holder(&lease.holder);
+        let (until, cause) = match &interval.end {
+            End::Released { at, cause } => (Some(Time(*at)), cause.as_deref()),
+            End::Open { .. } => (None, None),
         };
 
         Self {
-            limit: LimitName(limit),
-            kind,
-            namespace,
-            name,
-            uid: &lease.uid,
-            user: lease.user.as_deref(),
-            description: lease.description.as_deref(),
+            holder: Requester {
+                limit: LimitName(limit),
+                kind,
+                namespace,
+                name,
+                uid: &lease.uid,
+                user: lease.user.as_deref(),
+                description: lease.description.as_deref(),
+            },
             slots: lease.slots,
             mode: lease.mode.as_deref(),
             slot_names: lease
@@ -210,11 +242,43 @@ impl<'a> Row<'a> {
             waited_seconds: lease.waited_seconds,
             from: Time(interval.from),
             until,
-            held_until: Time(held_until),
+            held_until: Time(interval.held_until()),
             cause,
         }
     }
+}
 
+impl<'a> UngrantedRow<'a> {
+    fn new(
+        limit: &'a LimitKey,
+        end: Micros,
+        entry: &'a Ungranted,
+        request: &'a LoggedRequest,
+    ) -> Self {
+        let (kind, namespace, name) = split_holder(&request.holder);
+        Self {
+            requester: Requester {
+                limit: LimitName(limit),
+                kind,
+                namespace,
+                name,
+                uid: &request.uid,
+                user: request.user.as_deref(),
+                description: request.description.as_deref(),
+            },
+            waited_seconds: entry.waited_seconds,
+            until: Time(end),
+            cause: &entry.cause,
+        }
+    }
+
+    fn was_waiting_at(&self, time: Micros) -> bool {
+        let end = self.until.0.0;
+        (end.saturating_sub(self.waited_seconds.saturating_mul(SECOND))..end).contains(&time.0)
+    }
+}
+
+impl Requester<'_> {
     /// `pattern` must be in lower case.
     fn matches(&self, pattern: &str) -> bool {
         let names = [self.kind, self.namespace].map(|prefix| format!("{prefix}/{}", self.name));
@@ -224,81 +288,5 @@ impl<'a> Row<'a> {
             .chain(self.user)
             .chain(self.description);
         self.uid == pattern || texts.any(|text| text.to_lowercase().contains(pattern))
-    }
-}
-
-fn summarize(limit: &LimitHistory, start: Micros, end: Micros, at: Option<Micros>) -> Summary<'_> {
-    let steps = limit.usage.0.iter().take_while(|step| step.from <= end);
-    let time = at.or(steps.clone().last().map(|step| step.until.min(end)));
-    let current = time.and_then(|time| limit.usage.at(time));
-    let held = limit
-        .intervals
-        .iter()
-        .filter(|interval| time.is_some_and(|time| interval.was_held_at(time)));
-    let attributed = held
-        .map(|interval| interval.lease.slots)
-        .fold(0, u64::saturating_add);
-    // A lease exists before its gate opens, and only then do the lines count it.
-    let in_use = current.map(|step| step.in_use.max(attributed));
-
-    let mut peak = None;
-    let mut covered = 0;
-    let mut at_capacity = 0;
-    for step in steps.clone().filter(|step| step.until >= start) {
-        let length = step.until.min(end).0.saturating_sub(step.from.max(start).0);
-        peak = peak.max(Some((step.in_use, step.capacity)));
-        covered += length;
-        if step.is_full() {
-            at_capacity += length;
-        }
-    }
-
-    let granted = limit
-        .intervals
-        .iter()
-        .filter(|interval| (start..=end).contains(&interval.from));
-    let mut waits: Vec<u64> = granted
-        .clone()
-        .filter_map(|interval| interval.lease.waited_seconds)
-        .collect();
-    waits.sort_unstable();
-    let middle = |index: usize| waits.get(index / 2).copied();
-    let median = middle(waits.len().saturating_sub(1)).zip(middle(waits.len()));
-
-    let slots = |capacity: Option<Capacity>| match limit.key.kind {
-        LimitKind::Limit => capacity.map(|capacity| capacity.slots),
-        LimitKind::Lock => None,
-    };
-    Summary {
-        limit: LimitName(&limit.key),
-        in_use,
-        unattributed: in_use.map(|in_use| in_use.saturating_sub(attributed)),
-        capacity: current
-            .or(steps.last())
-            .and_then(|step| slots(step.capacity)),
-        peak: peak.map(|(in_use, _)| in_use),
-        peak_capacity: peak.and_then(|(_, capacity)| slots(capacity)),
-        at_capacity_seconds: at_capacity / SECOND,
-        covered_seconds: covered / SECOND,
-        grants: granted.count(),
-        median_wait_seconds: median.map(|(low, high)| low.midpoint(high)),
-        longest_wait_seconds: waits.last().copied(),
-    }
-}
-
-impl std::fmt::Display for LimitName<'_> {
-    /// Writes the name in the syntax of KEY: `team/build:worker-1` or `lock/team/deploy`.
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        if self.0.kind == LimitKind::Lock {
-            f.write_str("lock/")?;
-        }
-        let key = self.0.name.as_str().replace("--", ":");
-        write!(f, "{}/{key}", self.0.namespace)
-    }
-}
-
-impl Serialize for LimitName<'_> {
-    fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.collect_str(self)
     }
 }

@@ -12,9 +12,10 @@ use serde_json::{Value, json};
 
 use super::column;
 use crate::support::tools::tool;
+use crate::support::transcript::steps;
 use crate::support::{
-    Fixture, Markdown, Output, SLUICE, Shell, commands_under, read_repository_file, run_to_exit,
-    words,
+    Fixture, Markdown, Output, SLUICE, Shell, commands_under, read_page, read_repository_file,
+    run_to_exit, words,
 };
 
 const PAGE: &str = "docs/monitoring.md";
@@ -244,6 +245,65 @@ async fn examples_work_as_documented() {
             !line.contains("--at") || output.contains("are known"),
             "{output}"
         );
+    }
+    fixture.finish().await;
+}
+
+#[tokio::test]
+async fn teams_go_from_the_manifest_to_their_table() {
+    let fixture = Fixture::builder("cli-history-teams")
+        .namespaces(4)
+        .start()
+        .await;
+    let teams = ["interns", "speech", "vision"];
+    let [interns, speech, vision] = [1, 2, 3].map(|index| fixture.nth_namespace(index));
+    let section = read_page("docs/teams.md").section("Give teams unequal shares");
+    let [(save, _), (apply, _), (report, table)] = steps(&section).try_into().unwrap();
+    let save = save
+        .replace("vision", vision.namespace())
+        .replace("interns", interns.namespace());
+    let shell = Shell::open(fixture.plane(), fixture.namespace()).await;
+    shell.run(&format!("cd; {save}\n{apply}")).await;
+
+    let request = |slots: u32| format!("{}/matlab={slots}", fixture.namespace());
+    interns.create_granted_pod("study", &request(4)).await;
+    let late = interns.pod("late").slots(&request(1)).waits_at_most("3s");
+    late.create().await;
+    // 36 slots are free meanwhile.
+    interns.wait_for_failed("late").await;
+
+    speech.create_granted_pod("first", &request(36)).await;
+    for team in [speech, vision] {
+        for name in ["a", "b", "c", "d"] {
+            team.pod(name).slots(&request(9)).create().await;
+        }
+    }
+    fixture.wait_for_queue_length("matlab", 8).await;
+    speech.terminate_pod("first").await;
+    for (team, name) in [(speech, "a"), (vision, "a"), (vision, "b"), (vision, "c")] {
+        team.wait_for_running(name).await;
+    }
+
+    let folder = tempfile::tempdir().unwrap();
+    let kubeconfig = serve(
+        folder.path(),
+        String::new(),
+        wait_for_log(&fixture, 7).await,
+    );
+    let report = format!("export KUBECONFIG={}; {report}", kubeconfig.display());
+    let printed = shell.run(&report).await;
+    let rows: Vec<Vec<String>> = printed.lines().map(words).collect();
+    let documented: Vec<Vec<String>> = table.lines().map(words).collect();
+    assert_eq!(rows[0], documented[0], "{printed}");
+    let expected = [
+        (interns, ["1", "1"]),
+        (speech, ["2", "0"]),
+        (vision, ["3", "0"]),
+    ];
+    for (index, (team, counts)) in expected.into_iter().enumerate() {
+        assert_eq!(documented[index + 1][0], teams[index]);
+        let row = rows.iter().find(|row| row[0] == team.namespace()).unwrap();
+        assert_eq!(row[2..4], counts, "{printed}");
     }
     fixture.finish().await;
 }

@@ -98,7 +98,8 @@ async fn json_lines_have_the_documented_fields() {
     ];
     assert_eq!(lines.len(), expected.len(), "{lines:#?}");
     for ((line, (event, parts)), sequence) in lines.iter().zip(expected).zip(1..) {
-        let mut expected = json!({"event": event, "at": "*", "sequence": sequence, "leader": "*"});
+        let mut expected =
+            json!({"event": event, "at": "*", "version": 2, "sequence": sequence, "leader": "*"});
         let more = parts.iter().flat_map(|it| it.as_object().unwrap().clone());
         expected.as_object_mut().unwrap().extend(more);
         assert_eq!(fields(line), expected);
@@ -113,7 +114,7 @@ async fn description_cannot_forge_a_text_line() {
     for part in [
         r#" INFO sluice::history: event="granted" at=""#,
         r#" user="ana" description="x\"}\n INFO sluice::history: event=\"released\"\u{1b}[2J\u{9b}" slots=1 "#,
-        r#" capacity=2 in_use=1 sequence=2 leader=""#,
+        r#" capacity=2 in_use=1 version=2 sequence=2 leader=""#,
     ] {
         assert!(granted.contains(part), "{part} is missing: {granted}");
     }

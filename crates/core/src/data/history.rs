@@ -1,6 +1,6 @@
 //! The entries of the history log. No decision depends on them.
 
-use super::ids::{Name, SlotCount};
+use super::ids::{HolderKind, Name, SlotCount, Uid};
 use super::limit_key::LimitKey;
 use super::limit_object::Lease;
 use super::time::{Micros, Span};
@@ -8,7 +8,7 @@ use super::time::{Micros, Span};
 /// One entry of the history. Times are on the API server's clock.
 ///
 /// The shell adds `Started`, `Alive` and `Stopped`, which tell a reader the period that a log
-/// covers.
+/// covers. It also replaces an excess of `Ungranted` entries with `Omitted`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum HistoryEntry {
     /// A leadership term started.
@@ -22,6 +22,66 @@ pub enum HistoryEntry {
     Deleted(Micros, LimitKey),
     /// A lease was granted, adopted or released, or is still held.
     Lease(Box<Transition>),
+    /// A request ended without a grant.
+    Ungranted(Box<Ungranted>),
+    /// Requests ended without a grant, and have no entries.
+    Omitted(Micros, OmittedGroup, OmittedTotal),
+}
+
+/// A request that waited, and ended without a grant.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Ungranted {
+    /// When the request ended.
+    pub at: Micros,
+    /// The limit or lock that blocked it last.
+    pub limit: LimitKey,
+    /// The kind of the object.
+    pub kind: HolderKind,
+    /// The namespace of the object.
+    pub namespace: Name,
+    /// The name of the object.
+    pub name: Name,
+    /// The UID of the object.
+    pub uid: Uid,
+    /// The user that owns the claim, if known.
+    pub user: Option<Name>,
+    /// The claim's description of its holder, if known. Untrusted text that is not escaped.
+    pub description: Option<Name>,
+    /// The time from the request's creation to its end.
+    pub waited: Span,
+    /// Why the request ended.
+    pub cause: UngrantedCause,
+}
+
+/// Why a request ended without a grant.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum UngrantedCause {
+    /// It waited for its whole timeout.
+    Timeout,
+    /// It was deleted, withdrawn or denied.
+    Cancelled,
+    /// A newer request with the same `only-latest` name replaced it.
+    Superseded,
+}
+
+/// What the requests of an [`HistoryEntry::Omitted`] have in common.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub struct OmittedGroup {
+    /// The limit or lock that blocked them.
+    pub limit: LimitKey,
+    /// Their namespace.
+    pub namespace: Name,
+    /// Why they ended.
+    pub cause: UngrantedCause,
+}
+
+/// The totals of an [`OmittedGroup`].
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct OmittedTotal {
+    /// The number of requests.
+    pub count: u64,
+    /// The longest of their waits.
+    pub longest_wait: Span,
 }
 
 /// A change in the holders of a limit.

@@ -33,7 +33,10 @@ pub use effect::{
     About, BlockingPods, ChildWrite, ClaimAction, ClaimDeletion, Effect, Event, FamilyRef, Guard,
     LimitConditions, OpenGate, RequestAction, RequestPatch, Shortage, StatusWrite,
 };
-pub use history::{HistoryEntry, ReleaseCause, Transition, TransitionKind};
+pub use history::{
+    HistoryEntry, OmittedGroup, OmittedTotal, ReleaseCause, Transition, TransitionKind, Ungranted,
+    UngrantedCause,
+};
 pub(crate) use ids::sum;
 pub use ids::{
     Amount, Attempt, Batch, Epoch, HolderKind, LOCK_SLOTS, Name, SlotCount, Token, Uid, Version,

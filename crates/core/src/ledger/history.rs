@@ -1,5 +1,5 @@
-//! Records grants, adoptions, releases and long-lived holders for the history log. No decision
-//! depends on it.
+//! Records grants, adoptions, releases, long-lived holders and ungranted requests for the history
+//! log. No decision depends on it.
 //!
 //! The history is disabled by default, and then costs one comparison per transition. Tested in
 //! `ledger/tests/history.rs` and the simulation.
@@ -96,7 +96,9 @@ impl Ledger {
             HistoryEntry::Started(_)
             | HistoryEntry::Alive(_)
             | HistoryEntry::Stopped(_)
-            | HistoryEntry::Deleted(..) => None,
+            | HistoryEntry::Deleted(..)
+            | HistoryEntry::Ungranted(_)
+            | HistoryEntry::Omitted(..) => None,
         });
         let logged: BTreeSet<&Uid> = logged.collect();
         while let Some(uid) = history.changed.pop_first() {
@@ -179,6 +181,17 @@ impl Ledger {
         };
         if release.used {
             self.record_transition(TransitionKind::Released(cause), key, uid);
+        }
+    }
+
+    /// Records a request that has ended without a grant. Call it before the request is reconciled.
+    pub(super) fn record_ungranted(&mut self, uid: &Uid) {
+        if let Some(history) = &mut self.history
+            && let Some(request) = self.requests.get(uid)
+            && let Some(ungranted) = request.as_ungranted(&self.context)
+        {
+            let entry = HistoryEntry::Ungranted(Box::new(ungranted));
+            history.entries.push(entry);
         }
     }
 

@@ -27,6 +27,7 @@ impl Ledger {
                 .observe(request.view(), self.context.now.tick);
         }
 
+        self.record_ungranted(uid);
         self.update_queue_state(uid);
         self.with_request(uid, Request::reconcile);
 

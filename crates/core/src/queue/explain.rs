@@ -243,6 +243,15 @@ impl Context {
         self.queue_cause(id)?.limit().cloned()
     }
 
+    /// Returns the limit that blocked a shape's queue in the last pass over it. A new leader may have
+    /// had none.
+    pub(crate) fn last_blocking_limit(&self, id: ShapeId) -> Option<LimitKey> {
+        let queue = self.queues.by_shape.get(&id)?;
+        let first = || queue.shape.demand.keys().next().cloned();
+        let recorded = queue.blocked_on.clone();
+        recorded.or_else(|| self.blocking_limit(id)).or_else(first)
+    }
+
     /// Returns why a request in this state is waiting, or `None` if it is not waiting or is about
     /// to be granted.
     pub(crate) fn wait_cause(&self, state: &QueueState) -> Option<Cause> {

@@ -14,6 +14,7 @@
 //! | `abort.rs` | rolling back a grant |
 //! | `patch_retry.rs` | retries of the patches that open a gate or raise an attempt |
 //! | `timeout.rs` | wait timeouts |
+//! | `ungranted.rs` | the history's entry for a request that ends without a grant |
 //! | `timers.rs` | when a holder's timers start |
 //! | `wait_report.rs` | what events have reported about the wait |
 //! | `only_latest.rs` | superseded requests |
@@ -88,6 +89,7 @@ mod termination;
 mod timeout;
 mod timers;
 mod uncounted;
+mod ungranted;
 mod values;
 mod wait_report;
 

@@ -267,7 +267,7 @@ impl Request {
     }
 
     /// Returns the wait time according to the creation timestamp and the API server's clock.
-    fn wait_by_timestamp(&self, now: Now) -> Span {
+    pub(super) fn wait_by_timestamp(&self, now: Now) -> Span {
         now.server
             .since(self.view.arrival)
             .minus(TIMESTAMP_RESOLUTION)

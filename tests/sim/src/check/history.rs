@@ -20,8 +20,8 @@ const TOLERANCE_MS: u64 = 2_000;
 type Key = (ObjectRef, String, i64);
 
 impl Checker {
-    /// Checks that `lines` has a start and an end for each lease interval, and nothing else.
-    /// Returns the number of intervals.
+    /// Checks that `lines` has a start and an end for each lease interval, and nothing else. A request
+    /// that it reports as ungranted has no other line. Returns the number of intervals.
     pub fn compare_history(&self, lines: &[HistoryLine]) -> Result<usize, Violation> {
         let mut logged: BTreeMap<Key, Vec<&Transition>> = BTreeMap::new();
         for (line, sequence) in lines.iter().zip(1..) {
@@ -35,6 +35,21 @@ impl Checker {
                 let token = number(it.lease.token.0);
                 let key = (object_ref(&it.limit), uid, token);
                 logged.entry(key).or_default().push(it);
+            }
+        }
+
+        let mut ungranted = BTreeSet::new();
+        for line in lines {
+            if let HistoryEntry::Ungranted(it) = &line.entry {
+                let uid = it.uid.to_string();
+                let was_granted = logged.keys().any(|(_, holder, _)| *holder == uid);
+                if !ungranted.insert(&it.uid) || (was_granted && self.is_clean(&it.uid)) {
+                    violation_of(
+                        RULE,
+                        format!("{it:?} is repeated or was granted"),
+                        vec![uid],
+                    )?;
+                }
             }
         }
 

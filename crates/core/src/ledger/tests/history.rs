@@ -22,6 +22,10 @@ pub(super) fn lines(harness: &mut Harness) -> Vec<String> {
             format!("{kind:?} {name}={} {usage}{waited}", it.slots())
         }
         HistoryEntry::Deleted(_, key) => format!("Deleted {}", key.text()),
+        HistoryEntry::Ungranted(it) => {
+            let (limit, waited) = (it.limit.text(), it.waited.0 / 1000);
+            format!("{:?} {} {limit} waited {waited}", it.cause, it.name)
+        }
         other => panic!("the ledger recorded {other:?}"),
     };
     let entries = harness.controllers[0].history.drain(..);

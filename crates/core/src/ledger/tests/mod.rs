@@ -39,5 +39,6 @@ mod status_reader;
 mod stuck_holders;
 mod terminating;
 mod timeout_events;
+mod ungranted;
 mod wait_events;
 mod workers;
