@@ -28,11 +28,12 @@ CMD runs with the same terminal, process group and signals as it would without S
 exits with its status.
 
 When CMD exits, `sluice` holds the slots while CMD's background processes run, for at most 60
-seconds, and then stops them with SIGTERM and SIGKILL. After Ctrl-C, SIGTERM, SIGHUP or SIGQUIT, it
-stops them as soon as CMD exits. To let longer work finish, end your script with `wait`.
+seconds. It then names those that remain, and leaves them running without the slots. After Ctrl-C,
+SIGTERM, SIGHUP or SIGQUIT, it instead stops them as soon as CMD exits.
 
-A daemon is neither awaited nor stopped at that point. Start it with `setsid`. On Linux, `nohup`
-works too, if the daemon keeps ignoring SIGHUP and `sluice` itself does not ignore it.
+To hold the slots for longer work, end your script with `wait`. Start a daemon with `setsid`, so
+that it is neither awaited nor stopped at that point. On Linux, that also applies to a process that
+keeps ignoring SIGHUP after `nohup`.
 
 If the slots are lost, Sluice sends SIGTERM to CMD and all its descendants, then SIGKILL before
 the lease expires. After a forced release, the next holder does not wait for that.

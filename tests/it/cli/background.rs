@@ -1,4 +1,4 @@
-//! Tests the background work of `sluice run`: it keeps the slots, and is stopped before their release.
+//! Tests the background work of `sluice run`: it keeps the slots for a minute, and only a signal or a loss stops it.
 
 use std::os::unix::process::ExitStatusExt as _;
 
@@ -160,7 +160,7 @@ mod long {
 
     /// The wait spans several leases.
     #[tokio::test]
-    async fn forgotten_process_is_stopped_after_a_minute() {
+    async fn process_is_left_running_after_a_minute() {
         let fixture = Fixture::with_limit("cli-background-forgotten", "gpu", 1).await;
         let started = Instant::now();
         let script = format!("{} & exit 3", work("pid"));
@@ -173,10 +173,17 @@ mod long {
             .wait_at_most(Duration::from_secs(150), "the next holder", has_run)
             .await;
         assert!(started.elapsed() >= Duration::from_secs(60));
-        assert_eq!(next.wait_for_line(&fixture, "found").await, "dead");
+        assert_eq!(next.wait_for_line(&fixture, "found").await, "alive");
         next.wait();
+        let sluice = running.child.id().to_string();
+        let has_exited = async || !is_alive(&sluice);
+        fixture.wait_for("sluice to exit", has_exited).await;
+        assert!(is_alive(&program));
+
         let (status, _, stderr) = running.wait();
         assert_eq!(status.code(), Some(3), "{stderr}");
+        let left = format!("keeps running without them: process {program} (sh)");
+        assert!(stderr.contains(&left), "{stderr}");
         fixture.finish().await;
     }
 }

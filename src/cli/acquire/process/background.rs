@@ -1,8 +1,8 @@
 //! Background work: the processes that are still running when the command exits.
 //!
-//! They are assumed to be using the slots, so the guardian waits for them, and stops them if that
-//! takes too long. A process that has detached itself is a daemon, and does not count. Tested end
-//! to end in `tests/it/cli/background.rs`.
+//! They are assumed to be using the slots, so the guardian waits for them. Nothing distinguishes a
+//! server from forgotten work, so only a terminating signal stops them. A process that has detached
+//! itself is a daemon, and does not count. Tested end to end in `tests/it/cli/background.rs`.
 
 use std::time::Duration;
 
@@ -70,11 +70,13 @@ pub(super) enum BackgroundAction {
     Wait,
     /// Explain the wait.
     Report,
+    /// Release the slots, and leave the work running.
+    Leave,
     /// Send SIGTERM.
     Term,
     /// Send SIGKILL.
     Kill,
-    /// Release the slots anyway.
+    /// Release the slots, although SIGKILL has failed.
     Abandon,
 }
 
@@ -108,18 +110,13 @@ impl BackgroundWait {
 
     /// Returns the action that is due at `now`. `grace` is the time between SIGTERM and SIGKILL.
     pub(super) fn due(&mut self, now: SystemInstant, grace: Duration) -> BackgroundAction {
-        let is_overdue = match self.stage {
-            Stage::Waiting { since } | Stage::Reported { since } => now >= since.after(WAIT_MAX),
-            Stage::NotFound | Stage::Stopping { .. } => false,
-        };
-
         match self.stage {
             Stage::Stopping { kill_at } if now < kill_at => BackgroundAction::Wait,
             Stage::Stopping { kill_at } if now < kill_at.after(KILL_TIME_MAX) => {
                 BackgroundAction::Kill
             }
             Stage::Stopping { .. } => BackgroundAction::Abandon,
-            _ if self.is_cancelled || is_overdue => {
+            _ if self.is_cancelled => {
                 let kill_at = now.after(grace);
                 self.stage = Stage::Stopping { kill_at };
                 BackgroundAction::Term
@@ -127,6 +124,11 @@ impl BackgroundWait {
             Stage::NotFound => {
                 self.stage = Stage::Waiting { since: now };
                 BackgroundAction::Wait
+            }
+            Stage::Waiting { since } | Stage::Reported { since }
+                if now >= since.after(WAIT_MAX) =>
+            {
+                BackgroundAction::Leave
             }
             Stage::Waiting { since } if now >= since.after(REPORT_DELAY) => {
                 self.stage = Stage::Reported { since };
@@ -139,7 +141,7 @@ impl BackgroundWait {
 
 #[cfg(test)]
 mod tests {
-    use super::BackgroundAction::{Abandon, Kill, Report, Term, Wait};
+    use super::BackgroundAction::{Abandon, Kill, Leave, Report, Term, Wait};
     use super::*;
 
     /// Returns the second at which each action other than waiting is first due.
@@ -150,21 +152,20 @@ mod tests {
             if cancelled_at == Some(second) {
                 wait.cancel();
             }
-            actions.push((
-                second,
-                wait.due(SystemInstant(second * 1_000), Duration::from_secs(5)),
-            ));
+            let action = wait.due(SystemInstant(second * 1_000), Duration::from_secs(5));
+            actions.push((second, action));
+            if matches!(action, Leave | Abandon) {
+                break;
+            }
         }
         actions.retain(|(_, action)| *action != Wait);
-        actions
-            .dedup_by(|later, earlier| later.1 == earlier.1 && matches!(later.1, Kill | Abandon));
+        actions.dedup_by(|later, earlier| (later.1, earlier.1) == (Kill, Kill));
         actions
     }
 
     #[test]
-    fn work_is_named_awaited_for_a_minute_and_then_stopped() {
-        let expected = [(1, Report), (60, Term), (65, Kill), (95, Abandon)];
-        assert_eq!(schedule(None), expected);
+    fn work_is_named_awaited_for_a_minute_and_then_left_running() {
+        assert_eq!(schedule(None), [(1, Report), (60, Leave)]);
     }
 
     #[test]
@@ -172,7 +173,6 @@ mod tests {
         assert_eq!(schedule(Some(0)), [(0, Term), (5, Kill), (35, Abandon)]);
         let expected = [(1, Report), (9, Term), (14, Kill), (44, Abandon)];
         assert_eq!(schedule(Some(9)), expected);
-        assert_eq!(schedule(Some(62)), schedule(None));
     }
 
     #[test]

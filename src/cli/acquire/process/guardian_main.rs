@@ -4,8 +4,8 @@
 //! moves itself to a new session. The command thus receives the same signals as it would without
 //! `sluice`, while signals that stop or kill `sluice` do not reach the guardian.
 //!
-//! - When the command and its [background work](super::background) have exited, the guardian reports
-//!   the command's status, and exits once `sluice` acknowledges it.
+//! - When the command and its [background work](super::background) have exited, or the wait for that
+//!   work is over, the guardian reports the command's status, and exits once `sluice` acknowledges it.
 //! - When the slots are lost or `sluice` is gone, the guardian sends SIGTERM to the command and its
 //!   descendants, then SIGKILL before anyone else can hold the slots. This includes orphans, even
 //!   in other process groups ([`Descendants`]). Processes that cannot be signalled are reported
@@ -313,24 +313,25 @@ impl GuardianLoop {
         };
 
         let names = || background::describe(&work);
-        let is_abandoned = match self.background.due(clock::now(), self.grace) {
-            BackgroundAction::Wait => false,
-            BackgroundAction::Report => {
-                self.send(ChildEvent::AwaitingBackground(names()));
-                false
-            }
+        let (event, needs_slots) = match self.background.due(clock::now(), self.grace) {
+            BackgroundAction::Wait => return true,
+            BackgroundAction::Report => (ChildEvent::AwaitingBackground(names()), true),
+            BackgroundAction::Leave => (ChildEvent::LeftBackground(names()), false),
             BackgroundAction::Term => {
-                self.send(ChildEvent::StoppingBackground(names()));
+                let stopping = ChildEvent::StoppingBackground(names());
                 processes::terminate(&work);
-                false
+                (stopping, true)
             }
-            BackgroundAction::Kill => processes::force_kill(&work) == work,
-            BackgroundAction::Abandon => true,
+            BackgroundAction::Kill => {
+                if processes::force_kill(&work) != work {
+                    return true;
+                }
+                (ChildEvent::AbandonedBackground(names()), false)
+            }
+            BackgroundAction::Abandon => (ChildEvent::AbandonedBackground(names()), false),
         };
-        if is_abandoned {
-            self.send(ChildEvent::AbandonedBackground(names()));
-        }
-        !is_abandoned
+        self.send(event);
+        needs_slots
     }
 
     /// Returns the remaining processes that have not detached themselves, if there are any.

@@ -50,6 +50,8 @@ pub(crate) enum ChildEvent {
     Unheard(i32),
     /// The command has exited, but these processes are still running, so the slots stay held.
     AwaitingBackground(String),
+    /// These background processes have outlasted the wait, and keep running.
+    LeftBackground(String),
     /// These background processes are being terminated.
     StoppingBackground(String),
     /// These background processes could not be terminated.

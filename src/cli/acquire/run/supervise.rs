@@ -169,6 +169,7 @@ impl Supervisor {
                     Some(ChildEvent::BeyondReach(process)) => self.unsignallable(process),
                     Some(ChildEvent::Unheard(signal)) => report_unforwarded(signal),
                     Some(ChildEvent::AwaitingBackground(work)) => report_awaited(&work),
+                    Some(ChildEvent::LeftBackground(work)) => report_left(&work),
                     Some(ChildEvent::StoppingBackground(work)) => report_stopping(&work),
                     Some(ChildEvent::AbandonedBackground(work)) => report_abandoned(&work),
                     Some(ChildEvent::Overdue) => self.is_overdue = true,
@@ -309,10 +310,16 @@ fn report_awaited(work: &str) {
     ));
 }
 
+fn report_left(work: &str) {
+    output::print_stderr(format_args!(
+        "releasing the slots; the command's background work keeps running without them: {work}. To \
+         hold the slots for such work, end the command with `wait`; start a daemon with `setsid`"
+    ));
+}
+
 fn report_stopping(work: &str) {
     output::print_stderr(format_args!(
-        "stopping the command's background work: {work}; to let such work finish, end the command \
-         with `wait`, and start a daemon with `setsid`"
+        "stopping the command's background work: {work}"
     ));
 }
 
