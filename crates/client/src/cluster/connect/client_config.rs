@@ -113,6 +113,14 @@ fn proxy_url(source: &str, text: &str) -> Result<Uri, String> {
     let url = text
         .parse::<Uri>()
         .map_err(|why| format!("invalid {source}: {why}"))?;
+    // kubectl ends the password at the last `@`, and hyper-util at the first.
+    let authority = url.authority().map_or("", |authority| authority.as_str());
+    if authority.matches('@').count() > 1 {
+        return Err(format!(
+            "invalid {source}: the user or password contains `@`; write it as %40"
+        ));
+    }
+
     match url.scheme_str() {
         Some("http" | "https" | "socks5" | "socks5h") => Ok(url),
         _ => Err(format!(
@@ -287,6 +295,19 @@ mod tests {
 
         let malformed = proxy_url("proxy-url", "http://me:a secret@proxy.example");
         assert!(!malformed.unwrap_err().contains("secret"));
+    }
+
+    #[test]
+    fn unescaped_at_sign_in_proxy_credentials_is_rejected() {
+        let server = Uri::from_static("https://api.example");
+        for prefix in ["http://me:sec@ret", "socks5://me@corp:ret", "me:sec@ret"] {
+            let url = format!("{prefix}@proxy.example:1080");
+            let variable = |name: &str| (name == "HTTPS_PROXY").then(|| url.clone());
+            let error = proxy_of_environment(&server, &variable).unwrap_err();
+            assert!(error.contains("%40") && !error.contains("ret"), "{error}");
+        }
+        assert!(proxy_url("proxy-url", "http://me:sec@ret@proxy.example").is_err());
+        assert!(proxy_url("proxy-url", "http://me:sec%40ret@proxy.example").is_ok());
     }
 
     #[test]
