@@ -24,6 +24,24 @@ def test_fixture_provides_isolated_limits(sluice_limits: SetLimits) -> None:
     assert seen.slots == 4
 
 
+def test_fixture_serves_keys_of_another_namespace(sluice_limits):
+    limits = {"licences/matlab": 1, "matlab": 1, "licences/gpu:*": ["0..0"], "licences/api": "1/min"}
+    sluice_limits(limits, locks=["platform/deploy"])
+    sluice_limits({"licences/matlab": 1})
+    for request in (
+        sluice.concurrency("licences/matlab", wait=False),
+        sluice.concurrency("licences/created", create=1, wait=False),
+        sluice.worker("a").concurrency("licences/gpu", wait=False),
+        sluice.lock("platform/deploy", wait=False),
+    ):
+        # The limit without a namespace is another one.
+        with request, sluice.concurrency("matlab", wait=False), pytest.raises(sluice.NotFree), request:
+            pass
+    sluice.rate_limit("licences/api", wait=False)
+    with pytest.raises(sluice.NotFree):
+        sluice.rate_limit("licences/api", wait=False)
+
+
 SUITE = """
 import multiprocessing
 import pytest

@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::server::limit_key;
 use crate::convert::limit_spec;
 use crate::data::whole_seconds;
-use sluice_api::key::{BadKey, Key};
+use sluice_api::key::{BadKey, QualifiedKey};
 use sluice_api::limit::{ConcurrencyLimitSpec, Decay, PerWorker};
 use sluice_api::lock::LockSpec;
 use sluice_api::rate::burst_of_quota;
@@ -14,10 +14,12 @@ use sluice_api::slot_names::{BadSlotNames, check_key};
 use sluice_api::spec::MAX_SLOTS;
 use sluice_core::{LimitKey, LimitKind, LimitSpec};
 
-/// Namespace of all embedded limits, locks and claims.
+/// Namespace of all embedded claims, and of the limits and locks whose key has none.
 pub(super) const NAMESPACE: &str = "embedded";
 
 /// The limits and locks of an embedded client.
+///
+/// A key can have a namespace, such as `licences/matlab`. Such a limit always serves the client.
 ///
 /// ```
 /// use sluice::client::{Client, Limits};
@@ -222,15 +224,18 @@ pub enum EmbeddedError {
 
 /// Validates a key and converts it to the ledger's key.
 pub(super) fn ledger_key(kind: LimitKind, key: &str) -> Result<LimitKey, EmbeddedError> {
-    let parsed = Key::parse(key).and_then(|parsed| {
+    let parsed = QualifiedKey::parse(key).and_then(|parsed| {
         if kind == LimitKind::Lock {
-            parsed.check_lock()?;
+            parsed.key.check_lock()?;
         }
-        Ok(parsed.object_name())
+        Ok(parsed)
     });
 
     match parsed {
-        Ok(name) => Ok(limit_key(kind, NAMESPACE, &name)),
+        Ok(QualifiedKey { namespace, key }) => {
+            let namespace = namespace.as_deref().unwrap_or(NAMESPACE);
+            Ok(limit_key(kind, namespace, &key.object_name()))
+        }
         Err(why) => Err(EmbeddedError::Key {
             what: kind.word(),
             key: key.to_owned(),

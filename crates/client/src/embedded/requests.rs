@@ -14,7 +14,7 @@ use super::server::{EmbeddedServer, limit_key};
 use super::store::Embedded;
 use super::stored_claim::StoredClaim;
 use super::watch;
-use crate::convert::{claim_mentions, lock_spec, wants_of};
+use crate::convert::{claim_mentions, limit_reference, lock_spec, wants_of};
 use crate::data::{LimitStatus, LoginFailure, Wanted};
 use crate::store::{
     ClaimAt, ClaimVersion, InProcessStore, NameStatus, NewClaim, RequestLimiter, ServerStartup,
@@ -159,10 +159,6 @@ impl Embedded {
         let parsed =
             QualifiedKey::parse(key).map_err(|why| StoreError::Invalid(why.to_string()))?;
         let namespace = parsed.namespace.as_deref().unwrap_or(NAMESPACE);
-        if namespace != NAMESPACE {
-            return Err(StoreError::NotFound(format!("namespace {namespace}")));
-        }
-
         let at = limit_key(kind, namespace, &parsed.key.object_name());
         if self.shared.with(|server| server.create_limit(at, spec)) {
             Ok(())
@@ -241,6 +237,7 @@ impl Store for Embedded {
             {
                 claim.status.reason = waiting.reason_name.into_owned();
                 claim.status.message = waiting.message;
+                claim.status.limit = waiting.limit.as_ref().map(limit_reference);
             }
             claim.status.ahead = server.ahead(stored);
             Some(claim)

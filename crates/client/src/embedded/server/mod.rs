@@ -13,15 +13,16 @@ use std::sync::Arc;
 use tokio::sync::watch;
 
 use crate::data::Loss;
+use crate::embedded::limits::NAMESPACE;
 use crate::embedded::parse_cache::ParseCache;
 use crate::embedded::sessions::Sessions;
 use crate::embedded::stored_claim::StoredClaim;
 use crate::store::Holder;
 use per_minute::PerMinuteLimits;
 use sluice_core::{
-    ClaimOptions, ClaimPhase, Command, Epoch, Ledger, LimitKey, LimitKind, LimitObject, LimitSpec,
-    MemoryBounds, Now, Options, Parsed, PatchOutcome, RequestStatus, Span, Tick, Uid, Version,
-    server,
+    Admits, ClaimOptions, ClaimPhase, Command, Epoch, Ledger, LimitKey, LimitKind, LimitObject,
+    LimitSpec, MemoryBounds, Now, Options, Parsed, PatchOutcome, RequestStatus, Span, Tick, Uid,
+    Version, server,
 };
 
 /// How long a finished claim is retained so that its result can be read.
@@ -176,6 +177,7 @@ impl EmbeddedServer {
             return false;
         }
 
+        let spec = serving_the_client(&key, spec);
         let object = server::created(key.clone(), self.limit_uid(), self.next_version(), spec);
         self.limits.insert(key, object.clone());
         self.ledger
@@ -194,7 +196,7 @@ impl EmbeddedServer {
             return false;
         };
 
-        object.spec = Parsed::Read(spec);
+        object.spec = Parsed::Read(serving_the_client(key, spec));
         object.generation = object.generation.saturating_add(1);
         object.version = version;
 
@@ -335,4 +337,15 @@ impl EmbeddedServer {
 /// Returns the ledger's key for a limit or lock.
 pub(super) fn limit_key(kind: LimitKind, namespace: &str, object_name: &str) -> LimitKey {
     LimitKey::new(kind, namespace.into(), object_name.into())
+}
+
+/// Lets a limit of another namespace serve the only namespace that has claims.
+fn serving_the_client(key: &LimitKey, spec: LimitSpec) -> LimitSpec {
+    if key.namespace.as_str() == NAMESPACE {
+        return spec;
+    }
+    LimitSpec {
+        admits: Admits::All,
+        ..spec
+    }
 }
