@@ -312,7 +312,7 @@ def test_exhausted_rate_limit_is_not_free(backend: Backend, client: sluice.Clien
         await sluice.arate_limit("api", 2)
         with pytest.raises(sluice.NotFree):
             await sluice.arate_limit("api", wait=False)
-        with pytest.raises(TimeoutError, match="used and refilling"):
+        with pytest.raises(TimeoutError, match="2 of 2 used, refilling"):
             await sluice.arate_limit("api", timeout=0.3)
 
     asyncio.run(take())

@@ -38,10 +38,7 @@ pub(crate) async fn exhausted_rate_limit_is_full(backend: &impl Backend) {
     let late = late.unwrap_err();
     assert!(matches!(late, AcquireError::Timeout { .. }), "{late:?}");
     let text = late.to_string();
-    assert!(
-        text.contains("2 of 2 slots are used and refilling"),
-        "{text}"
-    );
+    assert!(text.contains("2 of 2 used, refilling"), "{text}");
     let cancel = CancellationToken::new();
     let waiting = tokio::spawn(client.rate_limit("api").cancel(&cancel).acquire());
     backend.wait_for_usage("api", 0, 1).await;

@@ -258,9 +258,6 @@ async fn wait_and_denial_messages_give_the_cause() {
     own.wait_for_recount("api").await;
     own.run_sluice("rate-limit api --slots 2");
     let late = own.assert_sluice_fails("rate-limit api --timeout 3s");
-    assert!(
-        late.contains("2 of 2 slots are used and refilling"),
-        "{late}"
-    );
+    assert!(late.contains("2 of 2 used, refilling"), "{late}");
     fixture.finish().await;
 }

@@ -114,7 +114,7 @@ mod timed {
         let drawn = screen("xterm");
         let mut lines = drawn.split("\x1b[2K");
         assert!(
-            lines.any(|it| it.contains("waiting: lock door: held by release 1.4")),
+            lines.any(|it| it.contains("waiting: lock ") && it.contains("held by release 1.4")),
             "{drawn:?}"
         );
         // This terminal does not support escape sequences.

@@ -267,8 +267,9 @@ async fn every_outcome_of_run_has_its_exit_code() {
     // While a command is waiting, `sluice` reports who holds the slot. A signal cancels the wait.
     let waiting = Running::start(&fixture, slots, "echo ran");
     fixture.wait_for_queue_length("gpu", 1).await;
-    let held = "waiting for gpu: 1 of 1 slots are held by claim-";
+    let held = "1 of 1 slots are held";
     waiting.wait_for_stderr(&fixture, held).await;
+    waiting.wait_for_stderr(&fixture, "held by ").await;
     waiting.signal("-TERM");
     let (status, out, stderr) = waiting.wait();
     // The parent process sees that `sluice` was terminated by the signal.

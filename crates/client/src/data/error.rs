@@ -50,7 +50,7 @@ pub struct WouldDeadlock;
 #[non_exhaustive]
 pub enum AcquireError {
     /// The request was not granted in time.
-    #[error("{request} was not granted within {}: {}", seconds(*.waited), explanation(.request, .detail))]
+    #[error("{request} was not granted within {}: {}", seconds(*.waited), printable(.detail))]
     #[non_exhaustive]
     Timeout {
         /// A summary of the request.
@@ -186,7 +186,7 @@ impl From<AcquireError> for io::Error {
 #[non_exhaustive]
 pub enum TryAcquireError {
     /// The slots are in use.
-    #[error("{request} is not free: {}", explanation(.request, .detail))]
+    #[error("{request} is not free: {}", printable(.detail))]
     #[non_exhaustive]
     Full {
         /// A summary of the request.
@@ -315,14 +315,6 @@ impl<E> From<WouldDeadlock> for RunError<E> {
     }
 }
 
-/// Formats what blocked a request, without the name of a lock if the message already starts with it.
-fn explanation(request: &str, detail: &str) -> String {
-    let rest = detail
-        .strip_prefix(request)
-        .and_then(|rest| rest.strip_prefix(": "));
-    printable(rest.unwrap_or(detail))
-}
-
 /// Formats a duration as human-readable seconds.
 pub(crate) fn seconds(duration: Duration) -> String {
     if duration.subsec_millis() == 0 {
@@ -371,7 +363,7 @@ mod tests {
         assert!(!AcquireError::Closed.is_retryable());
         let full = TryAcquireError::Full {
             request: "lock a".to_owned(),
-            detail: "lock a: held by pod b".to_owned(),
+            detail: "held by pod b".to_owned(),
         };
         assert_eq!(full.to_string(), "lock a is not free: held by pod b");
     }

@@ -1,8 +1,7 @@
-//! Explains why a request is not granted: the usage and holders of its limits, and which limits do
-//! not exist.
+//! Explains why a request is not granted, with the controller's message on the claim (see
+//! `crates/core/src/messages`) and the holders of the limit that it blames.
 //!
-//! If the limits are unreadable or do not explain the wait, the controller's message on the claim
-//! is used instead (see `crates/core/src/messages`). The text is informational, but the flags of
+//! Without a message, the state of the limits is listed. The text is informational, but the flags of
 //! [`Obstacles`] select the caller's error. Also tested by `tests/sdk_shared/acquiring.rs`.
 
 use std::collections::BTreeMap;
@@ -15,7 +14,8 @@ use super::{
     StoreError, limiter,
 };
 use crate::data::{Found, Health, HeldBy, LimitStatus, Lookup, Obstacles, Wanted};
-use sluice_api::claim::ClaimPhase;
+use sluice_api::claim::{ClaimPhase, LimitReference};
+use sluice_api::granted::GrantedKind;
 use sluice_core::{Reason, unread};
 
 /// Maximum number of holders listed in a message.
@@ -79,6 +79,8 @@ struct StatusMessage {
     reason: Reason,
     message: String,
     ahead: Option<u32>,
+    /// The limit or lock that the message blames.
+    limit: Option<LimitReference>,
 }
 
 impl StatusMessage {
@@ -91,6 +93,16 @@ impl StatusMessage {
         } else {
             self.message.clone()
         }
+    }
+
+    /// Returns whether the message blames this limit or lock.
+    fn blames(&self, status: &LimitStatus) -> bool {
+        let (Some(blamed), Some(found)) = (&self.limit, &status.found) else {
+            return false;
+        };
+        let is_same_kind = (blamed.kind == GrantedKind::Lock) == found.slots.is_none();
+        let key = status.key();
+        is_same_kind && (key == blamed.key || key == format!("{}/{}", blamed.namespace, blamed.key))
     }
 }
 
@@ -264,6 +276,7 @@ async fn status_message(store: &dyn Store, claim: Option<&str>) -> Option<Status
         reason: Reason::parse(&reason),
         message: claim.status.message,
         ahead: claim.status.ahead,
+        limit: claim.status.limit,
     })
 }
 
@@ -396,30 +409,30 @@ fn detail(
     names: &[NameStatus],
     reported: Option<&StatusMessage>,
 ) -> String {
-    if let Some(reported) = reported
-        && !explains(statuses, reported.reason)
-    {
-        return reported.displayed(waited.duration);
+    if let Some(reported) = reported {
+        // The message can be old, and has neither descriptions nor the holders of other namespaces.
+        let blamed = statuses.iter().filter(|status| reported.blames(status));
+        let mut blamed: Vec<LimitStatus> = blamed.cloned().collect();
+        abbreviate(&mut blamed);
+        let holders = blamed
+            .first()
+            .and_then(|status| holders(status.found.as_ref()?));
+        let held_by =
+            holders.map_or_else(String::new, |holders| format!("; now held by {holders}"));
+        return reported.displayed(waited.duration) + &held_by;
     }
 
-    let paused = |index| names.get(index).and_then(NameStatus::paused);
-    let parts = statuses
-        .iter()
-        .enumerate()
-        .filter_map(|(index, limit)| match reported {
-            None if may_be_pending_worker(limit) => {
-                Some(format!("{} has not been created yet", limit.what))
-            }
-            // The controller is about to report a reason, so the missing permission is no problem.
-            None if !limit.missing && limit.found.is_none() && waited.duration < COUNTED_WITHIN => {
-                Some(format!("{}: not granted yet", limit.what))
-            }
-            _ => status(limit, paused(index)),
-        });
+    let parts = statuses.iter().enumerate().map(|(index, limit)| {
+        // The controller is about to report a reason, so the missing permission is no problem.
+        if !limit.missing && limit.found.is_none() && waited.duration < COUNTED_WITHIN {
+            return format!("{}: not granted yet", limit.what);
+        }
+        status(limit, names.get(index).and_then(NameStatus::paused))
+    });
     let mut parts: Vec<String> = parts.collect();
 
     let has_paused_names = names.iter().any(|names| names.paused().is_some());
-    if reported.is_none() && is_controller_absent(waited, statuses, has_paused_names) {
+    if is_controller_absent(waited, statuses, has_paused_names) {
         parts.push(NO_CONTROLLER.to_owned());
     }
 
@@ -453,52 +466,20 @@ fn is_controller_absent(
     (waited.duration >= COUNTED_WITHIN && uncounted) || (waited.duration >= GRANTED_WITHIN && free)
 }
 
-/// Returns whether the statuses alone explain the reason that the controller reported.
-fn explains(statuses: &[LimitStatus], reason: Reason) -> bool {
-    // Only the controller's message has the user's reason, which for a worker is in its family.
-    if reason == Reason::LimitPaused {
-        return false;
-    }
-
-    let stops = |status: &LimitStatus| {
-        status.missing
-            || status
-                .found
-                .as_ref()
-                .is_some_and(|found| !found.idle.is_empty())
-    };
-    let is_full = |status: &LimitStatus| {
-        let used = |found: &Found| found.held.saturating_add(found.coming_back);
-        status.found.as_ref().is_some_and(|found| {
-            found
-                .slots
-                .map_or(found.held > 0, |slots| used(found) >= slots)
-        })
-    };
-    let is_read = |status: &LimitStatus| status.missing || status.found.is_some();
-    let for_capacity = reason.is_capacity() || reason == Reason::SlotTimeout;
-
-    statuses.iter().all(is_read)
-        && (reason == Reason::LimitNotFound || !statuses.iter().any(may_be_pending_worker))
-        && (statuses.iter().any(stops) || (for_capacity && statuses.iter().any(is_full)))
-}
-
-/// Returns whether a missing limit has the key of a worker. Only the controller knows why it has not
-/// created that limit.
-fn may_be_pending_worker(status: &LimitStatus) -> bool {
-    status.missing && status.key().contains(':')
-}
-
-fn status(status: &LimitStatus, paused_names: Option<&str>) -> Option<String> {
+fn status(status: &LimitStatus, paused_names: Option<&str>) -> String {
     let what = &status.what;
+    // The controller creates the limit of a worker.
+    if status.missing && status.key().contains(':') {
+        return format!("{what} has not been created yet");
+    }
     if status.missing {
-        return Some(format!("{what} does not exist"));
+        return format!("{what} does not exist");
     }
     let Some(found) = &status.found else {
-        return Some(unread(what));
+        return unread(what);
     };
     if !found.idle.is_empty() {
-        return Some(format!("{what} {}", found.idle));
+        return format!("{what} {}", found.idle);
     }
 
     let held = match found.slots {
@@ -511,41 +492,27 @@ fn status(status: &LimitStatus, paused_names: Option<&str>) -> Option<String> {
         None => "held".to_owned(),
     };
 
-    let paused = paused_names.map(|names| format!(", paused: {names}"));
-    Some(format!(
-        "{what}: {held}{}{}{}",
-        holders(found),
-        match found.waiting {
-            0 => String::new(),
-            waiting => format!(", {waiting} waiting"),
-        },
-        paused.unwrap_or_default()
-    ))
-}
-
-fn holders(found: &Found) -> String {
-    if found.holders.is_empty() {
-        return String::new();
-    }
-
-    let named: Vec<String> = found
-        .holders
-        .iter()
-        .take(HOLDERS_LISTED_MAX)
-        .map(ToString::to_string)
-        .collect();
     let by = if found.coming_back > 0 {
         ", held by"
     } else {
         " by"
     };
-    let mut text = format!("{by} {}", named.join(", "));
+    let holders = holders(found).map(|holders| format!("{by} {holders}"));
+    let waiting = (found.waiting > 0).then(|| format!(", {} waiting", found.waiting));
+    let paused = paused_names.map(|names| format!(", paused: {names}"));
+    let details: String = [holders, waiting, paused].into_iter().flatten().collect();
+    format!("{what}: {held}{details}")
+}
 
-    let more = found.holders.len().saturating_sub(HOLDERS_LISTED_MAX);
-    if more > 0 {
-        text.push_str(&format!(" and {more} more"));
+/// Lists the first holders, if there are any.
+fn holders(found: &Found) -> Option<String> {
+    let listed = found.holders.iter().take(HOLDERS_LISTED_MAX);
+    let named: Vec<String> = listed.map(ToString::to_string).collect();
+    match found.holders.len() - named.len() {
+        _ if named.is_empty() => None,
+        0 => Some(named.join(", ")),
+        more => Some(format!("{} and {more} more", named.join(", "))),
     }
-    text
 }
 
 #[cfg(test)]
@@ -601,6 +568,7 @@ mod tests {
                 reason,
                 message: "the controller's message".to_owned(),
                 ahead: None,
+                limit: None,
             };
             let text = detail(Duration::from_secs(seconds), &unread, Some(&status));
             assert!(text.starts_with("the controller's message"), "{text}");
@@ -670,6 +638,7 @@ mod tests {
             reason: Reason::LimitPaused,
             message: r#"limit api is paused ("backup")"#.to_owned(),
             ahead: None,
+            limit: None,
         };
         assert_eq!(
             detail(SHORT_WAIT, &paused, Some(&reported)),
@@ -720,46 +689,57 @@ mod tests {
         );
     }
 
-    /// `sluice why` uses the same message for a claim.
     #[test]
-    fn controller_message_is_the_fallback_explanation() {
-        let status_message = |reason: &str| StatusMessage {
-            reason: Reason::parse(reason),
-            message: "the controller's message".to_owned(),
-            ahead: None,
+    fn controller_message_is_kept_with_the_holders_of_the_blamed_limit() {
+        let held = |what: &str, slots, number| LimitStatus {
+            what: what.to_owned(),
+            ..limit(Found {
+                slots,
+                held: 1,
+                holders: vec![holder(number)],
+                ..Found::default()
+            })
         };
-        let full = Found {
-            slots: Some(2),
-            held: 2,
-            ..Found::default()
-        };
-        let half = Found {
-            held: 1,
-            ..full.clone()
-        };
+        let requested = [
+            held("limit api", Some(1), 1),
+            held("lock api", None, 2),
+            held("limit own/db", Some(9), 3),
+        ];
+        for (kind, key, expected) in [
+            (
+                GrantedKind::ConcurrencyLimit,
+                "api",
+                "cause; now held by pod p1",
+            ),
+            (GrantedKind::Lock, "api", "cause; now held by pod p2"),
+            (
+                GrantedKind::ConcurrencyLimit,
+                "db",
+                "cause; now held by pod p3",
+            ),
+            (GrantedKind::ConcurrencyLimit, "unread", "cause"),
+        ] {
+            let reported = StatusMessage {
+                reason: Reason::SlotsReserved,
+                message: "cause".to_owned(),
+                ahead: None,
+                limit: Some(LimitReference {
+                    kind,
+                    namespace: "own".to_owned(),
+                    key: key.to_owned(),
+                    other_kind_exists: None,
+                }),
+            };
+            assert_eq!(detail(SHORT_WAIT, &requested, Some(&reported)), expected);
+        }
+    }
+
+    #[test]
+    fn unreadable_limit_is_reported_only_without_a_timely_report() {
         let hidden = LimitStatus {
             what: "limit own/api".to_owned(),
             ..LimitStatus::default()
         };
-        for (status, reason, uses_message) in [
-            (limit(full.clone()), "WaitingForSlots", false),
-            (limit(full.clone()), "SlotTimeout", false),
-            (limit(full), "NamespaceFull", true),
-            // The request needs more slots than the one that is free.
-            (limit(half), "WaitingForSlots", true),
-            (hidden.clone(), "WaitingForSlots", true),
-        ] {
-            let text = detail(
-                SHORT_WAIT,
-                std::slice::from_ref(&status),
-                Some(&status_message(reason)),
-            );
-            assert_eq!(
-                text == "the controller's message",
-                uses_message,
-                "{reason}: {text}"
-            );
-        }
         assert_eq!(
             detail(SHORT_WAIT, std::slice::from_ref(&hidden), None),
             "limit own/api: not granted yet"
@@ -805,6 +785,7 @@ mod tests {
             reason: Reason::WaitingForSlots,
             message: String::new(),
             ahead: None,
+            limit: None,
         };
         let full = limit(Found {
             held: 1,

@@ -272,10 +272,10 @@ pub(crate) fn timed_out(
         _ => format!("{} ms", timeout.0),
     };
     match kind {
-        HolderKind::Claim => match why {
-            Some(why) => format!("not granted within {timeout} (spec.timeoutSeconds); {why}"),
-            None => format!("not granted within {timeout} (spec.timeoutSeconds)"),
-        },
+        HolderKind::Claim => {
+            // The claim's phase states the timeout, and its client repeats this message.
+            why.unwrap_or_else(|| format!("not granted within {timeout} (spec.timeoutSeconds)"))
+        }
         HolderKind::Pod | HolderKind::Job => {
             let word = if kind == HolderKind::Job {
                 "Job"

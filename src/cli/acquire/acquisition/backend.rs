@@ -17,7 +17,7 @@ use super::request_args::{ValidatedRequest, limit_key};
 use super::warnings::{self, Warn};
 use super::{acquire_error, name_variables, nested};
 use crate::api::key::{Key, quoted};
-use crate::api::request::{Amount, Mention, MentionKind};
+use crate::api::request::{Amount, MentionKind};
 use crate::api::worker;
 use crate::cli::args::{Scope, Server};
 use crate::cli::error::{CliError, with_exit_code};
@@ -392,10 +392,6 @@ impl Backend {
         }
 
         let reason = self.obstacles(request, claim, waited, detail).await;
-        let reason = match (detail, request.mentions.as_slice()) {
-            (Detail::Full, [only]) => without_subject(&reason, only),
-            _ => &reason,
-        };
         let name = |text: String, (key, name): (&Key, &String)| {
             if key.as_str() == name {
                 text
@@ -403,7 +399,7 @@ impl Backend {
                 text.replace(&format!("lock {key}"), &format!("lock {}", quoted(name)))
             }
         };
-        let reason = request.on_demand.iter().fold(reason.to_owned(), name);
+        let reason = request.on_demand.iter().fold(reason, name);
         // Holder descriptions come from other users and must be escaped.
         printable(&worker::with_names(&format!("{prefix}: {reason}")))
     }
@@ -472,16 +468,6 @@ fn worker_key(family: &Key, name: &str) -> Result<Key, CliError> {
     family
         .child(&segment)
         .map_err(|error| invalid(error.to_string()))
-}
-
-/// Removes a leading `lock deploy: ` from a reason, for a message that has already named the key.
-fn without_subject<'a>(reason: &'a str, mention: &Mention) -> &'a str {
-    let kind = match mention.kind() {
-        MentionKind::Lock => "lock",
-        _ => "limit",
-    };
-    let subject = format!("{kind} {}: ", key(mention));
-    reason.strip_prefix(&subject).unwrap_or(reason)
 }
 
 /// Builds the equivalent SDK request.
