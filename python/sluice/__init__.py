@@ -14,8 +14,8 @@ Without a cluster, `with sluice.embedded({"gpu": 2}):` provides the same limits 
 import importlib
 import sys
 
-from . import _bytecode as _bytecode
-from . import _interrupt as _interrupt
+from . import _interpreter as _interpreter
+from . import _lost_blocks as _lost_blocks
 from . import _shutdown as _shutdown
 from ._client import (
     Client,

@@ -4,7 +4,7 @@ import asyncio
 import weakref
 
 from ._options import Options
-from ._sluice import Client, LoopWaker, Pending, Request, concurrency
+from ._sluice import Client, LoopWaker, Pending, Request, Slots, concurrency
 
 # Only the event loop references its waker strongly, so they are collected together.
 _loop_wakers: weakref.WeakKeyDictionary[asyncio.AbstractEventLoop, weakref.ref[LoopWaker]] = weakref.WeakKeyDictionary()
@@ -33,6 +33,24 @@ async def settled[T](pending: Pending[T]) -> T:
         # Do not store the waker in a variable: it owns the future, and so the task that is running this coroutine.
         future = pending.start(asyncio.get_running_loop(), loop_waker())
         if future is not None:
+            await future
+        return pending.take()
+    finally:
+        pending.close()
+
+
+async def settled_checked(
+    request: Request, client: Client, pending: Pending[Slots], check_after: float, warn_after: float
+) -> Slots:
+    """Like `settled`, for a request that a block of the awaiting task may block."""
+    try:
+        if (future := pending.start(asyncio.get_running_loop(), loop_waker())) is not None:
+            await asyncio.wait([future], timeout=check_after)
+            if not future.done():
+                await settled(request._check_deadlock(client))
+                await asyncio.wait([future], timeout=warn_after - check_after)
+            if not future.done():
+                request._warn_of_deadlock()
             await future
         return pending.take()
     finally:

@@ -1,15 +1,15 @@
-"""Reads the bytecode of a function, to find where an exception can be raised in it."""
+"""Reads the bytecode of a function, to find its `with` statements and the places where an exception can be raised."""
 
 import dis
+import enum
 import functools
-import sys
 from types import CodeType
 from typing import Any, NamedTuple
 
 CACHED_MAX = 1024
 """The number of `with` statements, and of functions, whose results are cached."""
-CHECKS = {"RESUME", "CALL", "CALL_KW", "CALL_FUNCTION_EX"}
-"""The operations after which Python raises an asynchronous exception, apart from the jump of a loop."""
+STEPS = {"CALL", "CALL_KW", "CALL_FUNCTION_EX", "FOR_ITER"}
+"""The operations that can block, and after which an exception is as safe as one that they raise themselves."""
 
 
 class Bytecode:
@@ -18,18 +18,12 @@ class Bytecode:
     def __init__(self, code: CodeType) -> None:
         bytecode: Any = dis.Bytecode(code)
         instructions = list(bytecode)
-        self.operations: dict[int, str] = {it.offset: it.opname for it in instructions}
+        self.operations: dict[int, str] = {instruction.offset: instruction.opname for instruction in instructions}
+        self._targets: dict[int, int] = {instruction.offset: instruction.jump_target for instruction in instructions}
         self.following: dict[int, int] = dict(zip(self.operations, list(self.operations)[1:], strict=False))
-        self.entries = bytecode.exception_entries
-        self._handler: dict[int, int] = {offset: it.target for it in self.entries for offset in range(it.start, it.end)}
-        self.loops = {it.offset: self.skip_nops(it.argval) for it in instructions if it.opname == "JUMP_BACKWARD"}
-        """The start of each loop, by the offset of its jump, which the compiler can leave out of a handler's range."""
-
-    def skip_nops(self, offset: int) -> int:
-        """Returns the first instruction from here on that does something. A `NOP` need not have a handler."""
-        while self.operations[offset] == "NOP":
-            offset = self.following[offset]
-        return offset
+        self._preceding = {after: before for before, after in self.following.items()}
+        entries = bytecode.exception_entries
+        self._handler = {offset: entry.target for entry in entries for offset in range(entry.start, entry.end)}
 
     def offsets_of(self, *operations: str) -> list[int]:
         return [offset for offset, operation in self.operations.items() if operation in operations]
@@ -42,12 +36,42 @@ class Bytecode:
             found.append(offset)
         return found
 
+    def after(self, offset: int) -> int:
+        """Returns the next instruction that does something. A `NOP` need not have a handler."""
+        offset = self.following[offset]
+        while self.operations[offset] == "NOP":
+            offset = self.following[offset]
+        return offset
+
+    def repetition_of(self, jump: int) -> int:
+        """Returns an instruction that accompanies a backward jump, and has the handlers of its loop.
+
+        The compiler leaves some jumps without a handler, and the start of a `while True` can be inside an inner `try`.
+        """
+        start = self._targets[jump]
+        while self.operations[start] == "EXTENDED_ARG":
+            start = self.following[start]
+        if self.operations[start] == "FOR_ITER":
+            return start
+
+        offset = self._before(jump)
+        return self._before(offset) if self.is_branch(offset) else jump
+
+    def is_branch(self, offset: int) -> bool:
+        return self.operations[offset].startswith("POP_JUMP_IF")
+
+    def _before(self, offset: int) -> int:
+        offset = self._preceding[offset]
+        while self.operations[offset] in ("EXTENDED_ARG", "NOT_TAKEN"):
+            offset = self._preceding[offset]
+        return offset
+
 
 class Body(NamedTuple):
     """The bytecode inside a `with` statement."""
 
-    ranges: list[tuple[int, int]]
-    """The offsets at which an interruption reaches the statement's `__exit__`. Each end is exclusive."""
+    offsets: frozenset[int]
+    """The instructions whose exceptions reach the statement's `__exit__`."""
     suspends: bool
     """Whether it contains a `yield` or an `await`."""
 
@@ -62,50 +86,37 @@ def body_of(code: CodeType, entered_at: int) -> Body | None:
     if bytecode.operations[bytecode.following[own]] != "WITH_EXCEPT_START":
         return None
 
-    ranges = [(entry.start, entry.end) for entry in bytecode.entries if own in bytecode.handlers(entry.start)]
-    ranges += [(jump, jump + 1) for jump, start in bytecode.loops.items() if own in bytecode.handlers(start)]
-    return Body(ranges, any(own in bytecode.handlers(offset) for offset in bytecode.offsets_of("YIELD_VALUE")))
+    offsets = frozenset(offset for offset in bytecode.operations if own in bytecode.handlers(offset))
+    return Body(offsets, suspends=not offsets.isdisjoint(bytecode.offsets_of("YIELD_VALUE")))
 
 
-def landings(code: CodeType, offset: int) -> list[int]:
-    """Returns where to raise an exception that is pending before this offset, or nothing to leave it to Python."""
-    return _landings_of(code).get(offset, [])
+class Place(enum.Enum):
+    """An instruction that matters for an interruption. At any other, an exception could skip or corrupt a handler."""
+
+    STEP = enum.auto()
+    """After a call, or at the start of a function."""
+    LOOP = enum.auto()
+    """At a backward jump."""
+    LEAVING = enum.auto()
+    """After the call of a `return f()` that leaves a `with` or a `try`, whose clean-up must run first."""
+    HANDLER = enum.auto()
+    """At the start of an `except`, a `finally` or an `__exit__` that an exception has reached."""
 
 
 @functools.lru_cache(CACHED_MAX)
-def _landings_of(code: CodeType) -> dict[int, list[int]]:
+def places_of(code: CodeType) -> dict[int, Place]:
+    """Returns the places of a function, by offset."""
     bytecode = Bytecode(code)
-    returns = bytecode.offsets_of("RETURN_VALUE")
-    found = {offset: [offset] for offset in returns}
-    for jump, start in bytecode.loops.items():
-        found[jump] = found[start] = [start]
+    steps = bytecode.offsets_of(*STEPS)
+    if code.co_name != "__exit__":
+        steps += bytecode.offsets_of("RESUME")[:1]
 
-    for check in bytecode.offsets_of(*CHECKS):
-        after = bytecode.skip_nops(bytecode.following[check])
-        # `return f()` leaves a `with` or a `try` directly after the call, and its clean-up must run first.
-        is_leaving = not set(bytecode.handlers(check)) <= set(bytecode.handlers(after))
-        found.setdefault(after, returns if is_leaving else [after])
-    return found
-
-
-class Hazards(NamedTuple):
-    """The facts about this interpreter that `python/src/stop_on_loss/hazards.rs` needs."""
-
-    waits: list[tuple[CodeType, int, int]]
-    """The ranges of bytecode in which a `Condition` waits, and cleans up after an exception."""
-    before_enter: int
-    """The opcode before the call of `__enter__`. An exception at that call skips `__exit__`."""
-
-
-def hazards() -> Hazards:
-    """Returns the facts for the modules that have been imported."""
-    waits: list[tuple[CodeType, int, int]] = []
-    for module in ("threading", "multiprocessing.synchronize"):
-        if condition := getattr(sys.modules.get(module), "Condition", None):
-            waits += _protected_ranges(condition.wait.__code__)
-    return Hazards(waits, dis.opmap["LOAD_SPECIAL"])
-
-
-@functools.lru_cache(CACHED_MAX)
-def _protected_ranges(code: CodeType) -> list[tuple[CodeType, int, int]]:
-    return [(code, entry.start, entry.end) for entry in Bytecode(code).entries]
+    places = {}
+    for step in steps:
+        after = bytecode.after(step)
+        if set(bytecode.handlers(step)) <= set(bytecode.handlers(after)):
+            places[after] = Place.STEP
+        elif not bytecode.is_branch(after):
+            places[after] = Place.LEAVING
+    places |= dict.fromkeys(map(bytecode.repetition_of, bytecode.offsets_of("JUMP_BACKWARD")), Place.LOOP)
+    return places | dict.fromkeys(bytecode.offsets_of("PUSH_EXC_INFO"), Place.HANDLER)

@@ -14,8 +14,7 @@ import gevent
 from gevent import monkey
 from gevent.event import Event
 
-# Import these eagerly, because several threads might otherwise import them concurrently.
-from . import _deadlock as _deadlock
+# Import this eagerly, because several threads might otherwise import it concurrently.
 from . import _log as _log
 from ._sluice import LoopWaker
 
@@ -66,24 +65,29 @@ class Interruptible:
         self._loop = gevent.get_hub().loop
         self._is_scheduled = False
 
-    def interrupt_soon(self, attempt: Callable[[FrameType], type[BaseException] | None]) -> None:
+    def frame(self) -> FrameType | None:
+        """Returns the greenlet's innermost frame, or `None` unless it is suspended."""
+        greenlet = self._greenlet()
+        return greenlet.gr_frame if greenlet else None
+
+    def interrupt_soon(self, attempt: Callable[[FrameType], BaseException | None]) -> None:
         """Makes the hub call `attempt` with the greenlet's innermost frame, and throw the result into the greenlet."""
         if not self._is_scheduled:
             self._is_scheduled = True
             self._loop.run_callback_threadsafe(self._throw, attempt)
 
-    def _throw(self, attempt: Callable[[FrameType], type[BaseException] | None]) -> None:
+    def _throw(self, attempt: Callable[[FrameType], BaseException | None]) -> None:
         self._is_scheduled = False
         greenlet = self._greenlet()
         if greenlet and greenlet.gr_frame and (exception := attempt(greenlet.gr_frame)):
             greenlet.throw(exception)
 
 
-def current_greenlet() -> tuple[int, Interruptible] | None:
-    """Returns the ID of the current greenlet and its `Interruptible`, or `None` if gevent does not schedule it."""
+def current_greenlet() -> Interruptible | None:
+    """Returns the `Interruptible` of the current greenlet, or `None` if gevent does not schedule it."""
     current = gevent.getcurrent()
     if isinstance(current, gevent.Greenlet) or monkey.is_module_patched("threading"):
-        return id(current), Interruptible()
+        return Interruptible()
     return None
 
 

@@ -11,20 +11,19 @@
 //! release. Tested by `tests/test_blocks.py` and `tests/test_model.py`.
 
 use std::cell::Cell;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use pyo3::exceptions::PyRuntimeError;
 use pyo3::prelude::*;
 use pyo3::types::PyTuple;
 
-use crate::cancel_on_loss;
-use crate::interrupt::raise_pending;
-use crate::own_blocks;
+use crate::cancel_on_loss::Watch;
 use crate::ready::{done, resolved};
 use crate::site::{Site, code_of, frame, in_destructor, is_in_contextlib, line_of, warn};
 use crate::slots::Slots;
-use crate::stop_on_loss::{self, Block, next_id};
-use crate::thread_holds;
-use crate::wait::os_thread;
+use crate::stop_on_loss::{self, Stop};
+use crate::wait::{os_thread, raise_pending};
 use crate::with_blocks::{self, Entry};
 
 /// The most recent lookup of `__exit__` on a thread.
@@ -47,6 +46,12 @@ enum LookupBy {
 
 thread_local! {
     static LOOKUP: Cell<Option<Lookup>> = const { Cell::new(None) };
+}
+
+/// Returns an ID that no entry has.
+fn next_id() -> u64 {
+    static NEXT: AtomicU64 = AtomicU64::new(0);
+    NEXT.fetch_add(1, Ordering::Relaxed)
 }
 
 impl LookupBy {
@@ -103,10 +108,10 @@ pub(crate) struct ExitDescriptor {
 #[pymethods]
 impl ExitDescriptor {
     fn __get__(&self, instance: &Bound<'_, PyAny>, _class: &Bound<'_, PyAny>) -> Exit {
-        let block = Block::new();
+        let id = next_id();
         let owner = Some(instance).filter(|instance| !instance.is_none());
         LOOKUP.set(frame(instance.py()).map(|frame| Lookup {
-            id: block.id(),
+            id,
             frame: frame.as_ptr().addr(),
             by: match owner {
                 Some(owner) => LookupBy::Instance {
@@ -118,7 +123,7 @@ impl ExitDescriptor {
         }));
 
         Exit {
-            block,
+            id,
             owner: owner.map(|owner| owner.clone().unbind()),
             kind: self.kind,
             is_async: self.is_async,
@@ -129,7 +134,7 @@ impl ExitDescriptor {
 /// The `__exit__` or `__aexit__` method of one block.
 #[pyclass(frozen, module = "sluice._sluice")]
 pub(crate) struct Exit {
-    block: Block,
+    id: u64,
     /// `None` after a lookup on the class: the first argument is then the owner.
     owner: Option<Py<PyAny>>,
     kind: OwnerKind,
@@ -164,11 +169,10 @@ impl Exit {
             None => Err(not_acquired(&owner, self.kind)),
         };
         let is_ours = |entry: &Entry| entry.owner.is(&owner);
-        let release = || match with_blocks::remove_if(self.block.id(), is_ours) {
-            Some(entry) => end(Some(entry)),
-            None => with_blocks::release_any(&owner, end),
-        };
-        self.block.end(&error, release)?;
+        match with_blocks::remove_if(self.id, is_ours) {
+            Some(entry) => end(Some(entry))?,
+            None => with_blocks::release_any(&owner, end)?,
+        }
 
         if !self.is_async {
             return Ok(py.None());
@@ -183,7 +187,7 @@ impl Exit {
 
 impl Drop for Exit {
     fn drop(&mut self) {
-        let id = self.block.id();
+        let id = self.id;
         if LOOKUP.get().is_some_and(|lookup| lookup.id == id) {
             LOOKUP.set(None);
         }
@@ -241,12 +245,11 @@ pub(crate) struct Entering {
     /// See [`Entry::is_reserved`].
     is_reserved: bool,
     is_scoped: bool,
-    is_async: bool,
 }
 
 impl Entering {
     /// Starts an acquisition that no [`Exit`] is paired with.
-    pub(crate) fn unpaired(owner: &Bound<'_, PyAny>, is_async: bool) -> Self {
+    pub(crate) fn unpaired(owner: &Bound<'_, PyAny>) -> Self {
         Self {
             id: next_id(),
             owner: owner.clone().unbind(),
@@ -254,7 +257,6 @@ impl Entering {
             site: Site::of_application(owner.py()),
             is_reserved: false,
             is_scoped: false,
-            is_async,
         }
     }
 
@@ -269,7 +271,7 @@ impl Entering {
         let py = owner.py();
         let lookup = LOOKUP.take();
         let Some(frame) = frame(py) else {
-            return Ok(Self::unpaired(owner, is_async));
+            return Ok(Self::unpaired(owner));
         };
 
         // A lock can be released inside its block, by any thread.
@@ -285,11 +287,10 @@ impl Entering {
                 site: Some(site),
                 is_reserved,
                 is_scoped: true,
-                is_async,
             });
         }
 
-        let unpaired = Self::unpaired(owner, is_async);
+        let unpaired = Self::unpaired(owner);
         if let Some(lookup) = lookup
             && lookup.is_by_stack(owner, &frame)
         {
@@ -313,18 +314,36 @@ impl Entering {
         Ok(unpaired)
     }
 
-    /// Registers the granted slots. If this fails, nothing is registered.
-    pub(crate) fn register(&self, slots: &Bound<'_, Slots>) -> PyResult<()> {
+    /// Opens the block of an `__enter__` with the granted slots. If this fails, nothing is registered.
+    pub(crate) fn open(mut self, slots: &Bound<'_, Slots>) -> PyResult<()> {
         let py = slots.py();
-        let held = slots.get().held();
+        // Python 3.14 would raise a pending exception just after `__enter__`, and never call `__exit__`.
+        raise_pending(py)?;
+
+        let statement = self.frame.and_then(|_| frame(py));
+        let (statement, stop) = statement
+            .map(stop_on_loss::statement_of)
+            .transpose()?
+            .unzip();
+        self.frame = statement.map(|frame| frame.as_ptr().addr());
+        self.register(slots, slots.get().open_block(py, stop)?)
+    }
+
+    /// Like [`Entering::open`], for `__aenter__`.
+    pub(crate) fn open_async(self, slots: &Bound<'_, Slots>) -> PyResult<()> {
+        let watch = slots.get().open_block(slots.py(), Some(Stop::CancelTask))?;
+        self.register(slots, watch)
+    }
+
+    /// Registers the granted slots.
+    pub(crate) fn register(
+        self,
+        slots: &Bound<'_, Slots>,
+        watch: Option<Arc<Watch>>,
+    ) -> PyResult<()> {
+        let py = slots.py();
         let is_private = self.is_reserved && self.frame.is_some();
         let caller = (!is_private).then(|| with_blocks::caller(py)).transpose()?;
-        let watch = if self.is_async {
-            own_blocks::open(py, held)?;
-            cancel_on_loss::register(py, held)?
-        } else {
-            None
-        };
         // A watch has already found the task, which can cost a system call.
         let task = match &watch {
             Some(watch) => Some(watch.task_id),
@@ -335,29 +354,15 @@ impl Entering {
             task,
             slots: slots.clone().unbind(),
             watch,
-            owner: self.owner.clone_ref(py),
+            owner: self.owner,
             frame: self.frame,
             thread: os_thread(),
             caller,
             is_reserved: self.is_reserved,
             is_scoped: self.is_scoped,
         };
-        held.set_site(self.site.as_ref().map(|site| site.clone_ref(py)));
+        slots.get().held().set_site(self.site);
         with_blocks::insert(self.id, entry);
         Ok(())
-    }
-
-    /// Like [`Entering::register`], for `__enter__`.
-    pub(crate) fn register_blocking(&self, slots: &Bound<'_, Slots>) -> PyResult<()> {
-        let (py, held) = (slots.py(), slots.get().held());
-        // Python 3.14 would raise a pending exception just after `__enter__`, and never call `__exit__`.
-        raise_pending(py)?;
-
-        own_blocks::open(py, held)?;
-        match self.frame.and_then(|_| frame(py)) {
-            Some(statement) => stop_on_loss::watch(self.id, &statement, held)?,
-            None => thread_holds::record(py, slots.get())?,
-        }
-        self.register(slots)
     }
 }

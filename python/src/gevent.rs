@@ -37,11 +37,9 @@ pub(crate) fn gevent_waker(py: Python<'_>) -> PyResult<Option<Bound<'_, PyAny>>>
     call(py, "gevent_waker")
 }
 
-/// Returns the address of this greenlet and a `sluice._gevent.Interruptible` for it, or `None` if gevent is not in use.
-pub(crate) fn current_greenlet(py: Python<'_>) -> PyResult<Option<(u64, Py<PyAny>)>> {
-    call(py, "current_greenlet")?
-        .map(|found| found.extract())
-        .transpose()
+/// Returns a `sluice._gevent.Interruptible` for this greenlet, or `None` if gevent is not in use.
+pub(crate) fn current_greenlet(py: Python<'_>) -> PyResult<Option<Py<PyAny>>> {
+    Ok(call(py, "current_greenlet")?.map(Bound::unbind))
 }
 
 /// Blocks this greenlet until the future is ready. An exception raised in the greenlet, such as

@@ -23,7 +23,7 @@ pub(crate) struct Held {
     pub(crate) origin: OnceLock<Origin>,
 }
 
-/// The facts about an acquisition that the proof of a self-deadlock needs.
+/// The facts about an acquisition that the detection of a self-deadlock needs.
 #[derive(Clone, Copy)]
 pub(crate) struct Origin {
     /// The ID of the client, because equal keys of two clients can be different limits.

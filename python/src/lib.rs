@@ -16,10 +16,9 @@
 //! | `guard` | a signal-safe `__exit__` for context managers written in Python |
 //! | `exit` | pairs each `__enter__` with its `__exit__` |
 //! | `with_blocks` | registry of open blocks and acquired locks |
-//! | `thread_holds` | slots that a thread holds outside a block |
 //! | `slots` | the `Slots` class |
 //! | `own_blocks` | the caller's open blocks, whose expired claims are renewed |
-//! | `stop_on_loss` | stops a `with` block when its slots are lost |
+//! | `stop_on_loss` | stops or reports a block whose slots are lost |
 //! | `cancel_on_loss` | cancels an `async with` block when its slots are lost |
 //! | `held` | held slots, and their release on garbage collection |
 //! | `pending` | an operation in progress, for threads and asyncio |
@@ -30,7 +29,6 @@
 //! | `loop_waker`, `pending_state` | polls SDK futures from an event loop |
 //! | `request_args`, `spec`, `time` | parsing of request options, limit specs and durations |
 //! | `errors`, `limit_status` | conversion of SDK errors and limit snapshots |
-//! | `interrupt` | raises an exception in another thread |
 //! | `site` | the application's call site, for warnings |
 //! | `exception` | creates Python exceptions |
 //! | `fork_local` | values that a forked child never touches |
@@ -54,7 +52,6 @@ mod fork_local;
 mod gevent;
 mod guard;
 mod held;
-mod interrupt;
 mod limit_status;
 mod limit_terms;
 mod lock;
@@ -72,7 +69,6 @@ mod site;
 mod slots;
 mod spec;
 mod stop_on_loss;
-mod thread_holds;
 mod time;
 mod util;
 mod wait;

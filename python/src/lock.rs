@@ -43,7 +43,7 @@ impl LockBase {
 
     fn __enter__(slf: &Bound<'_, Self>) -> PyResult<Option<Py<Slots>>> {
         let entering = Entering::block(slf, OwnerKind::Lock, false)?;
-        Request::enter(&request(slf)?, &entering)
+        Request::enter(&request(slf)?, entering)
     }
 
     #[classattr]
@@ -80,7 +80,7 @@ impl LockBase {
 
     /// Retains acquired slots, and this object, until they are released.
     fn _retain(slf: &Bound<'_, Self>, slots: &Bound<'_, Slots>) -> PyResult<()> {
-        Entering::unpaired(slf, false).register(slots)
+        Entering::unpaired(slf).register(slots, None)
     }
 
     /// Returns whether this object is acquired, for `threading.Condition`.

@@ -22,7 +22,6 @@ use tracing::span::{Attributes, Id, Record as Values};
 use tracing::subscriber::Interest;
 use tracing::{Event, Level, Metadata, Subscriber};
 
-use crate::interrupt;
 use crate::util::locked;
 use crate::wait::is_exiting;
 
@@ -158,11 +157,7 @@ fn drain(py: Python<'_>) {
             return;
         };
         if let Err(error) = emit(py, record) {
-            match interrupt::postpone(py, error) {
-                // The next record would be interrupted too. The background thread drains the rest.
-                Ok(()) => return,
-                Err(error) => error.write_unraisable(py, None),
-            }
+            error.write_unraisable(py, None);
         }
     }
 }

@@ -10,7 +10,6 @@ use pyo3::prelude::*;
 use pyo3::types::{PyDict, PyTuple};
 use sluice_client::{self as client, Explanation};
 
-use self::deadlock::Wait;
 use crate::client::Client;
 use crate::default_client::current;
 use crate::errors::{ErrorContext, not_granted};
@@ -23,7 +22,6 @@ use crate::ready::resolved;
 use crate::request_args::{AcquireResult, Acquiring, RequestArgs};
 use crate::site::Site;
 use crate::slots::Slots;
-use crate::thread_holds;
 use crate::wait::poll_once;
 
 /// An all-or-nothing request for slots and locks.
@@ -58,6 +56,13 @@ impl Request {
             args: RequestArgs::read(py, names, occupy, options)?,
             kwargs: options.map(|options| options.clone().unbind()),
         })
+    }
+
+    fn client(&self, py: Python<'_>) -> PyResult<Py<Client>> {
+        match &self.client {
+            Some(client) => Ok(client.clone_ref(py)),
+            None => current(py),
+        }
     }
 
     /// Starts the acquisition.
@@ -111,9 +116,7 @@ impl Request {
         let (mut acquiring, call) = this.start(py)?;
         let acquired = match poll_once(Pin::new(&mut acquiring)) {
             Poll::Ready(acquired) => acquired,
-            Poll::Pending => {
-                deadlock::wait_checked(slf.as_any(), &this.args, call.client.get(), acquiring)?
-            }
+            Poll::Pending => deadlock::wait_checked(py, &this.args, call.client.get(), acquiring)?,
         };
 
         held(py, acquired, || this.error_context(&call), &call)
@@ -137,10 +140,10 @@ impl Request {
     }
 
     /// Implements `__enter__` for requests and locks.
-    pub(crate) fn enter(slf: &Bound<'_, Self>, entering: &Entering) -> PyResult<Option<Py<Slots>>> {
+    pub(crate) fn enter(slf: &Bound<'_, Self>, entering: Entering) -> PyResult<Option<Py<Slots>>> {
         let slots = Self::wait(slf)?;
         if let Some(slots) = &slots {
-            entering.register_blocking(slots.bind(slf.py()))?;
+            entering.open(slots.bind(slf.py()))?;
         }
         Ok(slots)
     }
@@ -156,19 +159,13 @@ impl Request {
         let (mut acquiring, call) = this.start(py)?;
         let Poll::Ready(acquired) = poll_once(Pin::new(&mut acquiring)) else {
             let client = call.client.clone_ref(py);
-            let pending = this.pending(acquiring, call, move |slots| entering.register(slots));
-            return deadlock::settled_checked(
-                slf.as_any(),
-                &this.args,
-                client,
-                pending,
-                Wait::Block,
-            );
+            let pending = this.pending(acquiring, call, move |slots| entering.open_async(slots));
+            return deadlock::settled_checked(slf.as_any(), &this.args, client, pending);
         };
 
         let slots = held(py, acquired, || this.error_context(&call), &call)?;
         if let Some(slots) = &slots {
-            entering.register(slots.bind(py))?;
+            entering.open_async(slots.bind(py))?;
         }
         resolved(py, slots)
     }
@@ -188,6 +185,7 @@ fn held(
         Ok(Some(slots)) => {
             let slots = Slots::new(slots);
             slots.held().origin.get_or_init(|| call.origin);
+            deadlock::record(slots.held());
             Py::new(py, slots).map(Some)
         }
         Err(error) => {
@@ -203,7 +201,7 @@ fn held(
 #[pymethods]
 impl Request {
     fn __enter__(slf: &Bound<'_, Self>) -> PyResult<Option<Py<Slots>>> {
-        Self::enter(slf, &Entering::block(slf, OwnerKind::Request, false)?)
+        Self::enter(slf, Entering::block(slf, OwnerKind::Request, false)?)
     }
 
     #[classattr]
@@ -226,14 +224,6 @@ impl Request {
         }
     }
 
-    #[getter(_client)]
-    fn client(&self, py: Python<'_>) -> PyResult<Py<Client>> {
-        match &self.client {
-            Some(client) => Ok(client.clone_ref(py)),
-            None => current(py),
-        }
-    }
-
     /// The keys of the requested locks.
     #[getter(_locks)]
     fn locks(&self) -> Vec<String> {
@@ -250,7 +240,6 @@ impl Request {
         let py = slf.py();
         let slots = Self::wait(slf)?;
         if let Some(slots) = &slots {
-            thread_holds::record(py, slots.get())?;
             slots.get().held().set_site(Site::of_application(py));
         }
         Ok(slots)
@@ -265,17 +254,21 @@ impl Request {
         let client = call.client.clone_ref(py);
         let site = Site::of_application(py);
         let hand_over = move |slots: &Bound<'_, Slots>| {
-            thread_holds::record_awaited(slots.get());
             slots.get().held().set_site(site);
             Ok(())
         };
         let pending = this.pending(acquiring, call, hand_over);
-        deadlock::settled_checked(slf.as_any(), &this.args, client, pending, Wait::Call)
+        deadlock::settled_checked(slf.as_any(), &this.args, client, pending)
     }
 
-    /// Raises `Denied` if the slots of the running task provably block this request.
-    fn _prove_deadlock(&self, py: Python<'_>, client: &Client) -> PyResult<Pending> {
-        deadlock::prove_for_task(py, &self.args, client)
+    /// Raises `Denied` if this request cannot fit beside the blocks of the running task.
+    fn _check_deadlock(&self, py: Python<'_>, client: &Client) -> PyResult<Pending> {
+        deadlock::check_task(py, &self.args, client)
+    }
+
+    /// Warns if a block of the running task holds a limit or lock of this request.
+    fn _warn_of_deadlock(&self, py: Python<'_>) -> PyResult<()> {
+        deadlock::warn_task(py, &self.args)
     }
 
     /// Decorates a function so that each call holds the slots while it runs.

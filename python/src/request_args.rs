@@ -346,7 +346,7 @@ impl RequestArgs {
     }
 
     /// Returns whether the request may wait in the queue.
-    pub(crate) fn waits(&self) -> bool {
+    fn waits(&self) -> bool {
         let options = self.options();
         let tries_once = options.tries_once || options.timeout == Some(Duration::ZERO);
         !tries_once && options.max_retries.is_none()

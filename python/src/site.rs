@@ -14,7 +14,7 @@ use pyo3::types::{PyDict, PyString};
 /// Packages whose frames are skipped in the search for the application's line.
 const SKIPPED: [&str; 2] = ["sluice", "contextlib"];
 /// `inspect.CO_ASYNC_GENERATOR`.
-pub(crate) const ASYNC_GENERATOR: u32 = 0x200;
+const ASYNC_GENERATOR: u32 = 0x200;
 
 /// A line of Python code. Holds no frame, so it keeps no local variables alive.
 pub(crate) struct Site {
@@ -28,9 +28,9 @@ pub(crate) fn frame(py: Python<'_>) -> Option<Bound<'_, PyAny>> {
     FRAME.import(py, "sys", "_getframe").ok()?.call0().ok()
 }
 
-/// Returns the frame that called `frame`. Keeps the GIL, which the first use of an `intern!` would release.
+/// Returns the frame that called `frame`.
 pub(crate) fn caller_of<'py>(frame: &Bound<'py, PyAny>) -> Option<Bound<'py, PyAny>> {
-    let caller = frame.getattr("f_back").ok()?;
+    let caller = frame.getattr(intern!(frame.py(), "f_back")).ok()?;
     (!caller.is_none()).then_some(caller)
 }
 
@@ -48,20 +48,17 @@ pub(crate) fn line_of(frame: &Bound<'_, PyAny>) -> Option<i32> {
         .ok()
 }
 
-/// Returns the name of the module whose code the frame runs. Keeps the GIL.
-pub(crate) fn module_of<'py>(frame: &Bound<'py, PyAny>) -> PyResult<Bound<'py, PyString>> {
-    let globals = frame.getattr("f_globals")?;
-    Ok(globals.get_item("__name__")?.cast_into()?)
-}
-
 /// Returns whether the frame runs code of `contextlib`.
 pub(crate) fn is_in_contextlib(frame: &Bound<'_, PyAny>) -> bool {
     is_in_any(frame, &["contextlib"]).unwrap_or(false)
 }
 
 /// Returns whether the frame runs code of one of these packages.
-pub(crate) fn is_in_any(frame: &Bound<'_, PyAny>, packages: &[&str]) -> PyResult<bool> {
-    let module = module_of(frame)?;
+fn is_in_any(frame: &Bound<'_, PyAny>, packages: &[&str]) -> PyResult<bool> {
+    let globals = frame.getattr(intern!(frame.py(), "f_globals"))?;
+    let module: Bound<'_, PyString> = globals
+        .get_item(intern!(frame.py(), "__name__"))?
+        .cast_into()?;
     let package = module.to_str()?.split('.').next();
     Ok(package.is_some_and(|package| packages.contains(&package)))
 }
@@ -101,17 +98,15 @@ impl Site {
         Self::of(&application_frame(py)?.0)
     }
 
-    /// Returns a copy.
-    pub(crate) fn clone_ref(&self, py: Python<'_>) -> Self {
-        Self {
-            code: self.code.clone_ref(py),
-            line: self.line,
-        }
-    }
-
     /// Returns the line number.
     pub(crate) fn line(&self) -> i32 {
         self.line
+    }
+
+    /// Returns the file and the line, as in `app.py:7`.
+    pub(crate) fn describe(&self, py: Python<'_>) -> PyResult<String> {
+        let file = self.code.bind(py).getattr("co_filename")?;
+        Ok(format!("{file}:{}", self.line))
     }
 
     /// Returns whether the line is in an asynchronous generator.
@@ -130,7 +125,7 @@ impl Site {
         let displayed = DISPLAYED.get_or_init(py, || PyDict::new(py).unbind());
 
         let file = self.code.bind(py).getattr("co_filename")?.to_string();
-        let message = format!("{message} (acquired at {file}:{})", self.line);
+        let message = format!("{message} (acquired at {})", self.describe(py)?);
         PyErr::warn_explicit(
             py,
             &py.get_type::<PyRuntimeWarning>(),

@@ -17,7 +17,7 @@ use crate::own_blocks;
 use crate::pending::{Pending, pending, settled};
 use crate::ready::{Done, done, resolved};
 use crate::site::{Site, frame, in_destructor};
-use crate::stop_on_loss::{self, Block};
+use crate::stop_on_loss::{self, Block, Stop};
 use crate::util::locked;
 use crate::wait::wait;
 
@@ -25,10 +25,10 @@ use crate::wait::wait;
 #[pyclass(frozen, module = "sluice")]
 pub(crate) struct Slots {
     held: Arc<Held>,
-    /// Set while this object is used in an `async with` block.
+    /// Set while this object itself is entered by a block that awaits.
     watch: Mutex<Option<Arc<Watch>>>,
-    /// The synchronous blocks that have entered this object, each with the address of its frame.
-    blocks: Mutex<Vec<(usize, Block)>>,
+    /// Set while the slots belong to a block.
+    block: Mutex<Option<Arc<Block>>>,
 }
 
 impl Drop for Slots {
@@ -45,7 +45,7 @@ impl Slots {
         Self {
             held: Arc::new(Held::new(slots)),
             watch: Mutex::default(),
-            blocks: Mutex::default(),
+            block: Mutex::default(),
         }
     }
 
@@ -61,17 +61,24 @@ impl Slots {
         &self.held
     }
 
-    /// Returns whether a synchronous block has entered this object.
-    pub(crate) fn is_entered(&self) -> bool {
-        !locked(&self.blocks).is_empty()
-    }
+    /// Opens a block with these slots. `stop` is `None` if the block cannot be stopped. Returns the watch of its task,
+    /// which the block's end needs.
+    pub(crate) fn open_block(
+        &self,
+        py: Python<'_>,
+        stop: Option<Stop>,
+    ) -> PyResult<Option<Arc<Watch>>> {
+        own_blocks::open(py, &self.held)?;
+        let (statement, watch) = match stop {
+            Some(Stop::Interrupt(statement)) => (Some(statement), None),
+            Some(Stop::CancelTask) => (None, register(py, &self.held)?),
+            None => (None, None),
+        };
 
-    /// Removes the innermost block that the calling frame has entered.
-    fn leave_block(&self, py: Python<'_>) -> Option<Block> {
-        let frame = frame(py)?.as_ptr().addr();
-        let mut blocks = locked(&self.blocks);
-        let index = blocks.iter().rposition(|(other, _)| *other == frame)?;
-        Some(blocks.remove(index).1)
+        let block = stop_on_loss::watch(py, &self.held, statement)?;
+        let replaced = std::mem::replace(&mut *locked(&self.block), block);
+        drop(replaced);
+        Ok(watch)
     }
 
     /// Releases the slots. Returns the loss if they had been lost.
@@ -89,8 +96,8 @@ impl Slots {
         Ok(loss)
     }
 
-    /// Ends a block that raised `error`, or `None`. That exception propagates to the caller;
-    /// without one, a loss of the slots raises `SlotsLost`.
+    /// Ends a block that raised `error`, or `None`. Raises `SlotsLost` if the slots were lost,
+    /// unless the block raised an exception other than the one that stopped it.
     pub(crate) fn end_block(
         &self,
         watch: Option<&Watch>,
@@ -103,17 +110,26 @@ impl Slots {
         let error = Some(error).filter(|error| !error.is_none());
 
         // Release first, because a signal handler can raise in any later step.
-        let ended = self.end(py, may_block)?;
-        let is_our_cancel = watch.map_or(Ok(false), |watch| watch.end(py, error))?;
+        let block = locked(&self.block).take();
+        let loss = self.end(py, may_block)?;
+        let is_cancelled = watch.map_or(Ok(false), |watch| watch.end(py, error))?;
+        let is_interrupted = match (block, error) {
+            (Some(block), Some(error)) => block.is_stopped_by(error)?,
+            _ => false,
+        };
 
         // Handle pending signals now, because `logging` would swallow their exceptions.
         py.check_signals()?;
         logs::flush(py);
 
-        match ended {
-            Some(loss) if error.is_none() || is_our_cancel => {
-                let lost = lost(py, &loss);
-                lost.set_cause(py, error.map(|error| PyErr::from_value(error.clone())));
+        match (error, loss) {
+            (None, Some(loss)) => Err(lost(py, &loss)),
+            (Some(error), loss) if is_cancelled || is_interrupted => {
+                let lost = lost(
+                    py,
+                    loss.as_deref().unwrap_or("they have since been released"),
+                );
+                lost.set_cause(py, Some(PyErr::from_value(error.clone())));
                 Err(lost)
             }
             _ => Ok(()),
@@ -314,13 +330,10 @@ impl Slots {
     fn __enter__(slf: Bound<'_, Self>) -> PyResult<Bound<'_, Self>> {
         let (py, this) = (slf.py(), slf.get());
         this.check(py)?;
-        own_blocks::open(py, &this.held)?;
 
-        if let Some(frame) = frame(py) {
-            let block = Block::new();
-            stop_on_loss::watch(block.id(), &frame, &this.held)?;
-            locked(&this.blocks).push((frame.as_ptr().addr(), block));
-        }
+        let statement = frame(py).map(stop_on_loss::statement_of).transpose()?;
+        let watch = this.open_block(py, statement.map(|(_, stop)| stop))?;
+        *locked(&this.watch) = watch;
         Ok(slf)
     }
 
@@ -332,17 +345,12 @@ impl Slots {
         _traceback: &Bound<'_, PyAny>,
     ) -> PyResult<()> {
         let watch = locked(&self.watch).take();
-        let release = || self.end_block(watch.as_deref(), error, false);
-        match self.leave_block(error.py()) {
-            Some(block) => block.end(error, release),
-            None => release(),
-        }
+        self.end_block(watch.as_deref(), error, false)
     }
 
     fn __aenter__<'py>(slf: &Bound<'py, Self>) -> PyResult<Bound<'py, PyAny>> {
         slf.get().check(slf.py())?;
-        own_blocks::open(slf.py(), &slf.get().held)?;
-        let watch = register(slf.py(), &slf.get().held)?;
+        let watch = slf.get().open_block(slf.py(), Some(Stop::CancelTask))?;
         *locked(&slf.get().watch) = watch;
         resolved(slf.py(), slf)
     }

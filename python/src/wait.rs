@@ -7,12 +7,11 @@
 //! The runtime of pyo3-async-runtimes does not survive a fork.
 
 use std::cell::Cell;
-use std::collections::BTreeSet;
 use std::io::{Read as _, Write as _};
 use std::os::unix::net::UnixStream;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, Wake, Waker};
 use std::thread::{Thread, ThreadId};
 use std::time::Duration;
@@ -22,18 +21,14 @@ use pyo3::sync::PyOnceLock;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
 use crate::gevent;
-use crate::interrupt::raise_pending;
-use crate::util::locked;
 
 /// How often a waiting thread checks for interruption. A signal wakes the main thread immediately,
-/// unless it arrives just before the wait. Asynchronous exceptions from other threads, such as
-/// Prefect's timeouts, are noticed within this interval.
+/// unless it arrives just before the wait. The loss of an enclosing block, and asynchronous exceptions
+/// such as Prefect's timeouts, are noticed within this interval.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Whether the process is exiting.
 static IS_EXITING: AtomicBool = AtomicBool::new(false);
-/// The threads that are blocked in [`wait`]. Locked only with the GIL, so it is always unlocked at a fork.
-static WAITING: Mutex<BTreeSet<u64>> = Mutex::new(BTreeSet::new());
 
 thread_local! {
     /// Whether this thread closes the clients at exit. In a `multiprocessing` child it need not be the main thread.
@@ -79,16 +74,14 @@ where
         return gevent::wait(&gevent_waker, future);
     }
 
-    let thread = this_thread(py)?;
-    locked(&WAITING).insert(thread);
-    let output = block_thread(py, future);
-    locked(&WAITING).remove(&thread);
-    output
+    block_thread(py, future)
 }
 
-/// Returns whether a thread is blocked in [`wait`].
-pub(crate) fn is_waiting(thread: u64) -> bool {
-    locked(&WAITING).contains(&thread)
+/// Raises the exception that stops an enclosing block, or one that another thread has sent to this one.
+pub(crate) fn raise_pending(py: Python<'_>) -> PyResult<()> {
+    static RAISE: PyOnceLock<Py<PyAny>> = PyOnceLock::new();
+    let raise = RAISE.import(py, "sluice._interrupt", "raise_if_interrupted")?;
+    raise.call0().map(drop)
 }
 
 fn block_thread<F>(py: Python<'_>, mut future: F) -> PyResult<F::Output>

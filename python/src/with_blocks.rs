@@ -9,9 +9,9 @@ use std::sync::{Arc, Mutex};
 use std::thread::ThreadId;
 
 use pyo3::prelude::*;
-use sluice_client::Token;
 
 use crate::cancel_on_loss::{Watch, current_task};
+use crate::held::Held;
 use crate::site::{caller_of, frame};
 use crate::slots::Slots;
 use crate::util::locked;
@@ -180,60 +180,29 @@ fn enclosing(py: Python<'_>) -> Vec<u64> {
     ids
 }
 
-/// Maps every entry. `read` must not run Python code.
-pub(crate) fn map_all<T>(read: impl Fn(&Entry) -> T) -> Vec<T> {
-    locked(&REGISTRY).entries.values().map(read).collect()
-}
-
-/// Maps the entries of the `with` statements in the frame at this address. `read` must not run Python code.
-pub(crate) fn map_in_frame<T>(frame: usize, read: impl Fn(&Entry) -> T) -> Vec<T> {
-    let registry = locked(&REGISTRY);
-    registry
-        .ids(Key::Frame(frame))
-        .filter_map(|id| registry.entries.get(&id))
-        .map(read)
-        .collect()
-}
-
-/// Returns the grants of the `with` statements that enclose this call.
-pub(crate) fn enclosing_tokens(py: Python<'_>) -> Vec<Token> {
+/// Returns the slots of the selected `with` statements that enclose this call. `is_selected` must not run Python code.
+pub(crate) fn enclosing_slots(
+    py: Python<'_>,
+    is_selected: impl Fn(&Entry) -> bool,
+) -> Vec<Arc<Held>> {
     let ids = enclosing(py);
     let registry = locked(&REGISTRY);
     ids.iter()
         .filter_map(|id| registry.entries.get(id))
-        .flat_map(|entry| entry.slots.get().tokens())
+        .filter(|entry| is_selected(entry))
+        .map(|entry| Arc::clone(entry.slots.get().held()))
         .collect()
 }
 
-/// The grants of this thread's blocks that do not enclose a call, and so are suspended in a task or a generator.
-#[derive(Default)]
-pub(crate) struct Suspended {
-    /// The blocks that the calling task entered, as through a `@contextmanager` function.
-    pub(crate) by_caller: Vec<Token>,
-    pub(crate) by_other_tasks: Vec<Token>,
-}
-
-/// Returns the grants of the suspended blocks. Synchronous exit stacks and `Lock.acquire()` are in `thread_holds` instead.
-pub(crate) fn suspended(py: Python<'_>) -> PyResult<Suspended> {
-    let task = task_id(py)?;
+/// Returns the slots of the `with` statements in which tasks of this thread are suspended.
+pub(crate) fn suspended_slots(py: Python<'_>) -> Vec<Arc<Held>> {
     let enclosing = enclosing(py);
     let thread = os_thread();
-
-    let registry = locked(&REGISTRY);
-    let blocks = registry
+    locked(&REGISTRY)
         .entries
         .iter()
         .filter(|(id, entry)| entry.thread == thread && !enclosing.contains(id))
-        .filter(|(_, entry)| entry.frame.is_some() || entry.watch.is_some());
-
-    let mut suspended = Suspended::default();
-    for (_, entry) in blocks {
-        let tokens = entry.slots.get().held().valid_tokens();
-        if entry.task == task {
-            suspended.by_caller.extend(tokens);
-        } else {
-            suspended.by_other_tasks.extend(tokens);
-        }
-    }
-    Ok(suspended)
+        .filter(|(_, entry)| entry.frame.is_some() && entry.watch.is_some())
+        .map(|(_, entry)| Arc::clone(entry.slots.get().held()))
+        .collect()
 }

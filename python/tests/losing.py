@@ -77,21 +77,21 @@ class Work:
     def __init__(self, key: str) -> None:
         self.key = key
         self.started, self.replaced = threading.Event(), threading.Event()
-        self.overlapped = False
+        self.overlapped = self.is_clean = False
         self._deadline = time.monotonic() + 3 * TIMEOUT
 
-    def _continues(self) -> bool:
+    def continues(self) -> bool:
         self.started.set()
-        self.overlapped = self.replaced.is_set()
-        return not self.overlapped and time.monotonic() < self._deadline
+        self.overlapped = self.replaced.is_set() or time.monotonic() > self._deadline
+        return not self.overlapped
 
     def run(self) -> None:
-        while self._continues():
+        while self.continues():
             with suppress(Exception):
                 time.sleep(STEP)
 
     async def arun(self) -> None:
-        while self._continues():
+        while self.continues():
             with suppress(Exception):
                 await asyncio.sleep(STEP)
 

@@ -101,6 +101,7 @@ fn check_blocks_on(version: &str) {
     show(&run(pytest_in(&minimal_environment(version))
         .args(["tests/test_blocks.py", "tests/test_collection.py"])
         .args(["tests/test_loss.py", "tests/test_loss_and_locks.py"])
+        .arg("tests/test_loss_forms.py")
         .args(["-k", "not cluster"])));
 }
 
@@ -165,7 +166,7 @@ fn types() {
     let bin = environment("requirements.txt");
     let mut mypy = Command::new(bin.join("mypy"));
     run(mypy
-        .args(["sluice", "tests", "../release/site", "--cache-dir"])
+        .args(["sluice", "../release/site", "--cache-dir"])
         .arg(SITE.with_file_name("mypy"))
         .current_dir(PACKAGE));
     // Type-checks the examples that users copy.

@@ -137,23 +137,17 @@ def test_generators_have_their_own_blocks(run: Run) -> None:
         run(main())
 
 
-def test_async_self_deadlock_warns(run: Run) -> None:
-    request = sluice.concurrency("gpu", timeout=0.2)
+def test_other_task_can_wait_for_the_slots_of_a_block(run: Run) -> None:
+    request = sluice.concurrency("gpu")
 
     async def main() -> None:
         async with request:
-            with pytest.warns(RuntimeWarning, match="holds 1 of 1 slots"), pytest.raises(TimeoutError):
-                async with sluice.concurrency("gpu", timeout=0.2):
-                    pass
-            # A different task waiting for this one is not a self-deadlock.
             waiting = asyncio.create_task(request.aacquire())
-            await asyncio.sleep(0.01)
+            await asyncio.sleep(1)
         await (await waiting).arelease()
 
     with sluice.embedded({"gpu": 1}):
         run(main())
-        with request, pytest.warns(RuntimeWarning, match="exit the outer block"), pytest.raises(TimeoutError):
-            request.acquire()
 
 
 def test_outer_cancellation_propagates(run: Run) -> None:

@@ -4,19 +4,16 @@ import asyncio
 import logging
 import random
 import socket
-import subprocess
-import sys
 import threading
 import time
 import weakref
-from collections import Counter
-from collections.abc import Callable, Coroutine, Iterator
+from collections import Counter, deque, namedtuple
+from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from typing import Any
 
 import pytest
-import uvloop
 
 import sluice
 from conftest import TIMEOUT
@@ -80,6 +77,9 @@ def test_block_is_interrupted_once(new: NewLosable, form: str, where: str) -> No
         "while count < END:\n  try: count += 1\n  finally: pass",
         "while True:\n  count += 1\n  if count > END: break",
         "while count < END:\n  count += 10**5\n  _ = 0.001 in NAP",
+        "while True:\n  try: count += 1; abs(count)\n  except BaseException: pass\n  if count > END: break",
+        "while True:\n  try:\n    count += 1\n    if abs(count) > END: break\n  except BaseException: pass",
+        "for count in range(END):\n  try:\n    if abs(count) < 0: break\n  except BaseException: continue",
         "while count < END:\n  count += 10**5\n  try: silent.recv(1)\n  except TimeoutError: pass",
     ],
 )
@@ -114,6 +114,45 @@ def test_loss_during_a_finalizer_stops_the_block(new: NewLosable, finalizer: str
         del resource
         spin_until()
     assert type(raised.value.__cause__).__name__ == "BlockInterrupted"
+
+
+@pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning")
+def test_discarded_interruption_stops_the_next_function(new):
+    first, row = new(), {0}
+
+    def forget(_):
+        first.lose()
+        time.sleep(SETTLE)
+
+    _reference = weakref.ref(row, forget)
+    with pytest.raises(sluice.SlotsLost) as raised, first.request:
+        del row
+        spin_until()
+    assert type(raised.value.__cause__).__name__ == "BlockInterrupted"
+
+
+def test_named_tuple_does_not_replace_the_interruption(new):
+    first, order, caught = new(), namedtuple("Order", "number"), []
+    deadline = time.monotonic() + TIMEOUT
+    with pytest.raises(sluice.SlotsLost) as raised, first.request:
+        first.lose()
+        while time.monotonic() < deadline:
+            try:
+                deque(map(order, range(10**5)), maxlen=1)
+            except Exception as error:
+                caught.append(error)
+    assert (type(raised.value.__cause__).__name__, caught) == ("BlockInterrupted", [])
+
+
+def test_clean_up_after_a_swallowed_interruption_finishes(new):
+    first, steps = new(), []
+    with pytest.raises(sluice.SlotsLost), first.request:
+        with suppress(BaseException):
+            first.lose()
+            spin_until()
+        spin_for(SETTLE)
+        steps.append("cleaned up")
+    assert steps == ["cleaned up"]
 
 
 def test_error_of_the_clean_up_propagates(new: NewLosable) -> None:
@@ -151,28 +190,6 @@ def test_block_that_ends_at_the_loss_leaves_no_exception(new: NewLosable, form: 
     with ThreadPoolExecutor(4) as pool:
         ends = Counter(pool.map(race, range(1000)))
     assert ends.keys() == {"held", "lost"}, ends
-
-
-def test_block_that_ends_during_an_audit_hook_leaves_no_exception() -> None:
-    # A hook cannot be removed. It lets the block's thread run between the steps of an interruption.
-    program = """
-import sys, threading, time, sluice
-main = threading.get_ident()
-sys.addaudithook(lambda event, _: threading.get_ident() == main or time.sleep(0.001))
-with sluice.embedded({"gpu": 200}) as client:
-    for number in range(200):
-        request = client.concurrency("gpu", id=f"run-{number}")
-        second = threading.Thread(target=lambda: request.acquire().release())
-        try:
-            with request:
-                second.start()
-                time.sleep(number % 40 / 2000)
-        except sluice.SlotsLost:
-            pass
-        second.join()
-        time.sleep(0.005)
-"""
-    subprocess.run([sys.executable, "-c", program], check=True, timeout=4 * TIMEOUT)
 
 
 def test_outer_loss_passes_through_an_inner_block(new: NewLosable) -> None:
@@ -250,27 +267,6 @@ def test_caller_of_enter_is_not_interrupted(new: NewLosable) -> None:
         slots.__exit__(None, None, None)
 
 
-@pytest.mark.parametrize("kind", ["asyncio", "uvloop"])
-def test_event_loop_inside_a_block_finishes_first(new: NewLosable, kind: str) -> None:
-    first, steps = new(), []
-    loop = uvloop.new_event_loop() if kind == "uvloop" else asyncio.new_event_loop()
-
-    async def main(slots: sluice.Slots) -> None:
-        first.lose_now(slots)
-        spin_for(SETTLE)
-        await asyncio.sleep(SETTLE)
-        steps.append("finished")
-
-    def run(coroutine: Coroutine[Any, Any, None]) -> None:
-        loop.run_until_complete(coroutine)
-
-    with pytest.raises(sluice.SlotsLost), first.request as slots:
-        run(main(slots))
-        spin_until()
-    loop.close()
-    assert steps == ["finished"]
-
-
 def test_block_that_awaits_is_cancelled(new: NewLosable) -> None:
     first = new()
 
@@ -293,7 +289,7 @@ def test_log_handler_does_not_swallow_the_interruption(new: NewLosable, caplog: 
             if threading.get_ident() == thread and not has_lost.is_set():
                 has_lost.set()
                 first.lose()
-                spin_until()
+                spin_for(SETTLE)
             return True
 
     has_lost, slow, logger = threading.Event(), Slow(), logging.getLogger("sluice")

@@ -103,6 +103,56 @@ def test_step_after_a_wait_does_not_start(new: NewLosable, wait: str) -> None:
     assert not steps
 
 
+@pytest.mark.parametrize("wait", ["semaphore", "get", "put", "multiprocessing"])
+def test_next_waiter_gets_the_notification(new, wait):
+    semaphore, empty, full = threading.Semaphore(0), queue.Queue(), queue.Queue(1)
+    full.put(None)
+    condition = multiprocessing.get_context("fork").Condition()
+
+    def wait_for_condition():
+        with condition:
+            condition.wait()
+
+    def notify():
+        with condition:
+            condition.notify()
+
+    blocked, unblock = {
+        "semaphore": (semaphore.acquire, semaphore.release),
+        "get": (empty.get, lambda: empty.put(None)),
+        "put": (lambda: full.put(None), full.get),
+        "multiprocessing": (wait_for_condition, notify),
+    }[wait]
+    other = threading.Thread(target=blocked, daemon=True)
+
+    def queue_and_unblock():
+        other.start()
+        spin_for(SETTLE)
+        unblock()
+
+    lose_during(new, blocked, queue_and_unblock)
+    other.join(TIMEOUT)
+    assert not other.is_alive()
+
+
+@pytest.mark.parametrize("wait", ["event", "future"])
+def test_wait_that_times_out_wakes_no_other_waiter(new, wait):
+    event, future = threading.Event(), Future()
+    blocked, unblock = {"event": (event.wait, event.set), "future": (future.result, lambda: future.set_result(1))}[wait]
+    with ThreadPoolExecutor(1) as thread:
+        other = thread.submit(blocked)
+        lose_during(new, lambda: blocked(5 * SETTLE), int)
+        spin_for(SETTLE)
+        assert not other.done()
+        unblock()
+
+
+def test_multiprocessing_queue_stays_readable(new):
+    items = multiprocessing.get_context("fork").Queue()
+    lose_during(new, items.get, lambda: [items.put("first"), items.put("second")])
+    assert items.get(timeout=TIMEOUT) == "second"
+
+
 def compute_under(lock: Any) -> None:
     with lock:
         sum(range(10**6))
@@ -130,7 +180,7 @@ def test_monitoring_ends_with_the_interruption(new: NewLosable) -> None:
     lose_during(new, lambda: list(map(return_under, itertools.repeat(lock))), int)
 
     (tool,) = (tool for tool in range(6) if sys.monitoring.get_tool(tool) == "sluice")
-    assert sys.monitoring.get_local_events(tool, return_under.__code__) == 0
+    spin_until(lambda: sys.monitoring.get_local_events(tool, return_under.__code__) == 0)
 
 
 def test_wait_for_an_inner_block_is_interrupted(new: NewLosable) -> None:

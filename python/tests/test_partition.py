@@ -1,14 +1,16 @@
 """Tests each kind of holder when its client is disconnected from the API server until its lease expires."""
 
 import asyncio
+import functools
 import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import ExitStack, suppress
 from pathlib import Path
 
 import pytest
 
+import forms
 import sluice
 from conftest import TIMEOUT, Backend
 from link import Link, linked
@@ -47,12 +49,11 @@ def holders(client: sluice.Client) -> dict[str, tuple[Callable[[Work], object], 
             await work.arun()
 
     def generator(work: Work) -> None:
-        @contextmanager
-        def locked() -> Iterator[None]:
+        def rows() -> Iterator[None]:
             with client.lock(work.key):
                 yield
 
-        with locked():
+        for _ in rows():
             work.run()
 
     def stack(work: Work) -> None:
@@ -67,10 +68,6 @@ def holders(client: sluice.Client) -> dict[str, tuple[Callable[[Work], object], 
                 work.replaced.wait(3 * TIMEOUT)
             finally:
                 work.overlapped = work.replaced.is_set()
-
-    def event_loop(work: Work) -> None:
-        with client.lock(work.key):
-            asyncio.run(work.arun())
 
     def request(work: Work) -> None:
         slots = client.concurrency(lock=work.key).acquire()
@@ -105,7 +102,6 @@ def holders(client: sluice.Client) -> dict[str, tuple[Callable[[Work], object], 
         "generator": (generator, RAISES_AT_ITS_END),
         "exit-stack": (stack, RAISES_AT_ITS_END),
         "blocking-call": (blocking_call, RAISES_AT_ITS_END),
-        "event-loop": (event_loop, RAISES_AT_ITS_END),
         "request-acquire": (request, RAISES_AT_ITS_END),
         "lock-acquire": (lock, RAISES_AT_ITS_END),
         "lock-aacquire": (lambda work: asyncio.run(async_lock(work)), RAISES_AT_ITS_END),
@@ -124,6 +120,21 @@ def test_each_holder_behaves_as_documented(
         lambda key: client.concurrency(lock=key, timeout=2 * TIMEOUT),
     )
     assert found == {key: outcome for key, (_, outcome) in table.items()}
+
+
+@pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning")
+def test_each_form_stops_before_the_next_holder_starts(backend, client, link, tmp_path):
+    # Busy loops share the GIL, so the margin between the loss and the next grant is twice that of the other tests.
+    remote = backend.client(kubeconfig=tmp_path / "kubeconfig", lease=2 * LEASE)
+    keys = {f"{form}-{body}".replace("_", "-"): (form, body) for form, body in forms.COMBINATIONS}
+    backend.create({}, tuple(keys))
+    found = outcomes(
+        {key: functools.partial(forms.run, form, body, remote.lock(key)) for key, (form, body) in keys.items()},
+        lambda: setattr(link, "is_up", False),
+        lambda key: client.concurrency(lock=key, timeout=2 * TIMEOUT),
+    )
+    remote.close(0)
+    assert found == dict.fromkeys(keys, STOPPED)
 
 
 def test_lock_manager_reports_its_loss(

@@ -53,14 +53,6 @@ fn ledger_forbids_clocks_randomness_and_hash_maps() {
     }
 }
 
-/// The first use of an `intern!` releases the GIL, so a thread would run on between its inspection and its interruption.
-#[test]
-fn interruption_of_python_blocks_interns_no_names() {
-    for (file, code) in module(&repository().join("python/src"), "stop_on_loss") {
-        assert!(!code.contains("intern!("), "{file} uses intern!");
-    }
-}
-
 /// Source folders, each with its modules from the lowest layer to the highest. A module may use only
 /// earlier ones. Unlisted modules form the top layer.
 const LAYERS: [(&str, &str); 10] = [
@@ -90,8 +82,8 @@ const LAYERS: [(&str, &str); 10] = [
     ("src/cli/query", "model read report"),
     (
         "python/src",
-        "util fork_local exception interrupt site limit_status errors time spec request_args pending_state loop_waker \
-         gevent wait logs ready pending held cancel_on_loss stop_on_loss own_blocks slots thread_holds with_blocks \
+        "util fork_local exception site limit_status errors time spec request_args pending_state loop_waker \
+         gevent wait logs ready pending held cancel_on_loss stop_on_loss own_blocks slots with_blocks \
          exit guard locks connection options client default_client request lock client_methods",
     ),
 ];

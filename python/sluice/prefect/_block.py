@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import contextlib
 import functools
-import sys
 import traceback as tracebacks
 from collections.abc import Callable, Generator
 from types import TracebackType
@@ -28,10 +27,7 @@ class Block[T](Guard):
         self._manager = contextlib.contextmanager(lambda: generator)()
 
     def __enter__(self) -> T:
-        entered = self._manager.__enter__()
-        if isinstance(entered, Slots):
-            self._stop_on_loss(entered, sys._getframe(1))
-        return entered
+        return self._manager.__enter__()
 
     def _exit(
         self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None

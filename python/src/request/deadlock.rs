@@ -1,280 +1,147 @@
-//! Self-deadlock detection: finds the slots that a waiting request needs and that its caller holds.
-//! `sluice._deadlock` compares them with the limit's size, and warns. With a [`proof`] that the wait
-//! cannot end, the call raises instead.
+//! Self-deadlock detection, decided from the stack.
 //!
-//! Tested by `tests/test_nested.py`, `tests/test_blocked_loop.py` and `tests/test_self_deadlock.py`.
+//! A request without a timeout raises if it cannot fit beside the `with` blocks that its own wait suspends. Any other
+//! wait for a limit or lock that the caller holds warns once, after [`LONG_WAIT`]. Tested by `tests/test_deadlock.py`.
 
-mod proof;
-
-use std::collections::HashMap;
+use std::cell::RefCell;
+use std::collections::BTreeMap;
 use std::future::poll_fn;
+use std::sync::{Arc, Weak};
 use std::task::Poll;
 use std::time::{Duration, Instant};
 
 use futures::future::{Either, select};
 use pyo3::prelude::*;
-use sluice_client::{AcquireError, LookupKind, Token, TryAcquireError};
+use pyo3::types::PyDict;
+use sluice_client::{self as client, Found, LookupKind, Token};
 
-use self::proof::{Suspects, Waiter};
 use crate::cancel_on_loss::running_loop;
 use crate::client::Client;
+use crate::exception::build_exception;
 use crate::gevent::gevent_waker;
+use crate::held::Held;
 use crate::pending::{Pending, pending, settled};
 use crate::request_args::{AcquireResult, Acquiring, RequestArgs};
-use crate::thread_holds;
+use crate::site::warn;
+use crate::util::push_pruning;
 use crate::wait::wait;
-use crate::with_blocks::{enclosing_tokens, suspended};
+use crate::with_blocks;
 
-/// How long a synchronous call waits before it tries a proof or inspects its event loop. On a cluster, even a
-/// request for free slots waits for a round trip, and must not pay for a read of the limit.
+/// How long a call waits before it reads a limit. On a cluster, even a request for free slots waits for a round trip.
 const CHECK_DELAY: Duration = Duration::from_millis(500);
 
-/// How long a synchronous call can block a loop whose tasks hold any of the same limit without a
-/// warning. Other processes may hold the rest and be blocked in the same way, which only the
-/// duration reveals. This is well above a grant on a slow API server.
+/// How long a call waits for slots that it partly holds before it warns. Other processes may hold the rest and be blocked
+/// in the same way, which only the duration reveals. This is well above a grant on a slow API server.
 const LONG_WAIT: Duration = Duration::from_secs(10);
 
-/// The code that holds slots, relative to a waiting call.
-#[derive(Clone, Copy, PartialEq)]
-enum Holder {
-    EnclosingBlock,
-    /// A block that the calling task entered in a generator or an asynchronous exit stack.
-    SuspendedBlock,
-    /// An earlier `acquire()` of the calling thread.
-    Thread,
-    /// A task of the event loop that the call blocks.
-    Task,
+const IN_BLOCK: &str = "request all slots together, or exit the outer block first";
+const IN_LOOP: &str = "this call blocks the event loop, so use `async with` or `await aacquire()`";
+
+thread_local! {
+    /// The slots that this thread and its tasks have acquired.
+    static ACQUIRED: RefCell<Vec<Weak<Held>>> = const { RefCell::new(Vec::new()) };
 }
 
-/// A limit or lock that a request is waiting for and its caller already holds. The field names
-/// match `sluice._deadlock.HeldEntry`.
-#[derive(IntoPyObject)]
-struct Overlap {
-    is_lock: bool,
-    key: String,
-    /// The slots of all holders together.
-    held: u32,
-    requested: u32,
-    /// The first of those holders.
-    #[pyo3(into_py_with = holder_name)]
-    holder: Holder,
-}
-
-fn holder_name<'py>(
-    holder: std::borrow::Cow<'_, Holder>,
-    py: Python<'py>,
-) -> PyResult<Bound<'py, PyAny>> {
-    let name = match *holder {
-        Holder::EnclosingBlock | Holder::SuspendedBlock => "block",
-        Holder::Thread => "thread",
-        Holder::Task => "task",
-    };
-    Ok(name.into_pyobject(py)?.into_any())
-}
-
-/// Adds up the held slots of each limit and lock that the request is waiting for.
-fn overlaps<const N: usize>(args: &RequestArgs, held: [(Holder, Vec<Token>); N]) -> Vec<Overlap> {
-    let mut found: Vec<Overlap> = Vec::new();
-    if !args.waits() {
-        return found;
-    }
-
-    for (holder, tokens) in held {
-        for token in tokens {
-            let Some(requested) = args.slots_needed(&token) else {
-                continue;
-            };
-
-            let held = token.slots.max(1);
-            let is_same =
-                |known: &&mut Overlap| known.is_lock == token.lock && known.key == token.key;
-            match found.iter_mut().find(is_same) {
-                Some(known) => known.held = known.held.saturating_add(held),
-                None => found.push(Overlap {
-                    is_lock: token.lock,
-                    key: token.key,
-                    held,
-                    requested,
-                    holder,
-                }),
-            }
-        }
-    }
-    found
-}
-
-/// The form of an asynchronous wait.
-#[derive(Clone, Copy, PartialEq)]
-pub(super) enum Wait {
-    /// `async with`.
-    Block,
-    /// `aacquire()`, whose result another task may await, so that an enclosing block is no reason
-    /// for a warning.
-    Call,
-}
-
-/// Returns a coroutine that awaits an acquisition, and raises or warns if its task holds the slots.
-pub(super) fn settled_checked<'py>(
-    request: &Bound<'py, PyAny>,
-    args: &RequestArgs,
-    client: Py<Client>,
-    acquisition: Pending,
-    form: Wait,
-) -> PyResult<Bound<'py, PyAny>> {
-    let py = request.py();
-    let warns = form == Wait::Block && args.waits();
-    if !warns && !args.waits_until_free(client.get().has_timeout()) {
-        return settled(py, acquisition);
-    }
-
-    let held = enclosing_tokens(py);
-    if !held.iter().any(|token| args.requests(token)) {
-        return settled(py, acquisition);
-    }
-
-    let overlaps = overlaps(args, [(Holder::EnclosingBlock, held)]);
-    let arguments = (request, client, overlaps, acquisition, warns);
-    py.import("sluice._deadlock")?
-        .call_method1("acheck_and_wait", arguments)
-}
-
-/// Returns an operation that fails if the slots of the running task provably block the request.
-pub(super) fn prove_for_task(
-    py: Python<'_>,
-    args: &RequestArgs,
-    client: &Client,
-) -> PyResult<Pending> {
-    let suspects = Suspects::find(py, args, client, Waiter::Task)?;
-    let keys = args.error_context().keys;
-    Ok(pending(suspects.prove(), |py, deadlock| match deadlock {
-        Some(deadlock) => Err(deadlock.error(py, keys)),
-        None => Ok(py.None()),
-    }))
+/// Records slots that this thread has acquired.
+pub(super) fn record(held: &Arc<Held>) {
+    let is_live = |held: &Weak<Held>| held.strong_count() > 0;
+    ACQUIRED.with_borrow_mut(|acquired| push_pruning(acquired, Arc::downgrade(held), is_live));
 }
 
 /// Blocks until the acquisition finishes, and raises or warns if its caller holds the slots.
 pub(super) fn wait_checked(
-    request: &Bound<'_, PyAny>,
-    args: &RequestArgs,
-    client: &Client,
-    mut acquiring: Acquiring,
-) -> PyResult<AcquireResult> {
-    let py = request.py();
-    if args.waits_until_free(client.has_timeout())
-        && let Some(acquired) = raise_if_proven(py, args, client, &mut acquiring)?
-    {
-        return Ok(acquired);
-    }
-
-    warn_if_held_by_caller(request, args)?;
-    wait_watching_loop(py, args, client, acquiring)
-}
-
-/// Raises if a synchronous call provably cannot succeed. Returns its result if it finishes meanwhile.
-fn raise_if_proven(
-    py: Python<'_>,
-    args: &RequestArgs,
-    client: &Client,
-    acquiring: &mut Acquiring,
-) -> PyResult<Option<AcquireResult>> {
-    // A greenlet can be inside a `gevent.Timeout`, which nothing reveals.
-    if gevent_waker(py)?.is_some() {
-        return Ok(None);
-    }
-
-    let delay = elapsed(Instant::now(), CHECK_DELAY);
-    if let Either::Left((acquired, _)) = wait(py, select(&mut *acquiring, delay))? {
-        return Ok(Some(acquired));
-    }
-    if !is_held_on_this_thread(py, args)? {
-        return Ok(None);
-    }
-
-    let waiter = if is_blocking_loop(py)? {
-        Waiter::EventLoop
-    } else {
-        Waiter::Thread
-    };
-    let proving = Box::pin(Suspects::find(py, args, client, waiter)?.prove());
-    match wait(py, select(acquiring, proving))? {
-        Either::Left((acquired, _)) => Ok(Some(acquired)),
-        Either::Right((Some(deadlock), _)) => Err(deadlock.error(py, args.error_context().keys)),
-        Either::Right((None, _)) => Ok(None),
-    }
-}
-
-/// Returns whether this thread or one of its tasks holds a requested limit or lock.
-fn is_held_on_this_thread(py: Python<'_>, args: &RequestArgs) -> PyResult<bool> {
-    let holds = thread_holds::of_this_thread(py)?;
-    let suspended = suspended(py)?;
-    let held = [
-        enclosing_tokens(py),
-        holds.by_caller,
-        holds.by_tasks,
-        suspended.by_caller,
-        suspended.by_other_tasks,
-    ];
-    Ok(held.iter().flatten().any(|token| args.requests(token)))
-}
-
-/// Warns if a synchronous call of `request` is waiting for slots that its caller holds.
-fn warn_if_held_by_caller(request: &Bound<'_, PyAny>, args: &RequestArgs) -> PyResult<()> {
-    let py = request.py();
-    let held_by_caller = || -> PyResult<_> {
-        let held = [
-            (Holder::EnclosingBlock, enclosing_tokens(py)),
-            (Holder::Thread, thread_holds::of_this_thread(py)?.by_caller),
-        ];
-        Ok(overlaps(args, held))
-    };
-    if held_by_caller()?.is_empty() {
-        return Ok(());
-    }
-
-    let deadlock = py.import("sluice._deadlock")?;
-    let is_only_thread = deadlock.call_method0("is_only_thread")?;
-    // Read again: another thread may have released the slots and exited meanwhile.
-    deadlock.call_method1(
-        "warn_if_deadlock",
-        (request, held_by_caller()?, is_only_thread),
-    )?;
-    Ok(())
-}
-
-/// Blocks until the acquisition finishes. Warns at most once: if it is overdue or times out because
-/// tasks of this thread's event loop hold the slots, or else after [`LONG_WAIT`] if they hold any.
-fn wait_watching_loop(
     py: Python<'_>,
     args: &RequestArgs,
     client: &Client,
     mut acquiring: Acquiring,
 ) -> PyResult<AcquireResult> {
     let started = Instant::now();
-    match wait(py, select(&mut acquiring, elapsed(started, CHECK_DELAY)))? {
-        Either::Left((
-            timed_out @ Err(TryAcquireError::Acquire(AcquireError::Timeout { .. })),
-            _,
-        )) => {
-            warn_if_held_by_tasks(py, args, client, started, std::future::pending::<()>())?;
-            return Ok(timed_out);
-        }
-        Either::Left((acquired, _)) => return Ok(acquired),
-        Either::Right(((), _)) => {}
-    }
-
-    match warn_if_held_by_tasks(py, args, client, started, &mut acquiring)? {
-        Check::Overtaken(acquired) => return Ok(acquired),
-        Check::Warned => return wait(py, acquiring),
-        Check::Passed => {}
-    }
-
-    if let Either::Left((acquired, _)) =
-        wait(py, select(&mut acquiring, elapsed(started, LONG_WAIT)))?
-    {
+    let delay = |delay| elapsed(started, delay);
+    if let Either::Left((acquired, _)) = wait(py, select(&mut acquiring, delay(CHECK_DELAY)))? {
         return Ok(acquired);
     }
-    warn_of_long_wait(py, args)?;
+
+    // A waiting greenlet blocks neither its thread nor the other greenlets.
+    let is_greenlet = gevent_waker(py)?.is_some();
+    let blocks_loop = !is_greenlet && running_loop(py)?.is_some();
+    let enclosing = with_blocks::enclosing_slots(py, |_| true);
+    let of_tasks = if blocks_loop {
+        with_blocks::suspended_slots(py)
+    } else {
+        Vec::new()
+    };
+
+    let fix = if requested(args, &of_tasks).is_some() {
+        IN_LOOP
+    } else {
+        IN_BLOCK
+    };
+    let check = Box::pin(find_deadlock(
+        py,
+        args,
+        client,
+        &[&*enclosing, &of_tasks].concat(),
+    )?);
+    // A read without a response must delay neither the grant nor the warning.
+    match wait(py, select(&mut acquiring, select(check, delay(LONG_WAIT))))? {
+        Either::Left((acquired, _)) => return Ok(acquired),
+        Either::Right((Either::Left((Some(cause), _)), _)) => {
+            return Err(denial(py, &cause, fix, args.error_context().keys));
+        }
+        Either::Right(_) => {}
+    }
+
+    if let Either::Left((acquired, _)) = wait(py, select(&mut acquiring, delay(LONG_WAIT)))? {
+        return Ok(acquired);
+    }
+    let acquired =
+        ACQUIRED.with_borrow(|acquired| acquired.iter().filter_map(Weak::upgrade).collect());
+    let (held, fix) = match (is_greenlet, blocks_loop) {
+        (true, _) => (enclosing, IN_BLOCK),
+        (false, true) => (acquired, IN_LOOP),
+        (false, false) => (acquired, "release it first, or request all slots together"),
+    };
+    warn_if_requested(py, args, &held, fix)?;
     wait(py, acquiring)
+}
+
+/// Returns a coroutine that awaits an acquisition, and raises or warns if the awaiting task holds the slots.
+pub(super) fn settled_checked<'py>(
+    request: &Bound<'py, PyAny>,
+    args: &RequestArgs,
+    client: Py<Client>,
+    acquisition: Pending,
+) -> PyResult<Bound<'py, PyAny>> {
+    let py = request.py();
+    if requested(args, &with_blocks::enclosing_slots(py, |_| true)).is_none() {
+        return settled(py, acquisition);
+    }
+
+    let (check_after, warn_after) = (CHECK_DELAY.as_secs_f64(), LONG_WAIT.as_secs_f64());
+    let arguments = (request, client, acquisition, check_after, warn_after);
+    py.import("sluice._aio")?
+        .call_method1("settled_checked", arguments)
+}
+
+/// Returns an operation that fails if the request cannot fit beside the blocks of the running task.
+pub(super) fn check_task(py: Python<'_>, args: &RequestArgs, client: &Client) -> PyResult<Pending> {
+    let check = find_deadlock(py, args, client, &blocks_of_task(py)?)?;
+    let keys = args.error_context().keys;
+    Ok(pending(check, |py, cause| match cause {
+        Some(cause) => Err(denial(py, &cause, IN_BLOCK, keys)),
+        None => Ok(py.None()),
+    }))
+}
+
+/// Warns if a block of the running task holds a requested limit or lock.
+pub(super) fn warn_task(py: Python<'_>, args: &RequestArgs) -> PyResult<()> {
+    warn_if_requested(py, args, &blocks_of_task(py)?, IN_BLOCK)
+}
+
+/// Returns the slots of the blocks that an `await` suspends. The frames that run or started the task can continue.
+fn blocks_of_task(py: Python<'_>) -> PyResult<Vec<Arc<Held>>> {
+    let task = with_blocks::task_id(py)?;
+    Ok(with_blocks::enclosing_slots(py, |entry| entry.task == task))
 }
 
 /// Completes at its first poll after the delay. It needs no timer, because `wait` polls periodically.
@@ -288,103 +155,146 @@ fn elapsed(started: Instant, delay: Duration) -> impl Future<Output = ()> + Send
     })
 }
 
-/// The result of comparing the slots of tasks with the size of their limits.
-enum Check<T> {
-    Passed,
-    Warned,
-    /// The acquisition finished first, with this output: reading the limits must not delay it.
-    Overtaken(T),
+/// Returns the first of the grants that the request is also for.
+fn requested(args: &RequestArgs, held: &[Arc<Held>]) -> Option<Token> {
+    let mut tokens = held.iter().flat_map(|held| held.valid_tokens());
+    tokens.find(|token| args.requests(token))
 }
 
-/// Warns if the request cannot be granted until tasks of this thread's event loop release their slots.
-fn warn_if_held_by_tasks<F>(
+fn warn_if_requested(
+    py: Python<'_>,
+    args: &RequestArgs,
+    held: &[Arc<Held>],
+    fix: &str,
+) -> PyResult<()> {
+    let Some(token) = requested(args, held) else {
+        return Ok(());
+    };
+    let (kind, seconds) = (kind(token.lock), LONG_WAIT.as_secs());
+    let cause = format!("a request for {kind} {} has waited {seconds} s", token.key);
+    warn(
+        py,
+        &format!("possible deadlock: {cause} while this thread holds that {kind}; {fix}"),
+    )
+}
+
+fn kind(is_lock: bool) -> &'static str {
+    if is_lock { "lock" } else { "limit" }
+}
+
+fn denial(py: Python<'_>, cause: &str, fix: &str, keys: Vec<String>) -> PyErr {
+    let build = || {
+        let attributes = PyDict::new(py);
+        attributes.set_item("request", keys.join(", "))?;
+        attributes.set_item("keys", pyo3::types::PyTuple::new(py, keys)?)?;
+        let message =
+            format!("deadlock: {cause}; {fix}. If other code will end this wait, pass timeout=");
+        build_exception(py, "Denied", message, Some(&attributes))
+    };
+    build().unwrap_or_else(|error| error)
+}
+
+/// What the suspended blocks hold of one requested limit or lock.
+#[derive(Default)]
+struct Overlap {
+    held: i64,
+    requested: i64,
+    /// The names of their claims. A token would not do, because each use of a pooled claim has its own.
+    claims: Vec<String>,
+}
+
+/// Returns an operation that describes a limit or lock on which the request cannot fit beside the `suspended` slots.
+fn find_deadlock(
     py: Python<'_>,
     args: &RequestArgs,
     client: &Client,
-    started: Instant,
-    acquiring: F,
-) -> PyResult<Check<F::Output>>
-where
-    F: Future<Output: Send> + Send + Unpin,
-{
-    let overlaps = held_by_tasks(py, args)?;
-    if overlaps.is_empty() {
-        return Ok(Check::Passed);
-    }
-
-    let limits = overlaps.iter().filter(|overlap| !overlap.is_lock);
-    let keys = limits.map(|overlap| overlap.key.clone()).collect();
-    let client = client.with(py, Clone::clone)?;
-    // A read without a response must not delay the warning about a long wait.
-    let reading = select(
-        Box::pin(read_sizes(client, keys)),
-        elapsed(started, LONG_WAIT),
-    );
-    let sizes = match wait(py, select(acquiring, reading))? {
-        Either::Left((acquired, _)) => return Ok(Check::Overtaken(acquired)),
-        Either::Right((Either::Left((sizes, _)), _)) => sizes,
-        Either::Right((Either::Right(_), _)) => HashMap::new(),
+    suspended: &[Arc<Held>],
+) -> PyResult<impl Future<Output = Option<String>> + Send + use<>> {
+    let reader = client.with(py, Clone::clone)?;
+    let overlaps = if args.waits_until_free(client.has_timeout()) {
+        overlaps(args, client.id, reader.namespace(), suspended)
+    } else {
+        BTreeMap::new()
     };
 
-    let has_warned = py
-        .import("sluice._deadlock")?
-        .call_method1("warn_if_loop_is_blocked", (overlaps, sizes))?
-        .is_truthy()?;
-    Ok(if has_warned {
-        Check::Warned
-    } else {
-        Check::Passed
+    Ok(async move {
+        for ((is_lock, key), overlap) in overlaps {
+            let lookup_kind = if is_lock {
+                LookupKind::LockKey
+            } else {
+                LookupKind::Limit
+            };
+            let lookup = reader.look_up(lookup_kind, vec![key.clone()]).await.pop();
+            // A limit that cannot be read proves nothing.
+            if let Some(found) = lookup.and_then(|lookup| lookup.status.found)
+                && overlap.blocks_request(&found, is_lock)
+            {
+                let amount = found.slots.map_or_else(
+                    || "it".to_owned(),
+                    |slots| format!("{} of {slots} slots", overlap.held),
+                );
+                let kind = kind(is_lock);
+                return Some(format!(
+                    "waiting for {kind} {key}, but blocks that this wait suspends hold {amount}"
+                ));
+            }
+        }
+        None
     })
 }
 
-/// Warns if other tasks of this thread's event loop hold a requested limit or lock, in any amount or mode.
-fn warn_of_long_wait(py: Python<'_>, args: &RequestArgs) -> PyResult<()> {
-    if !is_blocking_loop(py)? {
-        return Ok(());
-    }
+/// Adds up the slots that never expire, by whether they are of a lock and by key.
+fn overlaps(
+    args: &RequestArgs,
+    client: u64,
+    namespace: &str,
+    suspended: &[Arc<Held>],
+) -> BTreeMap<(bool, String), Overlap> {
+    let mut overlaps: BTreeMap<_, Overlap> = BTreeMap::new();
+    for held in suspended {
+        let (Some(origin), Some(claim)) =
+            (held.origin.get(), held.read(client::Slots::claim).flatten())
+        else {
+            continue;
+        };
+        if origin.client != client || origin.has_max_hold {
+            continue;
+        }
 
-    let mut held = suspended(py)?.by_other_tasks;
-    held.extend(thread_holds::of_this_thread(py)?.by_tasks);
-
-    if let Some(token) = held.into_iter().find(|token| args.requests(token)) {
-        let arguments = (token.lock, token.key, LONG_WAIT.as_secs());
-        py.import("sluice._deadlock")?
-            .call_method1("warn_of_long_wait", arguments)?;
+        for token in held.valid_tokens() {
+            // An exclusive holder blocks a shared request too.
+            let requested = if token.lock && !origin.may_have_shared_lock {
+                args.requests(&token).then_some(1)
+            } else {
+                args.slots_needed(&token)
+            };
+            if let Some(requested) = requested
+                && token.namespace == namespace
+            {
+                let overlap = overlaps.entry((token.lock, token.key)).or_default();
+                overlap.held += i64::from(token.slots.max(1));
+                overlap.requested = requested.into();
+                overlap.claims.push(claim.clone());
+            }
+        }
     }
-    Ok(())
+    overlaps
 }
 
-/// Returns whether a synchronous wait on this thread blocks an event loop.
-fn is_blocking_loop(py: Python<'_>) -> PyResult<bool> {
-    // A waiting greenlet blocks neither its thread nor the other greenlets.
-    Ok(running_loop(py)?.is_some() && gevent_waker(py)?.is_none())
-}
+impl Overlap {
+    fn blocks_request(&self, found: &Found, is_lock: bool) -> bool {
+        let is_counted = |claim| {
+            let mut holders = found.holders.iter();
+            holders.any(|holder| holder.claim.as_ref() == Some(claim))
+        };
+        if found.is_disabled || !self.claims.iter().all(is_counted) {
+            return false;
+        }
+        let Some(slots) = found.slots else {
+            return is_lock;
+        };
 
-/// Returns the overlaps in which tasks of the event loop that this call blocks have a part.
-fn held_by_tasks(py: Python<'_>, args: &RequestArgs) -> PyResult<Vec<Overlap>> {
-    if !is_blocking_loop(py)? {
-        return Ok(Vec::new());
+        // A limit below either amount was lowered, as for a drain, and the wait is for its owner.
+        self.held.max(self.requested) <= slots && self.held + self.requested > slots
     }
-
-    let holds = thread_holds::of_this_thread(py)?;
-    let suspended = suspended(py)?;
-    let held = [
-        (Holder::Task, suspended.by_other_tasks),
-        (Holder::Task, holds.by_tasks),
-        (Holder::SuspendedBlock, suspended.by_caller),
-        (Holder::EnclosingBlock, enclosing_tokens(py)),
-        (Holder::Thread, holds.by_caller),
-    ];
-    let mut overlaps = overlaps(args, held);
-    overlaps.retain(|overlap| matches!(overlap.holder, Holder::Task | Holder::SuspendedBlock));
-    Ok(overlaps)
-}
-
-/// Returns the slots of each limit. A limit that cannot be read is omitted, because a diagnosis
-/// must not fail the acquisition.
-async fn read_sizes(client: sluice_client::Client, keys: Vec<String>) -> HashMap<String, i64> {
-    let lookups = client.look_up(LookupKind::Limit, keys.clone()).await;
-    std::iter::zip(keys, lookups)
-        .filter_map(|(key, lookup)| Some((key, lookup.status.found?.slots?)))
-        .collect()
 }

@@ -1,42 +1,64 @@
-//! The thread that interrupts blocks. It runs only while a block that has lost its slots still has
-//! to be interrupted, and takes the GIL so that the SDK's I/O thread never has to.
+//! The thread that stops blocks. It runs only while a block that has lost its slots is open, and takes the GIL so that
+//! the SDK's I/O thread never has to.
 
-use std::collections::BTreeSet;
 use std::sync::{Arc, Condvar, Mutex, PoisonError, Weak};
+use std::task::Wake;
 use std::time::Duration;
 
 use pyo3::prelude::*;
 
-use super::hazards::Hazards;
-use super::target::Target;
-use super::{landing, statement};
+use super::block::{Block, LOST_BLOCKS};
 use crate::fork_local::ForkLocal;
-use crate::interrupt;
 use crate::util::locked;
 use crate::wait::is_exiting;
 
-/// The interval between attempts for a block whose body is not running, is running an event loop, or is at a hazard.
-const RETRY_INTERVAL: Duration = Duration::from_millis(10);
+/// The interval after a round that has failed.
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// How long process exit waits for the thread.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The state of one process.
 #[derive(Default)]
-pub(super) struct Queue {
+struct Queue {
     state: Mutex<State>,
     changed: Condvar,
-    /// The threads and greenlets with a block that was interrupted and has not ended.
-    pub(super) unwinding: Mutex<BTreeSet<u64>>,
 }
 
 #[derive(Default)]
 struct State {
-    woken: Vec<Weak<Target>>,
+    woken: Vec<Weak<Block>>,
     is_running: bool,
 }
 
+/// Passes a block to the thread. It runs on the SDK's threads, so it never owns a Python object.
+pub(super) struct BlockWaker {
+    block: Weak<Block>,
+    queue: Arc<Queue>,
+}
+
+pub(super) fn waker(block: &Arc<Block>) -> Arc<BlockWaker> {
+    Arc::new(BlockWaker {
+        block: Arc::downgrade(block),
+        queue: queue(),
+    })
+}
+
+impl Wake for BlockWaker {
+    fn wake(self: Arc<Self>) {
+        let mut state = locked(&self.queue.state);
+        state.woken.push(self.block.clone());
+
+        if !state.is_running && !is_exiting() {
+            let queue = Arc::clone(&self.queue);
+            let thread = std::thread::Builder::new().name("sluice-interrupt".to_owned());
+            state.is_running = thread.spawn(move || queue.run()).is_ok();
+        }
+        self.queue.changed.notify_all();
+    }
+}
+
 /// Returns the queue of this process. The caller must hold the GIL, so that the static is unlocked at a fork.
-pub(super) fn queue() -> Arc<Queue> {
+fn queue() -> Arc<Queue> {
     static QUEUE: Mutex<Option<ForkLocal<Arc<Queue>>>> = Mutex::new(None);
     let mut current = locked(&QUEUE);
     if let Some(queue) = current.as_ref().and_then(ForkLocal::get) {
@@ -53,6 +75,7 @@ pub(crate) fn join(py: Python<'_>) {
     let queue = queue();
     py.detach(|| {
         let state = locked(&queue.state);
+        queue.changed.notify_all();
         let is_running = |state: &mut State| state.is_running;
         drop(
             queue
@@ -63,73 +86,50 @@ pub(crate) fn join(py: Python<'_>) {
 }
 
 impl Queue {
-    /// Adds a block whose slots may be lost. Any thread can call this, without the GIL.
-    pub(super) fn push(self: &Arc<Self>, target: Weak<Target>) {
-        let mut state = locked(&self.state);
-        state.woken.push(target);
-
-        if !state.is_running && !is_exiting() {
-            let queue = Arc::clone(self);
-            let thread = std::thread::Builder::new().name("sluice-interrupt".to_owned());
-            state.is_running = thread.spawn(move || queue.run()).is_ok();
-        }
-        self.changed.notify_all();
-    }
-
     fn run(&self) {
-        let mut due = Vec::new();
+        let mut interval = None;
         loop {
-            let is_retry = |state: &mut State| state.woken.is_empty() && !due.is_empty();
+            let is_idle = |state: &mut State| state.woken.is_empty() && !is_exiting();
             let (mut state, _) = self
                 .changed
-                .wait_timeout_while(locked(&self.state), RETRY_INTERVAL, is_retry)
+                .wait_timeout_while(locked(&self.state), interval.unwrap_or_default(), is_idle)
                 .unwrap_or_else(PoisonError::into_inner);
-            due.append(&mut state.woken);
-            if due.is_empty() || is_exiting() {
+            let woken = std::mem::take(&mut state.woken);
+            if (woken.is_empty() && interval.is_none()) || is_exiting() {
                 state.is_running = false;
                 self.changed.notify_all();
                 return;
             }
 
             drop(state);
-            due = Python::try_attach(|py| interrupt_all(py, &due)).unwrap_or_default();
+            let round = |py: Python<'_>| {
+                run_round(py, &woken).unwrap_or_else(|error| {
+                    error.write_unraisable(py, None);
+                    Some(RETRY_INTERVAL)
+                })
+            };
+            interval = Python::try_attach(round).flatten();
         }
     }
 }
 
-/// Makes one attempt for each block. Returns those that need another.
-fn interrupt_all(py: Python<'_>, due: &[Weak<Target>]) -> Vec<Weak<Target>> {
-    let reported = |result: PyResult<bool>| {
-        result.unwrap_or_else(|error| {
-            error.write_unraisable(py, None);
-            false
-        })
-    };
-
-    let mut targets: Vec<Arc<Target>> = due.iter().filter_map(Weak::upgrade).collect();
-    targets.retain(|target| target.is_open() && reported(target.prepare(py)));
-    // The exception of an outer block also unwinds the blocks inside it.
-    targets.sort_by_key(|target| target.id);
-    if targets.is_empty() || !reported(interrupt_threads(py, &targets).map(|()| true)) {
-        return Vec::new();
+/// Returns the time until the next round, or `None` if none is needed.
+fn run_round(py: Python<'_>, woken: &[Weak<Block>]) -> PyResult<Option<Duration>> {
+    for block in woken.iter().filter_map(Weak::upgrade) {
+        block.on_wake(py)?;
     }
 
-    targets.retain(|target| {
-        target.is_open() && reported(target.interrupt_greenlet(py).map(|()| true))
-    });
-    targets.iter().map(Arc::downgrade).collect()
+    let arguments = (wrap_pyfunction!(log_error, py)?,);
+    let seconds = py
+        .import(LOST_BLOCKS)?
+        .call_method1("run_round", arguments)?;
+    Ok(seconds
+        .extract::<Option<f64>>()?
+        .map(Duration::from_secs_f64))
 }
 
-/// Interrupts the blocks that a thread is running, without releasing the GIL.
-fn interrupt_threads(py: Python<'_>, targets: &[Arc<Target>]) -> PyResult<()> {
-    // The first use of a `PyOnceLock` or an `intern!` releases the GIL, so none may follow the reading of the stacks.
-    interrupt::set_async_exc(py)?;
-    statement::modules(py)?;
-    landing::prepare(py)?;
-    let hazards = Hazards::find(py)?;
-
-    let stacks = py.import("sys")?.call_method0("_current_frames")?;
-    targets
-        .iter()
-        .try_for_each(|target| target.interrupt_thread(&stacks, &hazards))
+/// Queues a log record, because a handler could block this thread.
+#[pyfunction]
+fn log_error(message: &str) {
+    tracing::error!(target: "sluice::python", "{message}");
 }
