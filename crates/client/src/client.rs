@@ -117,7 +117,7 @@ impl Client {
     /// Returns the outage during which requests with
     /// [`IfUnavailable::Proceed`](crate::IfUnavailable) succeed without slots, if there is one.
     ///
-    /// Only such requests detect an outage. An overdue login is reported as
+    /// Only such requests, and those with a timeout below 5 s, detect an outage. An overdue login is reported as
     /// [`Health::ServerUnreachable`]. This sends no request.
     pub fn health(&self) -> Health {
         self.engine().reported_health()

@@ -35,7 +35,7 @@ where
     }
     let is_login_overdue = engine.proceeds_in(request.draft.full_timeout()) == Some(Duration::ZERO);
     if is_login_overdue || engine.health.is_outage() {
-        return bypass(request);
+        return bypass(request).inspect(|_| engine.health.record_proceeding());
     }
 
     let started = engine.now();

@@ -6,10 +6,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::join_all;
 use sluice_api::claim::ClaimIfMissing;
 use sluice_api::key::quoted;
-use sluice_api::request::MAX_ENTRIES;
 use tokio_util::sync::CancellationToken;
 
 use super::acquire_existing;
@@ -17,7 +15,7 @@ use crate::claim::Slots;
 use crate::data::{AcquireError, OnDemandLock};
 use crate::engine::Engine;
 use crate::request::Request;
-use crate::store::{Retry, Store, create_on_demand};
+use crate::store::Retry;
 
 /// How often a denied claim makes one acquisition create its locks. The controller can delete an idle
 /// lock between the check that it exists and the claim.
@@ -48,77 +46,62 @@ async fn create_and_retry(request: Request, locks: &[OnDemandLock]) -> Result<Sl
     let started = engine.now();
     let elapsed = || engine.now().at_most_since(started);
 
-    let mut is_missing = find_any_missing(&engine, &request, locks).await;
+    let retry = || {
+        Retry::within(
+            request
+                .draft
+                .timeout
+                .map(|timeout| timeout.saturating_sub(elapsed())),
+        )
+    };
+
+    let mut spent = Duration::ZERO;
+    let new = new_locks(&engine, &request, locks);
+    if !new.is_empty() {
+        engine.create_new_locks(new, retry()).await?;
+        spent = elapsed();
+    }
+
     let mut denials = 0;
     loop {
         let mut remaining = request.clone();
-        let mut spent = Duration::ZERO;
-        if is_missing {
-            let timeout = request.draft.timeout;
-            let retry = Retry::within(timeout.map(|timeout| timeout.saturating_sub(elapsed())));
-            create_unless_abandoned(&engine, locks, retry).await?;
-            spent = elapsed();
+        if !spent.is_zero() {
             remaining.draft.deduct(spent);
         }
-
         remaining.draft.follows_denial = denials > 0;
         let result = acquire_existing(remaining).await;
 
-        is_missing = matches!(result, Err(AcquireError::Missing { .. }));
+        let is_missing = matches!(result, Err(AcquireError::Missing { .. }));
         if !is_missing || denials == DENIALS_MAX {
             return result.map_err(|error| error.after_waiting(spent));
         }
         denials += 1;
+        engine.create_denied_locks(locks.to_vec(), retry()).await?;
+        spent = elapsed();
     }
 }
 
-/// Returns whether a read finds one of the locks missing, and the request would be submitted.
-async fn find_any_missing(engine: &Arc<Engine>, request: &Request, locks: &[OnDemandLock]) -> bool {
-    let keys: Vec<String> = locks.iter().flat_map(OnDemandLock::key).collect();
-    if keys.len() > MAX_ENTRIES {
-        return false;
-    }
-    let found = join_all(keys.iter().map(|key| engine.find_lock_missing(key))).await;
+/// Returns the locks to read before the claim, with their keys: none if the request would not be submitted.
+fn new_locks(
+    engine: &Engine,
+    request: &Request,
+    locks: &[OnDemandLock],
+) -> Vec<(String, OnDemandLock)> {
+    let new: Vec<_> = locks
+        .iter()
+        .filter_map(|lock| Some((lock.key().ok()?, lock)))
+        .filter(|(key, _)| engine.needs_lock_check(key))
+        .map(|(key, lock)| (key, lock.clone()))
+        .collect();
 
     let is_cancelled = request
         .cancel
         .as_ref()
         .is_some_and(CancellationToken::is_cancelled);
-    found.contains(&true) && !is_cancelled && request.draft.clone().plan().is_ok()
-}
-
-/// Creates the locks, which can wait long for a permit. Stops if the future is dropped or the
-/// client is closed.
-async fn create_unless_abandoned(
-    engine: &Engine,
-    locks: &[OnDemandLock],
-    retry: Retry,
-) -> Result<(), AcquireError> {
-    let mut closing = engine.closing();
-    let abandoned = CancellationToken::new();
-    let _on_drop = abandoned.clone().drop_guard();
-
-    let locks = locks.to_vec();
-    let created = engine.call_store(|store| async move {
-        tokio::select! {
-            biased;
-            () = abandoned.cancelled() => Ok(()),
-            _ = closing.wait_for(|is_closing| *is_closing) => Err(AcquireError::Closed),
-            created = create(store, locks, retry) => created,
-        }
-    });
-    created.await.unwrap_or(Err(AcquireError::Closed))
-}
-
-async fn create(
-    store: Arc<dyn Store>,
-    locks: Vec<OnDemandLock>,
-    retry: Retry,
-) -> Result<(), AcquireError> {
-    for lock in locks {
-        create_on_demand(&lock, store.as_ref(), retry).await?;
+    if new.is_empty() || is_cancelled || request.draft.clone().plan().is_err() {
+        return Vec::new();
     }
-    Ok(())
+    new
 }
 
 /// Replaces the hashes in a timeout's message with the names that the caller used.

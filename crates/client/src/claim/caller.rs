@@ -14,13 +14,15 @@
 //! | [`Expiry::Undecided`] | | `Unavailable` |
 //! | [`Expiry::InProcess`] | | none: a follow-up submission tries once |
 //!
-//! During a recount, each `Timeout` becomes `Unavailable`.
+//! During a recount, each `Timeout` becomes `Unavailable`. A call that would wait beyond a short timeout for the
+//! controller's decision instead gets `Unavailable` at that timeout, once a probe has proved an outage.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures::FutureExt as _;
+use futures::future::{BoxFuture, OptionFuture};
 use sluice_core::Reason;
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -31,20 +33,24 @@ use super::deadline::{Deadline, Expiry, LocalWait, Response};
 use super::diagnosis::diagnose;
 use super::events::StoreResponse;
 use super::{Hooks, Reply, Submission, SubmissionError};
-use crate::data::{AcquireError, Obstacles, Plan, Stamp, seconds, sleep};
-use crate::engine::{Diagnosis, Engine};
+use crate::data::{AcquireError, Health, Obstacles, Plan, Stamp, seconds, sleep};
+use crate::engine::{Diagnosis, Engine, SharedDiagnosis};
 use crate::holder::{EventKind, EventSink, HolderState, Intent};
 use crate::store::explain::{self, COUNTED_WITHIN, NO_CONTROLLER, OutageEvidence};
 use crate::store::{StoreError, limiter};
 
 /// How long an acquisition waits before the cause is logged.
 const LONG_WAIT: Duration = Duration::from_secs(2);
+/// How long a claim with a short timeout has no decision before the controller is probed.
+const PROBE_AFTER: Duration = Duration::from_secs(2);
 
 /// Why the caller stopped waiting for an acquisition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum GiveUpReason {
     /// The timeout expired.
     TimedOut,
+    /// A short timeout expired during this outage.
+    Outage(Health),
     /// The caller's token was cancelled.
     Cancelled,
     /// The client was closed.
@@ -186,6 +192,11 @@ impl Caller {
         self.deadline.depends_on_report()
     }
 
+    /// Returns whether a proven outage ends the wait at its timeout.
+    pub(super) fn fails_in_outage(&self) -> bool {
+        self.is_waiting() && self.deadline.awaits_decision()
+    }
+
     /// Records that the request is known to be blocked, so that its timeout can expire.
     pub(super) fn mark_blocked(&mut self) {
         self.deadline.on_blocked();
@@ -297,6 +308,12 @@ impl Caller {
         let elapsed = self.timer_started.elapsed();
         let left = self.deadline.due().map(|due| due.saturating_sub(elapsed));
 
+        // Boxed, so that a long wait needs little memory.
+        let outage: OptionFuture<_> = self
+            .fails_in_outage()
+            .then(|| self.outage(elapsed).boxed())
+            .into();
+
         let dropped = async {
             if was_dropped {
                 std::future::pending::<()>().await;
@@ -316,7 +333,40 @@ impl Caller {
             intent = dropped => GiveUpReason::GuardDropped(intent),
             _ = self.closing.wait_for(|closing| *closing), if is_waiting => GiveUpReason::Closed,
             () = cancelled, if is_waiting => GiveUpReason::Cancelled,
+            Some(health) = outage => GiveUpReason::Outage(health),
             () = sleep(left), if is_waiting => GiveUpReason::TimedOut,
+        }
+    }
+
+    /// Waits until the timeout has expired and an outage is proven. Requests a probe if the claim gets no decision.
+    fn outage(&self, elapsed: Duration) -> impl Future<Output = Health> + Send + use<> {
+        let engine = Arc::clone(&self.engine);
+        let until_timeout = self
+            .plan
+            .timeout
+            .unwrap_or_default()
+            .saturating_sub(elapsed);
+        let until_probe = self
+            .deadline
+            .claimed_at()
+            .map(|at| (at + PROBE_AFTER).saturating_sub(elapsed));
+        async move {
+            let probe = async {
+                sleep(until_probe).await;
+                engine.request_probe();
+                std::future::pending().await
+            };
+            let proven = async {
+                if !until_timeout.is_zero() {
+                    tokio::time::sleep(until_timeout).await;
+                }
+                engine.health.outage().await
+            };
+            tokio::select! {
+                biased;
+                health = proven => health,
+                never = probe => never,
+            }
         }
     }
 
@@ -334,6 +384,11 @@ impl Caller {
                 self.fail(AcquireError::Cancelled { request });
             }
             GiveUpReason::TimedOut => self.on_deadline_expired(),
+            GiveUpReason::Outage(health) => {
+                let request = &self.plan.summary;
+                let message = format!("{request}: {health} (run `sluice check` for details)");
+                self.fail(AcquireError::Unavailable(message));
+            }
         }
     }
 
@@ -349,11 +404,11 @@ impl Caller {
         let local_wait = || local_wait(&self.engine, &self.plan, &self.holder_state, self.started);
         let now = self.timer_started.elapsed();
         match self.deadline.expiry(now, local_wait) {
-            Expiry::TimedOut => self.fail_with_timeout(Evidence::Earlier),
-            Expiry::Unreported => self.fail_with_timeout(Evidence::None),
+            Expiry::TimedOut => self.diagnose_timeout(Evidence::Earlier),
+            Expiry::Unreported => self.diagnose_timeout(Evidence::None),
             Expiry::Undecided if self.is_behind_own_requests() => {
                 if self.plan.may_wait() && local_wait() == LocalWait::Blocked {
-                    self.fail_with_timeout(Evidence::Earlier);
+                    self.diagnose_timeout(Evidence::Earlier);
                 } else {
                     self.fail(StoreError::Queued.for_request(&self.plan.summary));
                 }
@@ -396,7 +451,7 @@ impl Caller {
             )));
         }
 
-        let diagnosis = diagnose(&self.engine, &self.holder_state, &self.plan, waited, None);
+        let diagnosis = self.diagnose(None);
         let cause = explain::unreported(self.engine.has_recent_report(self.spent + waited));
         self.fail_after_diagnosis(async move {
             match diagnosis.await {
@@ -449,17 +504,46 @@ impl Caller {
     }
 
     /// Sends a timeout error when the slots are known to be in use, as when the controller reports it.
-    pub(crate) fn fail_with_confirmed_timeout(&mut self) {
-        self.fail_with_timeout(Evidence::Current);
+    /// Returns the explanation, which is `shared` if an identical request has read one.
+    pub(crate) fn fail_with_confirmed_timeout(
+        &mut self,
+        shared: Option<SharedDiagnosis>,
+    ) -> Option<SharedDiagnosis> {
+        if !self.is_waiting() {
+            return None;
+        }
+        let diagnosis = shared.unwrap_or_else(|| self.diagnose(None).shared());
+        self.fail_with_timeout(Evidence::Current, diagnosis.clone());
+        Some(diagnosis)
     }
 
-    /// Sends a timeout error that explains what blocked the request. Without current evidence, also
-    /// checks that the API server is still responding.
-    fn fail_with_timeout(&mut self, evidence: Evidence) {
-        if !self.is_waiting() {
-            return;
-        }
+    /// Sends a timeout error without current evidence, after checking that the API server is still responding.
+    fn diagnose_timeout(&mut self, evidence: Evidence) {
+        // After a request that succeeded, a slow probe does not indicate an outage.
+        let probe = if evidence == Evidence::Earlier && self.last_error.is_none() {
+            OutageEvidence::Failure
+        } else {
+            OutageEvidence::FailureOrDelay
+        };
+        self.fail_with_timeout(evidence, self.diagnose(Some(probe)));
+    }
 
+    fn diagnose(&self, probe: Option<OutageEvidence>) -> BoxFuture<'static, Diagnosis> {
+        diagnose(
+            &self.engine,
+            &self.holder_state,
+            &self.plan,
+            self.waited(),
+            probe,
+        )
+    }
+
+    /// Sends a timeout error that explains what blocked the request.
+    fn fail_with_timeout(
+        &mut self,
+        evidence: Evidence,
+        diagnosis: impl Future<Output = Diagnosis> + Send + 'static,
+    ) {
         let waited = self.spent + self.waited();
         let request = self.plan.summary.clone();
         let uid = Some(self.holder_state.uid()).filter(|uid| !uid.is_empty());
@@ -468,19 +552,6 @@ impl Caller {
             .events()
             .emit(self.holder_state.name(), uid.as_deref(), &request, kind);
 
-        let probe = match evidence {
-            Evidence::Current => None,
-            // The latest request succeeded, so a slow probe does not indicate an outage.
-            Evidence::Earlier if self.last_error.is_none() => Some(OutageEvidence::Failure),
-            Evidence::Earlier | Evidence::None => Some(OutageEvidence::FailureOrDelay),
-        };
-        let diagnosis = diagnose(
-            &self.engine,
-            &self.holder_state,
-            &self.plan,
-            self.waited(),
-            probe,
-        );
         let explanation = self.hooks.explanation.clone();
         let wait = ExpiredWait {
             request,

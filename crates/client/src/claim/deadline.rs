@@ -257,6 +257,19 @@ impl Deadline {
         )
     }
 
+    /// Returns whether the submission would outlast a short timeout, to wait for the controller's decision.
+    pub(super) fn awaits_decision(&self) -> bool {
+        self.mode.report_wait() == ReportWait::Full && self.awaits_report()
+    }
+
+    /// Returns when the claim was created, or else when its create was sent.
+    pub(super) fn claimed_at(&self) -> Option<Duration> {
+        match self.progress {
+            Progress::Creating { since } | Progress::Created { since } => Some(since),
+            Progress::InProcess => None,
+        }
+    }
+
     /// Returns for how long the claim has existed without a report.
     pub(super) fn unreported_for(&self, now: Duration) -> Option<Duration> {
         match self.progress {

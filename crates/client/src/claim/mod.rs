@@ -109,6 +109,14 @@ async fn run_dedicated(
     let mut caller = Caller::new(&engine, &holder_state, submission, reply);
     let plan = Arc::clone(caller.plan());
 
+    // No controller would delete the claims of these calls, which can arrive by the hundred per second.
+    if caller.fails_in_outage()
+        && engine.health.is_outage()
+        && caller.wait_for(engine.health.recovered()).await.is_none()
+    {
+        return holder_state.finish(Ok(()));
+    }
+
     engine.release_expired_for(&plan);
     let permit = enqueue(&engine, &plan);
     let admitted = match &permit {
@@ -124,7 +132,7 @@ async fn run_dedicated(
     };
     if admitted != Some(Admitted::Yes) {
         // This has no effect if the caller has given up.
-        caller.fail_with_confirmed_timeout();
+        caller.fail_with_confirmed_timeout(permit.as_ref().and_then(Permit::refusal));
         return holder_state.finish(Ok(()));
     }
 

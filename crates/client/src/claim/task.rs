@@ -231,10 +231,10 @@ impl Task {
             Action::Finish(outcome) => return Some(outcome),
 
             Action::TimedOut => {
+                let diagnosis = self.caller.fail_with_confirmed_timeout(None);
                 if let Some(permit) = self.permit.take() {
-                    permit.report_full();
+                    permit.report_full(diagnosis);
                 }
-                self.caller.fail_with_confirmed_timeout();
             }
             Action::Fail(error) => {
                 self.permit = None;
@@ -294,7 +294,9 @@ impl Task {
 
     /// Notifies the caller that the claim is granted.
     fn hand_over(&mut self, claim: &ClaimVersion) {
-        self.permit = None;
+        if let Some(permit) = self.permit.take() {
+            permit.report_granted();
+        }
         self.set_blocked(false);
         warn_if_lease_is_lowered(claim);
         self.record_grant(claim);

@@ -67,14 +67,11 @@ impl Locks {
 
         // Drop a lost guard before requesting the lock again.
         *guard = None;
-        let find_missing = async {
-            let engine = self.client.engine();
-            self.template.is_some() && engine.find_lock_missing(&key_holder.lock).await
-        };
-        let (joined, is_missing) = join(self.join(key_holder, retry()), find_missing).await;
+        let creating = self.create_if_new(key_holder, retry());
+        let (joined, created) = join(self.join(key_holder, retry()), creating).await;
         *guard = joined?;
-        if guard.is_none() && is_missing {
-            self.create(key_holder, retry()).await?;
+        if guard.is_none() {
+            created.map_err(|error| key_holder.failed(error))?;
         }
 
         let mut backoff = Backoff::for_polls(RETRY_INTERVAL);
@@ -228,6 +225,23 @@ impl Locks {
                 Err(AcquireError::Unavailable(error.to_string()))
             }
             result => result,
+        }
+    }
+
+    /// Creates a lock that this client has not used yet, if it is missing and there is a template.
+    async fn create_if_new(
+        &self,
+        key_holder: &KeyHolder<'_>,
+        retry: Retry,
+    ) -> Result<(), AcquireError> {
+        let engine = self.client.engine();
+        match &self.template {
+            Some(template) if engine.needs_lock_check(&key_holder.lock) => {
+                let lock = OnDemandLock::new(key_holder.key).template(template.clone());
+                let locks = vec![(key_holder.lock.clone(), lock)];
+                engine.create_new_locks(locks, retry).await
+            }
+            _ => Ok(()),
         }
     }
 

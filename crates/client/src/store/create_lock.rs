@@ -30,16 +30,25 @@ pub(crate) async fn create_on_demand(
 ) -> Result<(), AcquireError> {
     let key = lock.key()?;
     match status(store, &key, retry).await {
-        Ok(status) if status.found.is_none() => {}
-        result => return outcome(&quoted(&lock.name), result.map(drop)),
+        Ok(status) if status.found.is_none() => create_missing(lock, &key, store, retry).await,
+        result => outcome(&quoted(&lock.name), result.map(drop)),
     }
+}
 
-    if key == lock.name {
-        return create_lock(store, &key, &lock.template, retry).await;
+/// Creates an on-demand lock under `key`, without reading it first.
+pub(crate) async fn create_missing(
+    lock: &OnDemandLock,
+    key: &str,
+    store: &dyn Store,
+    retry: Retry,
+) -> Result<(), AcquireError> {
+    // Only a hash needs its name recorded. A lock manager's key can also be a reference, or exceed a name's bounds.
+    if lock.hashed_key().as_deref() != Some(key) {
+        return create_lock(store, key, &lock.template, retry).await;
     }
 
     lock.check_references(store, retry).await?;
-    let create = || store.create_lock(&key, Some(&lock.name), &lock.template);
+    let create = || store.create_lock(key, Some(&lock.name), &lock.template);
     outcome(&quoted(&lock.name), retry.send(store, create).await)
 }
 

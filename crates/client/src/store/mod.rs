@@ -42,7 +42,7 @@ use sluice_api::lock::LockSpec;
 use crate::data::{AcquireError, DeniedRequest, advice};
 pub use crate::data::{Found, HeldBy, LimitStatus, LoginFailure, Lookup, Wanted};
 pub use claim::{ClaimAt, ClaimVersion, NewClaim, Swap, Watched};
-pub(crate) use create_lock::{create_lock, create_on_demand};
+pub(crate) use create_lock::{create_lock, create_missing, create_on_demand};
 pub(crate) use find_lock::find_lock;
 pub(crate) use in_process::{ClaimOutcome, Holder, InProcessId, InProcessStore, Pace, Take};
 pub use limiter::RequestLimiter;

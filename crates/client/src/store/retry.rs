@@ -142,6 +142,11 @@ impl Retry {
         self.window
     }
 
+    /// Returns how long a request may wait behind the client's other requests.
+    pub(crate) fn queue_timeout(self) -> Duration {
+        self.deadline.left().max(RESPONSE_TIMEOUT_MIN)
+    }
+
     /// Calls `request` until it has a final result, or the window has passed.
     pub async fn run<T, E: Retryable, F>(self, request: impl FnMut() -> F) -> Result<T, E>
     where
@@ -203,11 +208,12 @@ impl Retry {
         F: Future<Output = Result<T, StoreError>>,
     {
         let started = Instant::now();
-        let queue_timeout = self.deadline.left().max(RESPONSE_TIMEOUT_MIN);
-        let permit =
-            tokio::time::timeout(queue_timeout, RequestPermit::acquire(store, self.priority))
-                .await
-                .map_err(|_| limiter::queue_error(store))?;
+        let permit = tokio::time::timeout(
+            self.queue_timeout(),
+            RequestPermit::acquire(store, self.priority),
+        )
+        .await
+        .map_err(|_| limiter::queue_error(store))?;
 
         let retry = self.after_queueing(started.elapsed());
         let timeout = retry

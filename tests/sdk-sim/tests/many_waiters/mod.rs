@@ -138,6 +138,77 @@ fn client_acquires_no_more_locks_than_it_can_renew() {
 }
 
 #[test]
+fn burst_of_new_locks_starts_at_once_and_needs_one_claim_each() {
+    const LOCKS: usize = 1_000;
+    run(async |process| {
+        process.connection.degradation().delay = SECOND / 20;
+        let count = |operation| process.connection.count(operation);
+        let operations = ["GET locks", "POST locks", "POST slotclaims"];
+        let before = operations.map(count);
+
+        let started = Instant::now();
+        let acquisitions = (0..LOCKS).map(|number| {
+            let request = process.client.request();
+            let acquisition = request.lock_on_demand(format!("day-{number}")).acquire();
+            async move {
+                drop(acquisition.await.unwrap());
+                started.elapsed()
+            }
+        });
+        let granted = acquisitions.collect::<JoinSet<_>>().join_all().await;
+
+        let (first, last) = (granted.iter().min().unwrap(), granted.iter().max().unwrap());
+        assert!(*first < *last / 5, "{first:?} of {last:?}");
+        assert_eq!(operations.map(count), before.map(|before| before + LOCKS));
+    });
+}
+
+/// Returns how many of a client's holders keep their slots once each response takes `delay`.
+fn surviving_holders(holders: usize, lease: Duration, delay: Duration) -> usize {
+    let mut surviving = 0;
+    let run = async {
+        let cluster = start(&[]);
+        let connection = connect(&cluster);
+        let client = connection.builder(None).lease(lease).build().unwrap();
+        let hold = |number| {
+            let request = client.request().lock_on_demand(format!("day-{number}"));
+            request.run(async |_| std::future::pending::<Result<(), std::io::Error>>().await)
+        };
+        let mut running: JoinSet<_> = (0..holders).map(hold).collect();
+        sleep(lease).await;
+        assert!(running.try_join_next().is_none());
+
+        connection.degradation().delay = delay;
+        sleep(3 * lease).await;
+        while running.try_join_next().is_some() {}
+        surviving = running.len();
+        Ok(())
+    };
+    in_virtual_time(1, run).unwrap();
+    surviving
+}
+
+/// docs/client-reference.md states the bound.
+#[test]
+fn client_renews_the_documented_number_of_holders_and_loses_only_the_excess() {
+    for (lease, delay) in [(30, 3), (15, 1), (60, 5)] {
+        let bound = 32 * lease / delay;
+        let [lease, delay] = [lease, delay].map(|seconds| SECOND * u32::try_from(seconds).unwrap());
+        for percent in [125, 150, 175] {
+            let holders = bound * percent / 100;
+            println!(
+                "{lease:?} {delay:?}: {} of {holders}",
+                surviving_holders(holders, lease, delay)
+            );
+        }
+        assert_eq!(surviving_holders(bound, lease, delay), bound);
+        let surviving = surviving_holders(3 * bound, lease, delay);
+        println!("{lease:?} {delay:?}: {surviving} of {}", 3 * bound);
+        assert!(surviving >= bound, "{surviving} of {}", 3 * bound);
+    }
+}
+
+#[test]
 fn waits_of_the_lock_manager_do_not_delay_an_acquisition() {
     run(async |process| {
         let waiters = process.spawn(|client, _| async move {

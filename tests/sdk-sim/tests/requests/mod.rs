@@ -7,6 +7,7 @@ mod controller;
 mod free_lock;
 mod losses;
 mod no_controller;
+mod refusals;
 mod renewals;
 mod restart;
 mod scenario;

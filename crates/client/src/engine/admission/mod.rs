@@ -4,6 +4,7 @@
 //! without a permit wait in the process, which costs the API server nothing. `queue` decides who gets a permit.
 
 mod demand;
+mod pacing;
 mod queue;
 
 use std::collections::HashMap;
@@ -12,7 +13,8 @@ use std::time::Duration;
 
 use tokio::sync::Notify;
 
-use crate::data::{Clock, Plan, Stamp, Wanted, locked};
+use super::SharedDiagnosis;
+use crate::data::{Clock, Plan, Stamp, Wanted, locked, sleep};
 use demand::{Demand, window_key};
 use queue::{AdmissionQueue, ROTATE_AFTER, Rank, Status};
 
@@ -24,6 +26,8 @@ pub(crate) struct Admission(Arc<Mutex<State>>);
 struct State {
     queue: AdmissionQueue,
     wakers: HashMap<Rank, Arc<Notify>>,
+    /// The explanation for each request that another's refusal has failed.
+    refusals: HashMap<Rank, SharedDiagnosis>,
 }
 
 /// A request's entry in the admission queue. Dropping it admits the next request.
@@ -80,7 +84,14 @@ impl Permit {
     pub(crate) async fn admitted(&self) -> Admitted {
         loop {
             match self.status() {
-                Some(Status::Queued | Status::Promoted) => self.changed.notified().await,
+                Some(Status::Queued | Status::Promoted) => {
+                    let paced_for = self.update(AdmissionQueue::poll_pace);
+                    tokio::select! {
+                        biased;
+                        () = self.changed.notified() => {}
+                        () = sleep(paced_for) => {}
+                    }
+                }
                 Some(Status::Full) => return Admitted::Full,
                 Some(Status::Admitted | Status::Preempted) | None => return Admitted::Yes,
             }
@@ -98,9 +109,25 @@ impl Permit {
         self.update(|queue, rank, now| queue.report_blocked_by(rank, &key, now));
     }
 
-    /// Reports that the controller timed the claim out.
-    pub(crate) fn report_full(self) {
-        self.update(|queue, rank, _| queue.report_full(rank));
+    /// Reports that the controller timed the claim out, for this reason.
+    pub(crate) fn report_full(self, diagnosis: Option<SharedDiagnosis>) {
+        let mut state = locked(&self.state);
+        let failed = state.queue.report_full(self.rank);
+        if let Some(diagnosis) = diagnosis {
+            let refusals = failed.into_iter().map(|rank| (rank, diagnosis.clone()));
+            state.refusals.extend(refusals);
+        }
+        state.wake();
+    }
+
+    /// Returns the explanation of the refusal that has failed this request, if it has one.
+    pub(crate) fn refusal(&self) -> Option<SharedDiagnosis> {
+        locked(&self.state).refusals.get(&self.rank).cloned()
+    }
+
+    /// Reports that the claim was granted.
+    pub(crate) fn report_granted(self) {
+        self.update(|queue, rank, _| queue.report_granted(rank));
     }
 
     /// Waits until the request has to withdraw its pending claim in favour of another request.
@@ -124,16 +151,21 @@ impl Permit {
         locked(&self.state).queue.status(self.rank)
     }
 
-    fn update(&self, update: impl FnOnce(&mut AdmissionQueue, Rank, Stamp)) {
+    fn update<T>(&self, update: impl FnOnce(&mut AdmissionQueue, Rank, Stamp) -> T) -> T {
         let mut state = locked(&self.state);
-        update(&mut state.queue, self.rank, self.clock.now());
+        let result = update(&mut state.queue, self.rank, self.clock.now());
         state.wake();
+        result
     }
 }
 
 impl Drop for Permit {
     fn drop(&mut self) {
-        locked(&self.state).wakers.remove(&self.rank);
+        let mut state = locked(&self.state);
+        state.wakers.remove(&self.rank);
+        let refusal = state.refusals.remove(&self.rank);
+        drop(state);
+        drop(refusal);
         self.update(AdmissionQueue::remove);
     }
 }

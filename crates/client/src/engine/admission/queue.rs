@@ -13,6 +13,7 @@
 //!    has a lower priority and is covered itself, and otherwise after [`ROTATE_AFTER`] if the request is not covered.
 //!    Such requests take turns, while the older claims keep their queue positions.
 //! 5. If a try-once claim times out, so do the identical requests that were waiting before it was admitted.
+//!    Such requests are eligible only at the [pace](super::pacing) of their demand.
 //! 6. Once the controller has named the limit that blocks a claim, the claim is *parked* in its other windows, where it has
 //!    no position. It counts there only as being ahead of the requests that a parked claim covers, so that each
 //!    blocked demand does not get a whole pipeline.
@@ -23,6 +24,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::demand::Demand;
+use super::pacing::{FIRST_PROBES_MAX, Pace, Pacing};
 use crate::data::Stamp;
 
 /// The maximum number of pending claims on one limit or lock.
@@ -88,6 +90,7 @@ pub(super) struct AdmissionQueue {
     requests: BTreeMap<Rank, Request>,
     queued: BTreeMap<Arc<Demand>, BTreeSet<Rank>>,
     windows: BTreeMap<String, Window>,
+    pacing: Pacing,
     changed: Vec<Rank>,
 }
 
@@ -116,7 +119,7 @@ impl AdmissionQueue {
         let is_head = self
             .windows_of(rank)
             .all(|window| window.heads.contains(&rank));
-        if is_head && self.is_eligible(rank) && self.has_positions(rank) {
+        if is_head && self.is_eligible(rank, now) && self.has_positions(rank) {
             self.promote(rank, now);
         }
         self.reconsider(rank, now);
@@ -145,14 +148,14 @@ impl AdmissionQueue {
         }
     }
 
-    /// Applies rule 5 after the controller timed out the claim of this request.
-    pub(super) fn report_full(&mut self, rank: Rank) {
+    /// Applies rule 5 after the controller timed out the claim of this request. Returns the requests that fail with it.
+    pub(super) fn report_full(&mut self, rank: Rank) -> Vec<Rank> {
         let Some(request) = self
             .requests
             .get(&rank)
             .filter(|request| request.demand.terms.tries_once)
         else {
-            return;
+            return Vec::new();
         };
 
         let was_waiting = |other: &Rank| {
@@ -165,17 +168,52 @@ impl AdmissionQueue {
         };
 
         let demand = Arc::clone(&request.demand);
-        let failed = self
+        let failed: Vec<Rank> = self
             .queued
             .get(&demand)
             .into_iter()
             .flatten()
             .copied()
-            .filter(|other| other.priority >= rank.priority && was_waiting(other));
-        for rank in failed.collect::<Vec<_>>() {
-            self.set_queued(&demand, rank, false);
-            self.set_status(rank, Status::Full);
+            .filter(|other| other.priority >= rank.priority && was_waiting(other))
+            .collect();
+        self.pacing
+            .on_refusal(&demand, request.admitted_at.monotonic);
+        for rank in &failed {
+            self.set_queued(&demand, *rank, false);
+            self.set_status(*rank, Status::Full);
         }
+        self.changed.extend(self.head_of(&demand));
+        failed
+    }
+
+    /// Records that the claim of this request was granted, which ends the pacing of its demand.
+    pub(super) fn report_granted(&mut self, rank: Rank) {
+        if let Some(request) = self.requests.get(&rank)
+            && request.demand.terms.tries_once
+        {
+            self.pacing.on_grant(&request.demand);
+        }
+    }
+
+    /// Admits this request if it was waiting for its pace. Returns when to call this again, if it still is.
+    pub(super) fn poll_pace(&mut self, rank: Rank, now: Stamp) -> Option<Duration> {
+        let demand = Arc::clone(&self.requests.get(&rank)?.demand);
+        let Pace::NotBefore(next) = self.pacing.of(&demand) else {
+            return None;
+        };
+        if self.head_of(&demand) != Some(rank) {
+            return None;
+        }
+
+        if now.monotonic >= next {
+            self.refill(&demand, now);
+            return None;
+        }
+        Some(next - now.monotonic)
+    }
+
+    fn head_of(&self, demand: &Demand) -> Option<Rank> {
+        self.queued.get(demand)?.first().copied()
     }
 
     /// Applies rule 6 after the controller reported that the limit with this key blocks the claim.
@@ -282,7 +320,7 @@ impl AdmissionQueue {
                 self.admit_if_due(rank, now);
             }
 
-            while let Some(next) = self.next_for(key) {
+            while let Some(next) = self.next_for(key, now) {
                 self.promote(next, now);
             }
             self.preempt(key, now);
@@ -290,7 +328,7 @@ impl AdmissionQueue {
     }
 
     /// Returns the request that gets the next free position of a window, by rules 2 and 3.
-    fn next_for(&self, key: &str) -> Option<Rank> {
+    fn next_for(&self, key: &str, now: Stamp) -> Option<Rank> {
         let window = self.windows.get(key)?;
         let free = PENDING_MAX
             .checked_sub(window.pending.len())
@@ -299,7 +337,7 @@ impl AdmissionQueue {
             .heads
             .iter()
             .copied()
-            .find(|head| (free == 1 || self.has_positions(*head)) && self.is_eligible(*head))
+            .find(|head| (free == 1 || self.has_positions(*head)) && self.is_eligible(*head, now))
     }
 
     fn promote(&mut self, rank: Rank, now: Stamp) {
@@ -316,6 +354,7 @@ impl AdmissionQueue {
             window.pending.insert(rank)
         });
 
+        self.pacing.on_probe(&demand, now.monotonic);
         self.set_queued(&demand, rank, false);
         self.set_status(rank, Status::Promoted);
         self.admit_if_due(rank, now);
@@ -387,7 +426,7 @@ impl AdmissionQueue {
         let heads = window.heads.iter().copied();
         let mut higher = heads.clone().take_while(is_outranked_by);
         if self.is_covered(victim)
-            && let Some(head) = higher.find(|head| self.is_eligible(*head))
+            && let Some(head) = higher.find(|head| self.is_eligible(*head, now))
         {
             return Some((victim, Some(head)));
         }
@@ -402,8 +441,12 @@ impl AdmissionQueue {
             .all(|window| window.pending.len() < PENDING_MAX)
     }
 
-    /// Returns whether a queued request satisfies rule 2.
-    fn is_eligible(&self, rank: Rank) -> bool {
+    /// Returns whether a queued request satisfies rules 2 and 5.
+    fn is_eligible(&self, rank: Rank, now: Stamp) -> bool {
+        if !self.is_within_pace(rank, now) {
+            return false;
+        }
+
         let is_shallow = |window: &Window| {
             let last = window.pending.iter().nth(PIPELINE_DEPTH - 1);
             last.is_none_or(|last| *last > rank)
@@ -413,6 +456,25 @@ impl AdmissionQueue {
             !self.is_behind_parked(rank)
         } else {
             !self.is_covered(rank)
+        }
+    }
+
+    fn is_within_pace(&self, rank: Rank, now: Stamp) -> bool {
+        let demand = self.requests.get(&rank).map(|request| &request.demand);
+        let Some(demand) = demand.filter(|demand| demand.terms.tries_once) else {
+            return true;
+        };
+
+        match self.pacing.of(demand) {
+            Pace::Unlimited => true,
+            Pace::NotBefore(next) => now.monotonic >= next,
+            Pace::Undecided => self.windows_of(rank).all(|window| {
+                let pending = window
+                    .pending
+                    .iter()
+                    .filter_map(|other| self.requests.get(other));
+                pending.filter(|other| other.demand == *demand).count() < FIRST_PROBES_MAX
+            }),
         }
     }
 
@@ -471,6 +533,10 @@ impl AdmissionQueue {
             self.queued.remove(demand);
         }
         if old != new {
+            // The first request of a paced demand runs its timer.
+            if demand.terms.tries_once {
+                self.changed.extend(new);
+            }
             self.update_windows(demand, |window| {
                 window.heads.extend(new);
                 old.map(|old| window.heads.remove(&old))

@@ -174,7 +174,10 @@ fn check_random_operations(seeds: impl IntoIterator<Item = u64>) {
             let claims = |window: &Window| window.pending.len() - window.promoted.len();
             let largest = queue.windows.values().map(claims).max();
             assert!(largest <= Some(PENDING_MAX), "seed {seed}");
-            let waiting = queue.windows.keys().find_map(|key| queue.next_for(key));
+            let waiting = queue
+                .windows
+                .keys()
+                .find_map(|key| queue.next_for(key, now));
             assert_eq!(waiting, None, "seed {seed}, step {step}");
         }
         ranks.into_iter().for_each(|it| queue.remove(it, at(0)));
@@ -205,23 +208,61 @@ fn request_on_two_full_windows_is_not_starved() {
     assert_eq!(with_status(&queue, &later, Status::Queued), later);
 }
 
+fn try_once(queue: &mut AdmissionQueue, key: &str, milliseconds: u64) -> Rank {
+    let mut once = demand(&[(key, 1)]);
+    once.terms.tries_once = true;
+    queue.enqueue(once, 0, at(milliseconds))
+}
+
+fn refuse(queue: &mut AdmissionQueue, rank: Rank, milliseconds: u64) -> Vec<Rank> {
+    let failed = queue.report_full(rank);
+    queue.remove(rank, at(milliseconds));
+    failed
+}
+
 #[test]
 fn timed_out_try_once_claim_fails_only_earlier_requests() {
     let mut queue = AdmissionQueue::default();
-    let mut once = demand(&[("db", 1)]);
-    once.terms.tries_once = true;
-    let enqueue = |queue: &mut AdmissionQueue| queue.enqueue(once.clone(), 0, at(0));
-    let ranks: Vec<_> = (0..100).map(|_| enqueue(&mut queue)).collect();
+    let ranks: Vec<_> = (0..100).map(|_| try_once(&mut queue, "db", 0)).collect();
     let admitted = with_status(&queue, &ranks, Status::Admitted).len();
     // The first claim was created before the queued requests began.
-    queue.report_full(ranks[0]);
-    assert_eq!(with_status(&queue, &ranks, Status::Full), []);
-    queue.remove(ranks[0], at(0));
-    let later = enqueue(&mut queue);
-    queue.report_full(ranks[admitted]);
-    let failed = with_status(&queue, &ranks, Status::Full);
-    assert_eq!(failed, ranks[admitted + 1..]);
+    assert_eq!(refuse(&mut queue, ranks[0], 200), []);
+
+    let later = try_once(&mut queue, "db", 210);
+    assert_eq!(
+        refuse(&mut queue, ranks[admitted], 250),
+        ranks[admitted + 1..]
+    );
     assert_eq!(queue.status(later), Some(Status::Queued));
+}
+
+#[test]
+fn probes_after_a_refusal_are_paced_until_a_grant() {
+    let mut queue = AdmissionQueue::default();
+    let first = try_once(&mut queue, "db", 0);
+    refuse(&mut queue, first, 40);
+
+    let ranks: Vec<_> = (0..20).map(|_| try_once(&mut queue, "db", 50)).collect();
+    let other = try_once(&mut queue, "other", 50);
+    assert_eq!(with_status(&queue, &ranks, Status::Admitted), []);
+    assert_eq!(queue.status(other), Some(Status::Admitted));
+    assert_eq!(
+        queue.poll_pace(ranks[0], at(50)),
+        Some(Duration::from_millis(100))
+    );
+
+    // A slow probe does not delay the next one.
+    queue.poll_pace(ranks[0], at(150));
+    assert_eq!(
+        queue.poll_pace(ranks[1], at(299)),
+        Some(Duration::from_millis(1))
+    );
+    queue.poll_pace(ranks[1], at(300));
+    assert_eq!(with_status(&queue, &ranks, Status::Admitted), ranks[..2]);
+
+    queue.report_granted(ranks[0]);
+    queue.remove(ranks[0], at(301));
+    assert_eq!(with_status(&queue, &ranks, Status::Admitted), ranks[1..]);
 }
 
 #[test]

@@ -68,6 +68,39 @@ impl HealthMonitor {
         self.state().health() != Health::Healthy
     }
 
+    /// Waits until an outage is proven, and returns its kind. Requests no probe.
+    pub(crate) async fn outage(&self) -> Health {
+        self.wait_for(|health| health != Health::Healthy).await
+    }
+
+    /// Waits until no outage is proven.
+    pub(crate) async fn recovered(&self) {
+        self.wait_for(|health| health == Health::Healthy).await;
+    }
+
+    async fn wait_for(&self, is_awaited: impl Fn(Health) -> bool) -> Health {
+        let mut probes = self.probes.subscribe();
+        loop {
+            let health = self.state().health();
+            if is_awaited(health) {
+                return health;
+            }
+            // `self` owns the sender, so this cannot fail.
+            let _ = probes.changed().await;
+        }
+    }
+
+    /// Records that a call proceeds without slots, and warns once per outage.
+    pub(crate) fn record_proceeding(&self) {
+        let first = self.state().on_proceeding();
+        if let Some(health) = first {
+            warn!(
+                target: "sluice::client", outage = "began",
+                "{health}; proceeding without slots until it responds (a queued request waits for 30 s first)"
+            );
+        }
+    }
+
     /// Returns true once per outage, so that the caller may log a warning about it.
     pub(crate) fn take_warning(&self) -> bool {
         self.state().take_warning()
@@ -75,7 +108,13 @@ impl HealthMonitor {
 }
 
 impl Engine {
-    /// Returns why calls are proceeding without slots, which includes an overdue login.
+    /// Probes the controller soon, unless a later call succeeds first.
+    pub(crate) fn request_probe(self: &Arc<Self>) {
+        // A call stays unexplained after it has stopped waiting.
+        drop(HealthWatch::start(self));
+    }
+
+    /// Returns the proven outage, which includes an overdue login.
     pub(crate) fn reported_health(&self) -> Health {
         match self.overdue_login_age() {
             Some(_) => Health::ServerUnreachable,
@@ -161,6 +200,7 @@ impl HealthWatch {
                     .map_or(Ok(false), Err);
             }
         }
+        health.record_proceeding();
         Ok(true)
     }
 
@@ -263,14 +303,10 @@ async fn run_probe(
             break Err(StoreError::NoCredentials(format!("{plugin} has failed")));
         }
 
-        let begins = (engine.health.state()).observe(observation, engine.now().monotonic);
-        let health = engine.health.state().health();
-        if begins {
-            warn!(
-                target: "sluice::client", outage = "began",
-                "{health}; proceeding without slots until it responds (a queued request waits for 30 s first)"
-            );
-        }
+        let mut state = engine.health.state();
+        state.observe(observation, engine.now().monotonic);
+        let health = state.health();
+        drop(state);
         engine.health.probes.send_if_modified(|probes| {
             probes.login_since = None;
             health != Health::Healthy
@@ -282,7 +318,8 @@ async fn run_probe(
     if result.is_ok() {
         engine.health.state().waiters.on_grant(started, now);
     }
-    if engine.health.state().on_no_outage(now) {
+    let has_proceeded = engine.health.state().has_proceeded();
+    if engine.health.state().on_no_outage(now) && has_proceeded {
         tracing::info!(target: "sluice::client", outage = "ended", "the outage has ended; limits apply again");
     }
 

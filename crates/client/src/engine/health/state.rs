@@ -6,7 +6,7 @@
 //! - Only a symptom that lasts for its threshold, while this process is running, starts an outage.
 //! - A response to any request resets the symptoms of an unreachable server, but only a finished probe
 //!   ends an outage.
-//! - One warning is logged between two visits to [`Phase::Healthy`], besides the one that starts an outage.
+//! - One warning is logged between two visits to [`Phase::Healthy`], besides the one for the first call that proceeds.
 
 use std::time::Duration;
 
@@ -54,8 +54,12 @@ enum Phase {
     Healthy,
     /// A warning has reported a failed request, and none has succeeded since. Limits still apply.
     Suspected,
-    /// An outage is proven, and calls proceed. `since` is the time of its first symptom.
-    Outage { kind: Health, since: Duration },
+    /// An outage is proven. `since` is the time of its first symptom.
+    Outage {
+        kind: Health,
+        since: Duration,
+        has_proceeded: bool,
+    },
 }
 
 /// The health of one client.
@@ -84,6 +88,31 @@ impl HealthState {
         };
         let is_long_outage = self.observed_at >= since + QUEUED_OUTAGE_FOR;
         is_long_outage || !self.waiters.is_queued(started)
+    }
+
+    /// Returns whether a call has proceeded without slots during this outage.
+    pub(super) fn has_proceeded(&self) -> bool {
+        matches!(
+            self.phase,
+            Phase::Outage {
+                has_proceeded: true,
+                ..
+            }
+        )
+    }
+
+    /// Records that a call proceeds. Returns the outage if the call is its first.
+    pub(super) fn on_proceeding(&mut self) -> Option<Health> {
+        let Phase::Outage {
+            kind,
+            has_proceeded,
+            ..
+        } = &mut self.phase
+        else {
+            return None;
+        };
+        let is_first = !std::mem::replace(has_proceeded, true);
+        is_first.then_some(*kind)
     }
 
     /// Handles an observation of the running probe. Returns whether an outage begins.
@@ -123,7 +152,11 @@ impl HealthState {
             return false;
         }
         if is_proven {
-            self.phase = Phase::Outage { kind, since };
+            self.phase = Phase::Outage {
+                kind,
+                since,
+                has_proceeded: false,
+            };
         }
         is_proven
     }
