@@ -35,7 +35,17 @@ fn assert_reason(events: &[(u64, String)], reason: &str) {
 }
 
 #[test]
+fn unchanged_wait_of_hours_always_has_an_event() {
+    check_unchanged_wait(3);
+}
+
+#[test]
+#[ignore = "is slow; tests/run runs it"]
 fn unchanged_wait_of_a_day_always_has_an_event() {
+    check_unchanged_wait(24);
+}
+
+fn check_unchanged_wait(hours: u64) {
     for (job, slots, reason) in [
         (None, "gpu", "WaitingForSlots"),
         (Some(SUSPENDED), "gpu", "WaitingForSlots"),
@@ -49,10 +59,10 @@ fn unchanged_wait_of_a_day_always_has_an_event() {
         harness.settle_seconds(15);
         harness.traffic = Some(Vec::new());
 
-        let events = run(&mut harness, 24 * HOUR);
-        assert_no_gap(&events, 24 * HOUR);
+        let events = run(&mut harness, hours * HOUR);
+        assert_no_gap(&events, hours * HOUR);
         assert_reason(&events, reason);
-        assert!(events.len() <= 49, "{}", events.len());
+        assert!(events.len() as u64 <= 2 * hours + 1, "{}", events.len());
         let is_patch = |effect: &Effect| matches!(effect, Effect::Patch(_));
         assert!(!harness.traffic.unwrap().iter().any(is_patch));
     }

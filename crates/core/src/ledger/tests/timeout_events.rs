@@ -32,7 +32,17 @@ fn burst(harness: &mut Harness, pods: usize) -> Vec<Uid> {
 }
 
 #[test]
+fn wait_of_hours_has_one_timeout_and_always_a_current_event() {
+    check_wait_after_timeout(3);
+}
+
+#[test]
+#[ignore = "is slow; tests/run runs it"]
 fn wait_of_a_day_has_one_timeout_and_always_a_current_event() {
+    check_wait_after_timeout(24);
+}
+
+fn check_wait_after_timeout(hours: u64) {
     for job in [None, Some(SUSPENDED)] {
         let mut harness = harness(&[("gpu", 1)]);
         let [first, _] = ["first", "second"].map(|name| create(&mut harness, pod(name, "gpu")));
@@ -45,8 +55,8 @@ fn wait_of_a_day_has_one_timeout_and_always_a_current_event() {
         terminate(&mut harness, &first);
         run(&mut harness, 5);
 
-        let events = run(&mut harness, 24 * HOUR);
-        assert_no_gap(&events, 24 * HOUR);
+        let events = run(&mut harness, hours * HOUR);
+        assert_no_gap(&events, hours * HOUR);
         assert!(events[0].0 <= 10 * MINUTE, "{events:?}");
         let current = "WaitingForSlots limit ns/gpu is full; 1 of 1 slots are held, 0 ahead; \
                        held in this namespace by second";
