@@ -36,6 +36,12 @@ jobs:
           ~/.cargo/registry
         key: tools-${{ hashFiles('tests/testenv/controlplane/**', 'tests/testenv/src/assets/**', 'tests/provision.py', 'Cargo.lock') }}
         restore-keys: tools-
+    # `.ci/run` compiles the dependencies there.
+    - uses: actions/cache@v6
+      with:
+        path: ~/.cache/sluice-ci
+        key: build-${{ matrix.part }}-${{ hashFiles('Cargo.lock', 'rust-toolchain.toml') }}
+        restore-keys: build-${{ matrix.part }}-
     # Some tests run a command as process 1 of a PID namespace, which AppArmor denies to unprivileged users.
     - run: sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
     - run: rustup toolchain install
