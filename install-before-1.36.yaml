@@ -3910,7 +3910,7 @@ spec:
       annotations of a Job, and none in the pod template, or remove spec.scheduling and spec.schedulingGroup
   - expression: >-
       variables.deadlockedRollouts.size() == 0 || variables.isDenied
-      || (request.operation == 'UPDATE' && dyn(object.spec).replicas == dyn(oldObject.spec).replicas && dyn(object.spec).strategy == dyn(oldObject.spec).strategy && variables.podTemplate == variables.old_podTemplate)
+      || (request.operation == 'UPDATE' && dyn(object.spec).replicas in [0, int(dyn(oldObject.spec).replicas)] && dyn(object.spec).strategy == dyn(oldObject.spec).strategy && variables.podTemplate == variables.old_podTemplate)
     messageExpression: >-
       'a rolling update of this Deployment can never finish: new pods wait for the exclusive lock '
       + variables.exclusiveLocks[0] + ', and the old pod keeps it until they are ready. Set "maxUnavailable: 100%" in'

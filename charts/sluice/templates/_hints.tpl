@@ -100,9 +100,9 @@ validations:
 {{- end -}}
 
 {{/* An exclusive lock deadlocks every rolling update of a Deployment. An update repeats the warning only if it concerns the
-rollout. */}}
+rollout, which scaling to zero does not. */}}
 {{- define "sluice.hint.deadlockedRollout" }}
-{{- $keepsRollout := "request.operation == 'UPDATE' && dyn(object.spec).replicas == dyn(oldObject.spec).replicas && dyn(object.spec).strategy == dyn(oldObject.spec).strategy && variables.podTemplate == variables.old_podTemplate" }}
+{{- $keepsRollout := "request.operation == 'UPDATE' && dyn(object.spec).replicas in [0, int(dyn(oldObject.spec).replicas)] && dyn(object.spec).strategy == dyn(oldObject.spec).strategy && variables.podTemplate == variables.old_podTemplate" }}
 {{- include "sluice.hint.mistake" (dict "name" "deadlockedRollouts" "unless" $keepsRollout) }}
 {{- end -}}
 

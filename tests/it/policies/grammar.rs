@@ -99,7 +99,11 @@ async fn annotation_cases(cluster: PolicyCluster) {
     let mut failures = Vec::new();
     for (number, case) in cases.iter().filter(|case| case.policy).enumerate() {
         // The cases rotate through the workload kinds, because the policy uses the same grammar for all kinds.
-        let kind = WORKLOADS[number % WORKLOADS.len()];
+        let kind = match WORKLOADS[number % WORKLOADS.len()] {
+            // A valid `Fail` is a mistake there.
+            "Deployment" if case.annotation == "sluice.dev/on-timeout" => "StatefulSet",
+            kind => kind,
+        };
         let on_pod = ("request", pod("case", case.metadata()));
         let mut with_template = workload(kind, "case", &case.metadata());
         // With the default strategy, a valid exclusive lock is denied too.

@@ -170,7 +170,8 @@ impl WebhookRelease {
         owned["metadata"]["ownerReferences"] = json!([{"apiVersion": "example.com/v1", "kind": "Owner",
             "name": "owner", "uid": "1", "controller": true}]);
         let per_pod = workload("Job", "train", &request);
-        for ignored in [restored(&queued), owned, annotated_job(&request), per_pod] {
+        let (queued, owned) = (restored(&queued), restored(&owned));
+        for ignored in [queued, owned, annotated_job(&request), per_pod] {
             let created = self.create_dry_run(&ignored).await;
             created.unwrap_or_else(|error| panic!("{ignored}: {error}"));
         }

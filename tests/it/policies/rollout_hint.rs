@@ -45,7 +45,8 @@ async fn deployment_that_can_never_roll_out_is_denied_unless_restored() {
         (1, "leader", rolling("0%", "25%"), false),
         (2, "leader", rolling(1, 3), false),
         (3, "leader", rolling("25%", "100%"), false),
-        (0, "leader", default.clone(), false),
+        (0, "leader", default.clone(), true),
+        (0, "leader", rolling(1, 1), false),
         (2, "leader:shared, schema:shared", default, false),
     ] {
         let deployment = deployment(replicas, locks, &strategy);
