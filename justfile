@@ -50,10 +50,8 @@ readme:
 generate:
     cargo run --bin sluice -- crds
     cp crds/*.yaml charts/sluice/files/crds/
-    cargo run --bin sluice -- api-reference
-    cargo run --bin sluice -- cli-reference
+    cargo run --bin sluice-dev
     release/values-page
-    SLUICE_BLESS=1 tests/run --test it chart::keys
     SLUICE_BLESS=1 tests/run --test it -- chart::install chart::policy_page
     SLUICE_BLESS=1 cargo test --lib testing::scenario
     INSTA_UPDATE=always tests/run --test it -- cli::change cli::help cli::query

@@ -5,10 +5,11 @@
 //!
 //! | Module | Purpose |
 //! |---|---|
+//! | `reference` | The inputs of the manual's generators |
 //! | `kubectl_plugin` | Running as `kubectl sluice` |
 //! | `help` | Command groups, line wrapping and suggestions |
 //! | `completion` | Shell completion |
-//! | `admin` | `check`, `controller`, `switch-off`, `ungate-all`, `version` and the generators |
+//! | `admin` | `check`, `controller`, `switch-off`, `ungate-all`, `version` and `crds` |
 //! | `change` | `create`, `set`, `pause`, `resume`, `release`, `report` and `quarantine` |
 //! | `inspect` | `limits`, `get`, `holders`, `queue` and `why` |
 //! | `history` | `history`, and its parser of logs |
@@ -47,6 +48,8 @@ mod objects;
 mod output;
 mod poll;
 mod query;
+#[doc(hidden)]
+pub mod reference;
 #[cfg(test)]
 mod suggestion_tests;
 
@@ -163,12 +166,6 @@ enum Subcommands {
     /// Discard the output of a credential plugin's background process after `sluice acquire`.
     #[command(hide = true, name = script::stderr_relay::DISCARD)]
     Discard,
-    /// Write the API reference to a file.
-    #[command(hide = true)]
-    ApiReference(generate::ReferenceArgs),
-    /// Write the command-line reference to a file.
-    #[command(hide = true)]
-    CliReference(generate::ReferenceArgs),
 }
 
 /// Parses the process arguments, runs the subcommand and returns its exit code.
@@ -283,8 +280,6 @@ async fn dispatch_async(command: Subcommands) -> Result<u8, CliError> {
         Subcommands::Unlock(named) => unsupported::unlock(&named),
         Subcommands::Crds(arguments) => generate::crds(&arguments),
         Subcommands::Completion(arguments) => completion::run(&arguments, Cli::command()),
-        Subcommands::ApiReference(arguments) => generate::reference(&arguments),
-        Subcommands::CliReference(arguments) => generate::cli_reference(&arguments, Cli::command()),
         // Already handled by `dispatch`.
         Subcommands::Guardian(_)
         | Subcommands::Witness

@@ -10,7 +10,6 @@
 //! | [`routes`] | every documented way to install enforces a limit |
 //! | [`served_namespaces`] | a listed namespace is deleted and recreated |
 //! | [`parentheses`] | no CEL expression mixes `&&` and `\|\|` without parentheses |
-//! | [`keys`] | the generated annotation key lists |
 //! | [`release`], [`uninstall`] | install, uninstall and reinstall |
 //! | [`end_to_end`] | [`scenarios`], [`claims`], [`pod_clients`], [`third_party`], [`user_charts`] with the release's RBAC; upgrade, uninstall |
 //! | [`metrics_access`] | a real Prometheus gets metrics only with a reader's token |
@@ -34,7 +33,6 @@ pub(crate) mod helm;
 pub(crate) mod helm_cluster;
 mod holds;
 mod install;
-mod keys;
 mod metrics_access;
 mod notes;
 mod parentheses;

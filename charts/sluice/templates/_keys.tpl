@@ -1,6 +1,6 @@
 {{/*
-Generated from crates/api/src/annotation_table.rs; do not edit.
-To update it, run `SLUICE_BLESS=1 tests/run --test it chart::keys`.
+Generated from crates/dev/src/annotation_table.rs; do not edit.
+To update it, run `cargo run --bin sluice-dev`.
 
 Each template is a sequence of CEL strings without brackets, so that several can be combined
 into one list literal at no runtime cost.

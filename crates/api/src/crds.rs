@@ -49,7 +49,6 @@ fn unwrap_lines(schema: &mut Value) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::reference::render_reference;
     use std::path::Path;
 
     fn checked_in(path: &str) -> String {
@@ -81,15 +80,6 @@ mod tests {
                 "crds/{file} does not correspond to a kind: remove it"
             );
         }
-    }
-
-    #[test]
-    fn checked_in_api_reference_is_up_to_date() {
-        let same = render_reference().unwrap() == checked_in("docs/api.md");
-        assert!(
-            same,
-            "docs/api.md is out of date: run `cargo run --bin sluice -- api-reference`"
-        );
     }
 
     #[test]

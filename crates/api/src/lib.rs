@@ -12,7 +12,7 @@
 //! - [`slot_names`]: the grammar of slot names, and how a holder receives them.
 //! - [`rules`]: the CEL validation rules that the API server enforces.
 //! - [`served`]: detection of outdated CRDs.
-//! - `crds`, `reference` (feature `generate`): generators for `crds/*.yaml` and `docs/api.md`.
+//! - `crds` (feature `generate`): the generator of `crds/*.yaml`.
 //!
 //! This crate contains only data types and parsers. It does no I/O, reads no clock and makes no
 //! grant decisions. The ledger does not use these types; the controller converts between the two.
@@ -40,20 +40,13 @@ mod via;
 pub mod worker;
 
 #[cfg(feature = "generate")]
-mod annotation_table;
-#[cfg(feature = "generate")]
 pub mod crds;
-#[cfg(feature = "generate")]
-pub mod reference;
 
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{
     CustomResourceDefinition, JSON, JSONSchemaProps, JSONSchemaPropsOrArray,
 };
 use kube::CustomResourceExt;
 
-#[cfg(feature = "generate")]
-#[doc(hidden)]
-pub use annotation_table::render_chart_keys;
 pub use claim::{
     ClaimGrant, ClaimIfMissing, ClaimKind, ClaimLock, ClaimPhase, ClaimSlots, PodReference,
     Renewal, SlotClaim, SlotClaimSpec, SlotClaimStatus,

@@ -2,10 +2,11 @@
 //!
 //! The tables in `docs/api.md` and the key lists of the chart's admission policies are generated
 //! from it. Unit tests check that the public lists in [`names`] match it. The grammar of the values
-//! is in [`super::request`].
+//! is in [`sluice::api::request`].
+
+use sluice::api::names;
 
 use self::KeyList::{Controller, GrantInputs, JobController, Request, Resources, Template};
-use crate::names;
 
 /// A set of annotations that the admission policies treat alike. [`TEMPLATES`] describes each.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -55,8 +56,8 @@ const TEMPLATES: [(KeyList, &str, &str); 6] = [
 /// First lines of the generated template file.
 const HEADER: &str = "\
 {{/*
-Generated from crates/api/src/annotation_table.rs; do not edit.
-To update it, run `SLUICE_BLESS=1 tests/run --test it chart::keys`.
+Generated from crates/dev/src/annotation_table.rs; do not edit.
+To update it, run `cargo run --bin sluice-dev`.
 
 Each template is a sequence of CEL strings without brackets, so that several can be combined
 into one list literal at no runtime cost.
@@ -317,7 +318,7 @@ fn keys(list: KeyList) -> Vec<&'static str> {
 
 /// Renders `charts/sluice/templates/_keys.tpl`, which has one named template for each key list
 /// and one for the prefix of slot names.
-pub fn render_chart_keys() -> String {
+pub(crate) fn render_chart_keys() -> String {
     let templates = TEMPLATES.map(|(list, name, comment)| {
         let keys = keys(list).join("', '");
         let define = format!("define \"sluice.keys.{name}\"");
