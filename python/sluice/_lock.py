@@ -1,20 +1,15 @@
 """A cluster-wide lock with the interface of `threading.Lock`."""
 
-from __future__ import annotations
-
 import math
 import threading
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Any, cast
+from typing import Any, cast
 
 from . import _sluice
 from ._decorator import decorate
 from ._errors import AcquireError, AcquireTimeout, NotFree, Unavailable
 from ._options import Holding, Options, Time, for_lock
-from ._sluice import LockBase, Request, _warn
-
-if TYPE_CHECKING:
-    from ._client import Client
+from ._sluice import Client, LockBase, Request, _warn
 
 
 def _raise_unless_busy(error: AcquireError) -> None:

@@ -9,8 +9,7 @@ from ._aio import settled
 from ._options import Time
 
 if TYPE_CHECKING:
-    from ._client import Client
-    from ._sluice import LockManager
+    from ._sluice import Client, LockManager
 
 # The keys and holders that each client has acquired. Destroying a client would release them, so it is retained here.
 _held: set[tuple[Client, str, str]] = set()
