@@ -242,7 +242,7 @@ impl Fixture {
     }
 
     /// Acts as an operator: releases holders of the `Confirmed` limit whose pods were deleted, so that no kubelet can
-    /// prove their termination (tests/failures.md). Returns their number.
+    /// prove their termination. Returns their number.
     pub(crate) async fn release_deleted_holders(&self) -> kube::Result<usize> {
         let limit = self.limits().get(PROOF).await?;
         let mut gone = Vec::new();

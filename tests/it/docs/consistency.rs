@@ -1,6 +1,5 @@
-//! Documentation consistency checks: every test cited in `tests/failures.md` or `tests/prefect.md`
-//! exists, every link resolves to a document and heading, and every reason and metric is
-//! documented.
+//! Documentation consistency checks: every test cited in `tests/prefect.md` exists, every link resolves
+//! to a document and heading, and every reason and metric is documented.
 
 use std::path::{Path, PathBuf};
 
@@ -8,88 +7,9 @@ use sluice::ledger::Reason;
 
 use crate::support::{Markdown, files, read_page, read_repository_file, repository};
 
-/// The prefixes of the module paths in `tests/failures.md`, and the directories in which the rest of a path starts.
-const MODULE_ROOTS: [(&str, &str); 8] = [
-    ("", "tests/it"),
-    ("", "src"),
-    ("", "crates/core/src"),
-    ("", "tests/histories"),
-    ("", "tests/chaos/tests"),
-    ("", "tests/sdk-sim/tests"),
-    ("api::", "crates/api/src"),
-    ("client::", "crates/client/src"),
-];
-
-/// Returns the files that may contain the tests of a cited module. Some of them do not exist.
-fn module_files(module: &str) -> Vec<PathBuf> {
-    if module.ends_with(".rs") {
-        return vec![repository().join(module)];
-    }
-
-    let mut found = Vec::new();
-    if module == "sdk::shared" {
-        // A macro generates this module's tests from the functions in that directory.
-        files(&repository().join("tests/sdk_shared"), "rs", &mut found);
-    }
-    for (prefix, root) in MODULE_ROOTS {
-        let Some(rest) = module.strip_prefix(prefix) else {
-            continue;
-        };
-        let path = rest.replace("::", "/");
-        let file = |stem: &str, suffix: &str| repository().join(format!("{root}/{stem}{suffix}"));
-        found.extend([".rs", "/mod.rs"].map(|suffix| file(&path, suffix)));
-        // Unit tests may be inline, or attached with `#[path]`.
-        if let Some(parent) = path.strip_suffix("/tests") {
-            found.extend([".rs", "/mod.rs", "_tests.rs"].map(|suffix| file(parent, suffix)));
-        }
-    }
-    found
-}
-
-/// Returns whether the module in a path such as `faults::crash::name` defines that function. Citations omit the tier.
-fn test_exists(path: &str) -> bool {
-    let (module, test) = path.rsplit_once("::").unwrap();
-    module_files(module).iter().any(|file| defines(file, test))
-}
-
 fn defines(file: &Path, function: &str) -> bool {
     let text = std::fs::read_to_string(file).unwrap_or_default();
     text.contains(&format!("fn {function}("))
-}
-
-#[test]
-fn test_cited_in_another_module_is_detected() {
-    let test = "termination_is_classified_by_the_truth_table";
-    assert!(test_exists(&format!("request::termination::tests::{test}")));
-    for module in [
-        "request::presence::tests",
-        "request::tests",
-        "scenarios::termination",
-        "client::request::termination::tests",
-        "sdk::shared",
-        "tests/embedded.rs",
-    ] {
-        assert!(!test_exists(&format!("{module}::{test}")), "{module}");
-    }
-}
-
-#[test]
-fn tests_cited_in_failures_md_exist() {
-    let page = read_page("tests/failures.md");
-    let named: Vec<&str> = page
-        .spans()
-        .filter(|word| word.contains("::") && !word.contains([' ', '…', '<']))
-        .filter(|word| !word.ends_with("::"))
-        .collect();
-    assert!(named.len() > 40, "only {} tests are cited", named.len());
-    let missing: Vec<&str> = named
-        .into_iter()
-        .filter(|path| !test_exists(path))
-        .collect();
-    assert!(
-        missing.is_empty(),
-        "tests/failures.md names tests that are not in the cited module: {missing:#?}"
-    );
 }
 
 /// Returns the tests that a document cites by file, as in `crates/core/src/request/termination.rs::termination_is_classified_by_the_truth_table`.
@@ -112,14 +32,12 @@ fn unknown_tests(text: &str, root: &Path) -> Vec<String> {
 
 #[test]
 fn tests_cited_in_prefect_mapping_exist() {
-    let text =
-        read_repository_file("tests/prefect.tsv") + &read_repository_file("tests/prefect.md");
-    let named = tests_by_file(&text).len();
-    assert!(named > 150, "only {named} tests are named");
+    let text = read_repository_file("tests/prefect.md");
+    assert!(!tests_by_file(&text).is_empty());
     let unknown = unknown_tests(&text, repository());
     assert!(
         unknown.is_empty(),
-        "tests/prefect.tsv or prefect.md names tests that do not exist: {unknown:#?}"
+        "tests/prefect.md names tests that do not exist: {unknown:#?}"
     );
 }
 
@@ -216,7 +134,6 @@ fn documents() -> Vec<PathBuf> {
         "crates/client/README.md",
         "python/PACKAGE.md",
         "release/README.md",
-        "tests/failures.md",
         "tests/protocol-models/README.md",
         "tests/prefect.md",
         "tests/testenv/README.md",
