@@ -214,7 +214,18 @@ fn text(details: &Details, target: &LimitKey) -> String {
 }
 
 fn settings_table(spec: &Value) -> String {
-    let settings: Vec<_> = spec.as_object().into_iter().flatten().collect();
+    let mut settings: Vec<(String, &Value)> = Vec::new();
+    for (name, value) in spec.as_object().into_iter().flatten() {
+        match value.as_object() {
+            // One cell would be too wide for dozens of namespaces.
+            Some(shares) if name == "namespaceShares" => {
+                for (namespace, share) in shares {
+                    settings.push((format!("{name}.{namespace}"), share));
+                }
+            }
+            _ => settings.push((name.clone(), value)),
+        }
+    }
     Columns::new(&settings)
         .column("SETTING", |(name, _)| name.as_str())
         .column("VALUE", |(_, value)| match value {
@@ -247,6 +258,20 @@ mod tests {
             "status": status,
         });
         serde_json::from_value(object).unwrap()
+    }
+
+    #[test]
+    fn each_namespace_share_has_a_row() {
+        let shares = json!({"interns": {"maxSlots": 4}, "vision": {"weight": 3}});
+        let expected = "\
+SETTING                   VALUE
+namespaceShares.interns   {\"maxSlots\":4}
+namespaceShares.vision    {\"weight\":3}
+";
+        assert_eq!(
+            settings_table(&json!({"namespaceShares": shares})),
+            expected
+        );
     }
 
     #[test]

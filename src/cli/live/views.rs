@@ -78,6 +78,8 @@ pub(crate) struct Limit {
     pub(crate) slot_names: Option<String>,
     pub(crate) paused_names: Vec<PausedName>,
     pub(crate) paused_workers: Vec<PausedWorker>,
+    /// The entries of `spec.namespaceShares`, such as `vision (weight 3)`.
+    pub(crate) shares: Vec<String>,
     /// Notes about unused names and ineffective pauses.
     pub(crate) name_notes: Vec<String>,
     pub(crate) past: Vec<Sample>,
@@ -266,6 +268,7 @@ fn without_object(snapshot: &LiveSnapshot, key: &LimitKey, namespace: Option<&st
         slot_names: None,
         paused_names: Vec::new(),
         paused_workers: Vec::new(),
+        shares: Vec::new(),
         name_notes: Vec::new(),
         past: Vec::new(),
         per_worker: false,
@@ -277,6 +280,19 @@ fn without_object(snapshot: &LiveSnapshot, key: &LimitKey, namespace: Option<&st
         more_waiting,
         changes: Vec::new(),
     }))
+}
+
+fn shares(limit: &LimitObject) -> Vec<String> {
+    let Some(spec) = limit.spec.read() else {
+        return Vec::new();
+    };
+    let described = spec.namespace_shares.iter().filter_map(|(name, share)| {
+        let weight = share.weight.map(|weight| format!("weight {weight}"));
+        let max = share.max.map(|max| format!("at most {max}"));
+        let settings: Vec<String> = weight.into_iter().chain(max).collect();
+        (!settings.is_empty()).then(|| format!("{name} ({})", settings.join(", ")))
+    });
+    described.collect()
 }
 
 fn limit(snapshot: &LiveSnapshot, object: &LimitObject) -> Limit {
@@ -344,6 +360,7 @@ fn limit(snapshot: &LiveSnapshot, object: &LimitObject) -> Limit {
         slot_names: (!row.slot_names.is_empty()).then(|| named_slots::summary(&row.slot_names)),
         paused_names: row.paused_names,
         paused_workers: row.paused_workers,
+        shares: shares(object),
         name_notes: named_slots::spec_notes(object),
         past,
         per_worker: row.per_worker,

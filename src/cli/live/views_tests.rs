@@ -426,6 +426,15 @@ fn only_workers_are_merged_into_family_row() {
 }
 
 #[test]
+fn limit_view_lists_the_shares_that_differ() {
+    let shares = json!({"a": {"weight": 3, "maxSlots": 2}, "b": {}, "c": {"maxSlots": 1}});
+    let spec = json!({"slots": 3, "sharing": "Fair", "namespaceShares": shares});
+    let gpu = fixtures::named_limit("gpu", spec, &[]);
+    let view = limit_view(&live_snapshot(&[gpu], &[]), "gpu");
+    assert_eq!(view.shares, ["a (weight 3, at most 2)", "c (at most 1)"]);
+}
+
+#[test]
 fn named_limit_view_has_names_pauses_and_matching_commands() {
     let spec = json!({"slots": 3, "slotNames": ["a", "b", "c"], "pausedNames": {"c": "disk full"}});
     let env = fixtures::named_limit("env", spec, &[("one", &["a"]), ("two", &["b"])]);

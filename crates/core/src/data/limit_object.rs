@@ -281,6 +281,13 @@ impl LimitSpec {
         share.copied().unwrap_or_default()
     }
 
+    /// Returns `true` if any namespace has a weight.
+    pub(crate) fn has_weights(&self) -> bool {
+        self.namespace_shares
+            .values()
+            .any(|share| share.weight.is_some())
+    }
+
     /// Returns the most slots that a namespace may hold, if there is such a bound.
     pub fn max_slots_of(&self, namespace: &Name) -> Option<SlotCount> {
         self.share_of(namespace).max.or(self.namespace_max)

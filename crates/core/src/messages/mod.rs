@@ -42,5 +42,5 @@ pub use stall::StallLocation;
 pub use waiting::other_kind_exists;
 pub(crate) use waiting::{
     Ahead, WaitContext, WaitMessage, explain, in_namespace, misspelt, not_per_worker, other_kind,
-    timed_out, too_large,
+    own_maximum, timed_out, too_large,
 };

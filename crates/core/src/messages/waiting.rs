@@ -13,8 +13,8 @@ use crate::data::{
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Ahead {
     pub(crate) requests: usize,
-    /// How many of them come from namespaces that hold fewer slots, if fair sharing decides the
-    /// order.
+    /// How many of them come from namespaces that hold fewer slots per weight, if fair sharing
+    /// decides the order.
     pub(crate) hold_fewer: usize,
 }
 
@@ -45,6 +45,8 @@ pub(crate) struct WaitContext {
     pub(crate) reserver: Option<String>,
     /// Slots held by the request's namespace, if fair sharing decides the order.
     pub(crate) own: Option<SlotCount>,
+    /// The weight of the request's namespace, if any namespace has one.
+    pub(crate) weight: Option<u64>,
 }
 
 /// An explanation of why a request is waiting.
@@ -86,6 +88,7 @@ pub(crate) fn explain(cause: &Cause, context: &WaitContext) -> WaitMessage {
     let mut separator = if is_used_externally { "; " } else { ", " };
     if let Some(own) = context.own {
         text.push_str(&format!(", {own} by this namespace"));
+        text.extend(context.weight.map(|weight| format!(" (weight {weight})")));
         separator = "; ";
     }
 
@@ -104,6 +107,7 @@ pub(crate) fn explain(cause: &Cause, context: &WaitContext) -> WaitMessage {
             text.push_str(&format!(
                 ", {hold_fewer} of them from namespaces that hold fewer slots"
             ));
+            text.extend(context.weight.map(|_| " per weight"));
         }
     }
 
@@ -133,6 +137,22 @@ pub(crate) fn too_large(limit: &LimitKey, requested: SlotCount, capacity: SlotCo
         _ => REQUEST_FEWER,
     };
     format!("requested {requested} slot{plural} of {limit}, which has {capacity}; {advice}")
+}
+
+/// Returns the sentence for a cause that is due to a namespace's own `maxSlots`, if it is.
+pub(crate) fn own_maximum(cause: &Cause, namespace: &Name, max: SlotCount) -> Option<String> {
+    let field = format!("spec.namespaceShares.{namespace}.maxSlots ({max})");
+    if let Cause::NamespaceFull(limit) = cause {
+        Some(format!(
+            "this namespace has reached its share of {limit}; see its {field}"
+        ))
+    } else if let Cause::ExceedsShare(limit) = cause {
+        Some(format!(
+            "requested more slots of {limit} than this namespace may hold; request fewer, or raise {field}"
+        ))
+    } else {
+        None
+    }
 }
 
 /// Returns the hint for a lock that was requested as a limit, or vice versa.
@@ -340,6 +360,7 @@ mod tests {
                     hold_fewer: requests / 2,
                 }),
                 own: ahead.filter(|it| *it > 0).map(|_| 1),
+                weight: None,
             };
             let message = explain(&Cause::NoRoom(limit.clone()), &context);
             let expected = ahead.and_then(|ahead| u32::try_from(ahead).ok());

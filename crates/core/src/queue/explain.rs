@@ -12,8 +12,8 @@ use crate::data::{
 use crate::limit::{Limit, Standing};
 use crate::messages::{
     Ahead, Cause, Holders, WaitContext, WaitMessage, explain, how_to_resume, in_namespace,
-    misspelt, names_suffix, not_per_worker, other_kind, reason_suffix, retained_workers, too_large,
-    was_deleted,
+    misspelt, names_suffix, not_per_worker, other_kind, own_maximum, reason_suffix,
+    retained_workers, too_large, was_deleted,
 };
 
 /// The maximum number of names compared with a missing name. Bounded, because requests can
@@ -556,10 +556,15 @@ impl Context {
 
         let totals = holders.totals();
         let holders = holders.suffix(cause.limit());
+        let spec = cause.limit().and_then(|key| self.limits.get(key)?.spec());
+        let own_max = spec.and_then(|spec| spec.share_of(namespace).max);
+        let about_own_max = own_max.and_then(|max| own_maximum(cause, namespace, max));
         if let Cause::NamespaceFull(_) = cause {
+            let sentence = about_own_max.unwrap_or_else(|| cause.sentence());
+            let text = format!("{sentence}{holders}");
             return WaitMessage {
-                summary: Some(cause.sentence()),
-                ..blame(format!("{}{holders}", cause.sentence()))
+                summary: Some(sentence),
+                ..blame(text)
             };
         }
         let (Cause::NoRoom(key)
@@ -567,7 +572,7 @@ impl Context {
         | Cause::ExceedsLimit(key)
         | Cause::NamesPaused(key)) = cause
         else {
-            return blame(cause.sentence_for(request.kind()));
+            return blame(about_own_max.unwrap_or_else(|| cause.sentence_for(request.kind())));
         };
 
         let Some(limit) = self.limits.get(key) else {
@@ -603,6 +608,9 @@ impl Context {
             ahead,
             reserver,
             own: is_fair.then(|| limit.taken_by(namespace)),
+            weight: spec
+                .filter(|spec| spec.has_weights())
+                .map(|spec| spec.share_of(namespace).weight.unwrap_or(1)),
         };
 
         let mut message = explain(cause, &wait_context);

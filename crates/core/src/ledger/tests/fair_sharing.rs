@@ -333,3 +333,32 @@ fn weight_neither_reserves_nor_preempts_and_applies_to_each_worker() {
         assert_eq!([count(&harness, "a"), count(&harness, "b")], [6, 2]);
     }
 }
+
+#[test]
+fn message_names_only_the_requesters_own_share() {
+    let mut spec = weighted(4, 3);
+    let (weight, max) = (None, Some(1));
+    spec.namespace_shares
+        .insert("b".into(), NamespaceShare { weight, max });
+    let mut harness = harness_with_specs([("gpu", spec)]);
+    submit_many(&mut harness, "b", 1, "gpu=1");
+    submit_many(&mut harness, "a", 2, "gpu=1");
+    submit_many(&mut harness, "c", 1, "gpu=1");
+    let uids = [("c", 1), ("a", 1), ("b", 1), ("b", 2)].map(|(namespace, slots)| {
+        let name = format!("{namespace}-late-{slots}");
+        let uid = submit(&mut harness, namespace, &name, &format!("gpu={slots}"));
+        harness.settle_seconds(1);
+        uid
+    });
+
+    let expected = [
+        "1 by this namespace (weight 1); 1 ahead, 1 of them from namespaces that hold fewer slots per weight;",
+        "2 by this namespace (weight 3); 0 ahead;",
+        "has reached its share of limit ns/gpu; see its spec.namespaceShares.b.maxSlots (1);",
+        "than this namespace may hold; request fewer, or raise spec.namespaceShares.b.maxSlots (1)",
+    ];
+    for (uid, expected) in uids.iter().zip(expected) {
+        let message = status_message(&harness, uid.as_str());
+        assert!(message.contains(expected), "{message}");
+    }
+}

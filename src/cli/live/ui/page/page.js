@@ -287,7 +287,8 @@ function limit(it) {
   if (it.past.length === 0) return [title, ...head, waiters(it.queue, shared), omitted];
   const body = it.perWorker ? family(it, shared) : [past(it), remarks(it), slotNames(it), h("div.columns", { "data-key": "columns" }, holders("Holding", it.holders, shared), waiters(it.queue, shared))];
   return [title, ...head,
-    it.rate && h("p.rate", {}, `Rate limit: refills ${it.rate}${it.perWorker ? " for each worker" : ""}`), body, omitted,
+    it.rate && h("p.rate", {}, `Rate limit: refills ${it.rate}${it.perWorker ? " for each worker" : ""}`),
+    it.shares.length > 0 && h("p.shares", {}, `Shares${it.perWorker ? " of each worker" : ""}: ${it.shares.join(", ")}`), body, omitted,
     h("details", { "data-key": "changes" }, h("summary", {}, `Change this ${it.kind}`), h("dl", {}, it.changes.map(([what, how]) => [h("dt", {}, what), h("dd", {}, command(how))])))];
 }
 

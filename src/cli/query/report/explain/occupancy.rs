@@ -33,8 +33,8 @@ pub(super) fn describe(limit: &LimitObject, pod: &RequestInfo, snapshot: &Snapsh
             let paused = spec.paused_names().count();
             clauses.extend((outside > 0).then(|| format!("outside usage is {outside}")));
             clauses.extend((paused > 0).then(|| format::counted(paused, "paused name")));
-            let share = spec.namespace_max;
-            clauses.extend(share.map(|share| format!("each namespace may hold {share}")));
+            let share = spec.max_slots_of(&pod.view.namespace);
+            clauses.extend(share.map(|share| format!("this namespace may hold {share}")));
         }
         _ => clauses.push(format!("{key} is held by {holders}")),
     }
