@@ -55,7 +55,7 @@ fn ledger_forbids_clocks_randomness_and_hash_maps() {
 
 /// Source folders, each with its modules from the lowest layer to the highest. A module may use only
 /// earlier ones. Unlisted modules form the top layer.
-const LAYERS: [(&str, &str); 10] = [
+const LAYERS: [(&str, &str); 11] = [
     (
         "crates/api/src",
         "duration key worker names slot_names rules spec request status via granted limit claim lock",
@@ -80,6 +80,10 @@ const LAYERS: [(&str, &str); 10] = [
     ("src/cli/acquire", "process acquisition"),
     ("src/cli/acquire/acquisition", "keys"),
     ("src/cli/query", "model read report"),
+    (
+        "crates/bridge/src",
+        "error sync context cancel portal inbox engine cancelled shared call io waiter worker",
+    ),
     (
         "python/src",
         "util fork_local exception site limit_status errors time spec request_args pending_state loop_waker \
@@ -302,6 +306,21 @@ fn query_layers_use_absolute_paths() {
             !code.contains("super::super"),
             "{file} leaves its folder by `super::super`: use `crate::…`"
         );
+    }
+}
+
+/// A re-export or a relative path would hide an import from `modules_import_only_lower_layers`.
+#[test]
+fn bridge_imports_name_their_module() {
+    let root = repository().join("crates/bridge");
+    for (file, code) in module(&root, "src") {
+        let lines = code.lines().filter(|line| !line.trim().starts_with("//"));
+        let code: String = lines.collect();
+        assert!(!code.contains("super::"), "{file}: use `crate::…`");
+        for name in named_in(&code, "crate::") {
+            let is_module = root.join(format!("src/{name}.rs")).is_file();
+            assert!(is_module, "{file} uses the re-export `{name}`");
+        }
     }
 }
 
