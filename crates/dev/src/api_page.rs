@@ -333,6 +333,7 @@ fn rows(path: &str, schema: &Value, out: &mut Vec<Field>) {
         if external.is_none() && sibling.is_none() {
             rows(&path, property, out);
             rows(&format!("{path}[]"), &property["items"], out);
+            rows(&format!("{path}.*"), &property["additionalProperties"], out);
         }
     }
 }
@@ -396,8 +397,9 @@ fn bounds(schema: &Value) -> String {
     for (limit, unit) in [("maxItems", "items"), ("maxProperties", "entries")] {
         parts.extend(number(&schema[limit]).map(|limit| format!("at most {limit} {unit}")));
     }
-    if let Some(values) = schema.get("additionalProperties") {
-        parts.push(format!("each {}", bounds(values)));
+    let each = schema.get("additionalProperties").map(bounds);
+    if let Some(each) = each.filter(|each| !each.is_empty()) {
+        parts.push(format!("each {each}"));
     }
 
     parts.join(", ")

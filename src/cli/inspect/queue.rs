@@ -45,7 +45,7 @@ Examples:
   sluice queue lock/production -o json | jq '.items | length'
 
 The queue is computed from the pods and claims that are currently waiting. It is ordered by priority, then by the slots that
-the namespace holds (only with `sharing: Fair`), then by age. Clients that pool slots for reuse queue behind those that pool fewer.
+the namespace holds per weight (only with `sharing: Fair`), then by age. Clients that pool slots for reuse queue behind those that pool fewer.
 Only the controller knows whose turn it is among namespaces that hold equally many slots or share a rate, and which workloads
 timed out on a startup limit. In those cases, POSITION is an estimate.
 POSITION is empty for a request that cannot be granted even when slots are free; see BLOCKED-BY for the reason.

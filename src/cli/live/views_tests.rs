@@ -429,7 +429,7 @@ fn only_workers_are_merged_into_family_row() {
 fn limit_view_lists_the_shares_that_differ() {
     let shares = json!({"a": {"weight": 3, "maxSlots": 2}, "b": {}, "c": {"maxSlots": 1}});
     let spec = json!({"slots": 3, "sharing": "Fair", "namespaceShares": shares});
-    let gpu = fixtures::named_limit("gpu", spec, &[]);
+    let gpu = fixtures::limit("gpu", spec, &[]);
     let view = limit_view(&live_snapshot(&[gpu], &[]), "gpu");
     assert_eq!(view.shares, ["a (weight 3, at most 2)", "c (at most 1)"]);
 }

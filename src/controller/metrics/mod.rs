@@ -416,7 +416,8 @@ impl MetricsState {
         let registry = &mut self.registry;
         registry.register(
             "history_lines_dropped",
-            "History lines dropped because the log stream could not keep up",
+            "History lines dropped because the log stream could not keep up, or because one namespace \
+             had ungranted requests on over 1,000 limits in a minute",
             self.history_lines_dropped.clone(),
         );
         registry.register(
