@@ -104,7 +104,7 @@ fn leases(view: &View<'_>, zone: &TimeZone) -> String {
         .column("FROM", |row| time(row.from))
         .column("UNTIL", |row| {
             let open = || format!("after {}", time(row.held_until));
-            row.until.map_or_else(open, time)
+            row.until.map_or_else(open, &time)
         })
         .column_if(has_causes, "CAUSE", |row| row.cause.unwrap_or_default())
         .optional_column("USER", |row| row.holder.user)

@@ -101,10 +101,10 @@ fn own_maximum_replaces_the_general_one() {
         let limit = format!("limit gpu 3 maxSlotsPerNamespace={general} {shares}");
         Script::from(&*format!("{limit}; holder a gpu; pod b gpu; write gpu +b"))
     };
-    assert_valid(&history(1, "ns", 2));
-    assert_valid(&history(2, "other", 1));
-    assert_violation(&history(2, "ns", 1), Isolation, "more than 1 slots");
-    assert_violation(&history(1, "other", 2), Isolation, "more than 1 slots");
+    assert_valid(history(1, "ns", 2));
+    assert_valid(history(2, "other", 1));
+    assert_violation(history(2, "ns", 1), Isolation, "more than 1 slots");
+    assert_violation(history(1, "other", 2), Isolation, "more than 1 slots");
 }
 
 #[test]
