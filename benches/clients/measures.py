@@ -7,6 +7,7 @@ import pty
 import random
 import select
 import shlex
+import signal
 import statistics
 import struct
 import subprocess
@@ -16,7 +17,7 @@ import time
 from collections import Counter
 from collections.abc import Callable
 from contextlib import ExitStack, closing
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from http.client import HTTPConnection
 from pathlib import Path
 
@@ -39,6 +40,8 @@ class Figures:
     requests: dict[str, float]
     received: float
     """The bytes that the clients received."""
+    first_block: float | None = None
+    """The share of a burst's time before its first block started."""
 
 
 @dataclass
@@ -56,11 +59,11 @@ class Run:
     def namespace(self) -> str:
         return self.scene.name
 
-    def start_workers(self, library: str, count: int = 1) -> list[Worker]:
+    def start_workers(self, library: str, count: int = 1, token: str | None = None) -> list[Worker]:
         """Starts workers and lets them connect, so that no sample includes a login."""
         python = [sys.executable, str(Path(__file__).with_name("worker.py")), library]
         command = [self.rust_worker] if library == "rust" else python
-        environment = self.cluster.environment(self.namespace)
+        environment = self.cluster.environment(self.namespace, token)
         workers = [Worker(command, self.stack, environment) for _ in range(count)]
         for worker in workers:
             worker.send("lock-cycle" if library == "lock-manager" else "cycle", BASELINE_KEY, "own")
@@ -117,19 +120,78 @@ def tasks(library: str, key: str) -> Measure:
     return measure
 
 
-def embedded_cpu(library: str) -> Measure:
-    """Measures the CPU time per worker of an embedded family."""
+def microseconds(worker: Worker, *words: object) -> float:
+    """Executes a command that reports microseconds, and returns them as seconds."""
+    worker.send(*words)
+    return worker.result().operations / 1e6
+
+
+def refusals(library: str, key: str, request: str, timeout: int, *, is_spread: bool = False) -> Measure:
+    """Times the slowest of `size` failing calls beyond its timeout in ms. They start at once, or during one second."""
+
+    def measure(run: Run) -> Figures:
+        [worker] = run.start_workers(library)
+        argument = f"{request},{run.size},{1000 // run.size if is_spread else 0},{timeout}"
+        return run.repeat(3, lambda _: microseconds(worker, "refuse", key, argument), 3 * run.size)
+
+    return measure
+
+
+def outage(library: str, key: str) -> Measure:
+    """Times calls with a timeout of 0.2 s beyond that timeout, after the first has failed without a controller."""
+
+    def measure(run: Run) -> Figures:
+        [worker] = run.start_workers(library)
+        run.cluster.controller.send_signal(signal.SIGSTOP)
+        run.stack.callback(run.cluster.controller.send_signal, signal.SIGCONT)
+        microseconds(worker, "refuse", key, ",1,0,200")
+        seconds = microseconds(worker, "refuse", key, f",{run.size},{1000 // run.size},200")
+        return Figures(seconds, {}, 0)
+
+    return measure
+
+
+def cancellations(library: str, key: str) -> Measure:
+    """Times the cancellation of `size` waiting tasks, per task."""
+
+    def measure(run: Run) -> Figures:
+        [worker] = run.start_workers(library)
+        return run.repeat(3, lambda _: microseconds(worker, "cancel", key, run.size) / run.size, 3 * run.size)
+
+    return measure
+
+
+def burst(library: str, key: str, request: str, *, is_member: bool = False) -> Measure:
+    """Times `size` tasks that each hold a distinct new key, per task."""
+
+    def measure(run: Run) -> Figures:
+        [worker] = run.start_workers(library, token=run.cluster.token(run.namespace, "default") if is_member else None)
+        shares = []
+
+        def sample(_: int) -> float:
+            worker.send("burst", run.expand(key), f"{request},{run.size}")
+            started, finished, first_block = worker.result()
+            shares.append(first_block / 1e6 / (finished - started))
+            return (finished - started) / run.size
+
+        return replace(run.repeat(1, sample, run.size), first_block=shares[0])
+
+    return measure
+
+
+def embedded_cpu(library: str, command: str) -> Measure:
+    """Measures the CPU time per task of a command on embedded limits."""
 
     def measure(run: Run) -> Figures:
         [worker] = run.start_workers(library)
 
         def sample(_: int) -> float:
             before = cpu_seconds(worker.process)
-            worker.duration("embedded", "tile", run.size)
+            worker.duration(command, "tile", run.size)
             return (cpu_seconds(worker.process) - before) / run.size
 
-        # One sample at the usual size takes only 7 ms.
-        return run.repeat(6000 // run.size, sample)
+        # One sample at the usual size takes only milliseconds.
+        return run.repeat(100 * run.scene.size // run.size, sample)
 
     return measure
 

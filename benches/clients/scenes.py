@@ -1,11 +1,12 @@
 """The cluster states of `uses.py`. Each has its own namespace, and grows from a usual size to ten times that."""
 
 import json
+import subprocess
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 
-from cluster import Cluster, Object, collection, eventually
+from cluster import SLUICE, Cluster, Object, collection, eventually
 from processes import kubectl
 
 SHARED = {"allowedNamespaces": {"from": "All"}}
@@ -95,6 +96,21 @@ def grow_calls(cluster: Cluster, namespace: str, numbers: range) -> None:
         create(cluster, namespace, [limit("pool", 10), rate("api", 10_000, 10_000)])
 
 
+def grow_refusals(cluster: Cluster, namespace: str, numbers: range) -> None:
+    if numbers.start == 0:
+        limits = [limit("full", 1), limit("tile", 1, perWorker={}), lock("taken"), limit("free", 1)]
+        create(cluster, namespace, [*limits, limit("spent", 1, decay={"slots": 1, "perSeconds": 86_400})])
+        create(cluster, namespace, [hold("full", "full", "tile:full", locks=[{"lock": "taken"}])])
+        subprocess.run([SLUICE, "rate-limit", "spent"], env=cluster.environment(namespace), check=True)
+
+
+def grow_bursts(cluster: Cluster, namespace: str, numbers: range) -> None:
+    if numbers.start == 0:
+        create(cluster, namespace, [limit("tile", 1, perWorker={"maxWorkers": 1_000})])
+        binding = ["edit", "--clusterrole=edit", f"--serviceaccount={namespace}:default"]
+        kubectl("create", "rolebinding", *binding, f"--namespace={namespace}")
+
+
 def grow_rates(cluster: Cluster, namespace: str, numbers: range) -> None:
     """Creates a separate limit for each use, so that each starts with a full bucket."""
     size = numbers.stop
@@ -157,6 +173,8 @@ def grow_queue(cluster: Cluster, namespace: str, numbers: range) -> None:
 BUSY = Scene("busy", 10, "holders", grow_busy)
 CALLS = Scene("calls", 100, "calls", grow_calls)
 EMBEDDED = Scene("embedded", 60, "workers", lambda *_: None)
+EMBEDDED_TASKS = Scene("embedded-tasks", 2_000, "tasks", lambda *_: None)
+REFUSALS = Scene("refusals", 100, "calls", grow_refusals)
 RATES = Scene("rates", 100, "per second", grow_rates)
 SINGLE_SLOT = Scene("single-slot", 5, "per second", grow_single_slot)
 WAITS = Scene("waits", 1, "s of waiting", lambda *_: None)
@@ -165,5 +183,6 @@ WAITING_WORKERS = Scene("waiting-workers", 100, "waiting workers", grow_waiting_
 HOLDS = Scene("holds", 100, "holds", grow_holds)
 # The controller is still writing the statuses of the waiting claims of earlier scenes.
 LOCKS = Scene("locks", 200, "other locks", grow_locks, needs_new_cluster=True)
+BURSTS = Scene("bursts", 100, "keys", grow_bursts, needs_new_cluster=True)
 # `sluice check` reads the whole cluster.
 QUEUE = Scene("queue", 300, "waiting pods", grow_queue, needs_new_cluster=True)

@@ -25,13 +25,17 @@ from measures import (
     Figures,
     Measure,
     Run,
+    burst,
     calls,
+    cancellations,
     commands,
     embedded_cpu,
     gate,
     handover,
     handover_cpu,
     loop,
+    outage,
+    refusals,
     share,
     tasks,
     team_top,
@@ -63,6 +67,9 @@ SNAPSHOT = 5 + HEALTH
 PAGE = 500
 LINEAR = ("growth", 1.5)
 """The target for a figure per call or per worker, which must not depend on their number."""
+SLOWEST_REFUSAL = 0.3 / 0.046
+"""The target for a refusal, relative to a claim: 0.3 s where a claim takes 46 ms."""
+BURST = {"target": ("growth", 1.3), "second_target": ("first block", 0.1)}
 ACQUIRE = """sh -c 'claim=$("$0" acquire --slots spare --parent $$) && "$0" release --claim "$claim"' {sluice}"""
 
 
@@ -76,6 +83,7 @@ class Use(NamedTuple):
     baseline: str | None = "claim"
     target: tuple[str, float] | None = None
     """A key of `Row.quantities`, and its bound. A share has a lower bound, which is 0 if it is only reported."""
+    second_target: tuple[str, float] | None = None
 
 
 BASELINES = {
@@ -100,6 +108,16 @@ def cli(
 ) -> Use:
     name = re.sub(r" ?\S*\{(?:new|log)\}| --(id|quiet|for 1h)", "", lines)
     return Use(name, commands(lines, **options), necessary, "kubectl", target)
+
+
+def refused(name: str, key: str, request: str, timeout: int, writes: float, *, is_spread: bool = False) -> list[Use]:
+    """Returns the uses of failing calls. Their figure is the slowest call's time beyond its timeout."""
+    return sdk(
+        name,
+        lambda library: refusals(library, key, request, timeout, is_spread=is_spread),
+        target=("ratio", SLOWEST_REFUSAL),
+        second_target=("writes", writes),
+    )
 
 
 def pages(requests: int) -> Callable[[int], float]:
@@ -169,7 +187,26 @@ TABLE: dict[Scene, list[Use]] = {
         *sdk("rate limit in a loop", lambda library: loop(library, "take api"), target=LINEAR),
         *sdk("rate limit with spent", lambda library: loop(library, "spend api"), target=LINEAR),
     ],
-    scenes.EMBEDDED: sdk("CPU time per embedded worker", embedded_cpu, baseline=None, target=LINEAR),
+    scenes.EMBEDDED: sdk(
+        "CPU time per embedded worker", lambda library: embedded_cpu(library, "embedded"), baseline=None, target=LINEAR
+    ),
+    scenes.EMBEDDED_TASKS: sdk(
+        "CPU time per task", lambda library: embedded_cpu(library, "embedded-tasks"), baseline=None, target=LINEAR
+    ),
+    scenes.REFUSALS: [
+        *refused("slowest try, at once", "full", "", 0, 0.3),
+        *refused("slowest try, during 1 s", "full", "", 0, 0.3, is_spread=True),
+        *refused("slowest timeout, at once", "full", "", 200, 0.8),
+        *refused("slowest timeout, during 1 s", "full", "", 200, 0.3, is_spread=True),
+        *refused("slowest try of a lock", "taken", "lock", 0, 0.3),
+        *refused("slowest try of a rate", "spent", "rate", 0, 0.3),
+        *refused("slowest try of a worker", "tile:full", "", 0, 0.3),
+        *sdk("cancellation", lambda library: cancellations(library, "full"), target=LINEAR),
+        *sdk("slowest timeout without a controller", lambda library: outage(library, "free"), target=("ratio", 1)),
+        cli("sluice lock taken --timeout 0s -- true", DENIAL + BLOCKER + LOGIN, codes=(124,)),
+        cli("sluice rate-limit spent --timeout 0s", DENIAL + BLOCKER + LOGIN, codes=(124,)),
+        cli("sluice run --slots tile:full --timeout 0s -- true", DENIAL + BLOCKER + LOGIN, codes=(124,)),
+    ],
     scenes.RATES: [
         Use("Python: share with a burst of a tenth", share("sluice", "process"), None, None, ("share", 0.9)),
         Use(
@@ -199,6 +236,16 @@ TABLE: dict[Scene, list[Use]] = {
         Use("a team's sluice top for 5 s", team_top(5), None, "kubectl", ("growth of bytes", 1.2)),
         cli("sluice why pod-29", SNAPSHOT + 2, ("growth of bytes", 1.2), samples=2, is_member=True),
         cli("sluice limits", pages(2 + HEALTH), samples=2),
+    ],
+    scenes.BURSTS: [
+        *sdk("new locks at once", lambda library: burst(library, "job", "new-lock"), CLAIM + NEW_LOCK, **BURST),
+        Use(
+            "Python: new locks at once, as a member",
+            burst("sluice", "job", "new-lock", is_member=True),
+            CLAIM + NEW_LOCK,
+            **BURST,
+        ),
+        *sdk("new workers at once", lambda library: burst(library, "tile:{new}", ""), CLAIM + NEW_LOCK, target=LINEAR),
     ],
     scenes.QUEUE: [
         cli("sluice queue full", pages(SNAPSHOT), samples=2),
@@ -231,7 +278,10 @@ class Row:
     @property
     def quantities(self) -> dict[str, float]:
         figures = self.figures
-        quantities = {"requests": sum(figures.requests.values())}
+        writes = (count for kind, count in figures.requests.items() if kind.split()[0] not in ("GET", "LIST", "WATCH"))
+        quantities = {"requests": sum(figures.requests.values()), "writes": sum(writes)}
+        if figures.first_block is not None and self.usual:
+            quantities["first block"] = figures.first_block
         if self.use.target and self.use.target[0] == "share":
             return {**quantities, "share": figures.value}
         for name, other in (("ratio", self.baseline), ("growth", self.usual)):
@@ -243,7 +293,8 @@ class Row:
     def bounds(self) -> Iterator[tuple[float, str]]:
         """Yields the factor by which the row exceeds each bound, and a description."""
         quantities = self.quantities
-        bounds = [self.use.target, ("growth", 10), ("requests", 2 * self.necessary) if self.necessary else None]
+        requests = ("requests", 2 * self.necessary) if self.necessary else None
+        bounds = [self.use.target, self.use.second_target, ("growth", 10), requests]
         for name, bound in filter(None, bounds):
             if name == "share" and self.size > self.scene.size:
                 yield bound / max(quantities[name], 1e-9), f"share {quantities[name]:.2f} >= {bound:g}"
@@ -260,11 +311,12 @@ class Row:
         ratio = f"{quantities['ratio']:.2f} {self.use.baseline:7}" if "ratio" in quantities else ""
         growth = f"{quantities['growth']:.2f}" if "growth" in quantities else ""
         necessary = "" if self.necessary is None else f"{self.necessary:g}"
-        target = self.use.target[0] if self.use.target and self.use.target[1] else None
+        targets = [target for target in (self.use.target, self.use.second_target) if target and target[1]]
+        measured_targets = sum(name in quantities for name, _ in targets)
         verdicts = [
             f"{text} {'MISSED' if factor > 1 else 'reached'}"
             for index, (factor, text) in enumerate(self.bounds())
-            if factor > 1 or (index == 0 and target in quantities)
+            if factor > 1 or index < measured_targets
         ]
         columns = [self.use.name, f"{self.size} {self.scene.unit}", value, ratio, growth]
         columns += [f"{quantities['requests']:.2f}", necessary, f"{self.figures.received / 1e3:.1f}"]

@@ -1,7 +1,7 @@
 """The Python worker of `compare.py` and `uses.py`. The argument selects the library.
 
-A worker reads `COMMAND KEY [ARGUMENT]` lines, and prints the start, end and number of operations of each.
-`sluice` and `worker.rs` have all commands.
+A worker reads `COMMAND KEY [ARGUMENT]` lines, and prints the start, end and number of operations of each, or the
+microseconds that the table names. `sluice` and `worker.rs` have all commands.
 
 | command | operation |
 |---|---|
@@ -16,6 +16,10 @@ A worker reads `COMMAND KEY [ARGUMENT]` lines, and prints the start, end and num
 | `lock`, `unlock`, `lock-cycle`, `wait` | calls the lock manager |
 | `tasks` | runs ARGUMENT tasks that each hold a slot once |
 | `embedded` | runs one task for each of ARGUMENT workers of a new embedded family |
+| `embedded-tasks` | runs ARGUMENT tasks on a new embedded limit of 10 slots |
+| `refuse` | `REQUEST,CALLS,SPACING,TIMEOUT` in ms: calls that fail. The slowest's microseconds beyond its timeout |
+| `cancel` | cancels ARGUMENT tasks that wait for a full limit. The microseconds until all have ended |
+| `burst` | `REQUEST,CALLS`: runs tasks that each hold a distinct key. The microseconds until the first block starts |
 """
 
 import asyncio
@@ -32,16 +36,22 @@ Command = Callable[[str, str], object]
 HOLDER = "worker"
 
 REQUESTS: dict[str, Callable[[str], dict[str, Any]]] = {
+    "": lambda key: {"names": key},
     "own": lambda key: {"names": key, "own_claim": True},
     "id": lambda key: {"names": key, "id": "job"},
     "only-latest": lambda key: {"names": key, "only_latest": "job"},
     "max-hold": lambda key: {"names": key, "max_hold": 60},
     "proceed": lambda key: {"names": key, "own_claim": True, "if_unavailable": "proceed"},
     "with-lock": lambda key: {"names": key, "own_claim": True, "lock": key},
+    "lock": lambda key: {"names": [], "lock": key},
     "shared": lambda key: {"names": [], "own_claim": True, "shared": key},
     "new-lock": lambda key: {"names": [], "lock": f"{key}-{uuid.uuid4().hex}", "create_lock": True},
 }
 """The arguments of `concurrency()` for each kind of request. Pooling would hide the protocol's cost."""
+
+
+def microseconds(seconds: float) -> int:
+    return round(1e6 * seconds)
 
 
 def holding(hold: Hold) -> dict[str, Command]:
@@ -102,6 +112,47 @@ def sluice_commands() -> dict[str, Command]:
         client.close()
         return tasks
 
+    def embedded_tasks(key: str, tasks: str) -> int:
+        client = sluice.embedded({key: 10})
+        count = hold_each([client.concurrency(key)] * int(tasks))
+        client.close()
+        return count
+
+    async def refuse(key: str, request: str, calls: str, spacing: str, timeout: str) -> int:
+        seconds = int(timeout) / 1e3
+        options = {"timeout": seconds} if seconds else {"wait": False}
+
+        async def call(number: int) -> float:
+            await asyncio.sleep(number * int(spacing) / 1e3)
+            started = time.monotonic()
+            with suppress(sluice.NotFree, sluice.AcquireTimeout, sluice.Unavailable):
+                if request == "rate":
+                    await sluice.arate_limit(key, **options)
+                else:
+                    await sluice.concurrency(**REQUESTS[request](key), **options).__aenter__()
+                raise RuntimeError(f"{key} is not full")
+            return time.monotonic() - started - seconds
+
+        return microseconds(max(await asyncio.gather(*map(call, range(int(calls))))))
+
+    async def cancel(key: str, tasks: str) -> int:
+        waiting = asyncio.gather(*(sluice.concurrency(key).__aenter__() for _ in range(int(tasks))))
+        await asyncio.sleep(0.5)
+        started = time.monotonic()
+        waiting.cancel()
+        with suppress(asyncio.CancelledError):
+            await waiting
+        return microseconds(time.monotonic() - started)
+
+    async def burst(key: str, request: str, calls: str) -> int:
+        started = time.monotonic()
+
+        async def call(number: int) -> float:
+            async with sluice.concurrency(**REQUESTS[request](f"{key}-{number}")):
+                return time.monotonic() - started
+
+        return microseconds(min(await asyncio.gather(*map(call, range(int(calls))))))
+
     locks = sluice.client().locks
     return {
         **holding(hold),
@@ -116,6 +167,10 @@ def sluice_commands() -> dict[str, Command]:
         "wait": lambda key, _: locks.wait_for(key),
         "tasks": lambda key, tasks: hold_each([sluice.concurrency(key)] * int(tasks)),
         "embedded": embedded,
+        "embedded-tasks": embedded_tasks,
+        "refuse": lambda key, argument: asyncio.run(refuse(key, *argument.split(","))),
+        "cancel": lambda key, tasks: asyncio.run(cancel(key, tasks)),
+        "burst": lambda key, argument: asyncio.run(burst(key, *argument.split(","))),
     }
 
 

@@ -5,8 +5,8 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use futures::future::try_join_all;
 use sluice::api::{ConcurrencyLimitSpec, LockSpec};
 use sluice::client::{
-    Client, IfUnavailable, Limits, LockManager as _, Locks, Request, Slots, TryAcquireError,
-    Wait as _,
+    AcquireError, Client, IfUnavailable, Limits, LockManager as _, Locks, Request, Slots,
+    TryAcquireError, Wait as _,
 };
 
 type Result<T> = std::result::Result<T, Box<dyn std::error::Error>>;
@@ -21,7 +21,7 @@ struct Worker {
 }
 
 impl Worker {
-    /// Executes a command, and returns its number of operations.
+    /// Executes a command, and returns its number of operations, or its microseconds.
     async fn execute(&mut self, command: &str, key: &str, argument: &str) -> Result<usize> {
         let client = &self.client;
         match command {
@@ -64,9 +64,61 @@ impl Worker {
                 return hold_each(tasks.map(|_| client.concurrency(key))).await;
             }
             "embedded" => return embedded(key, argument.parse()?).await,
+            "embedded-tasks" => return embedded_tasks(key, argument.parse()?).await,
+            "refuse" => return self.refuse(key, argument).await,
+            "cancel" => return cancel(client, key, argument.parse()?).await,
+            "burst" => return self.burst(key, argument).await,
             _ => return Err(format!("unknown command {command}").into()),
         }
         Ok(1)
+    }
+
+    async fn refuse(&self, key: &str, argument: &str) -> Result<usize> {
+        let [kind, calls, spacing, timeout] = argument.split(',').collect::<Vec<_>>()[..] else {
+            return Err("expected REQUEST,CALLS,SPACING,TIMEOUT".into());
+        };
+        let spacing = Duration::from_millis(spacing.parse()?);
+        let timeout = Duration::from_millis(timeout.parse()?);
+        let calls = (0..calls.parse::<u32>()?).map(async |number| -> Result<Duration> {
+            tokio::time::sleep(spacing * number).await;
+            let started = Instant::now();
+            let rate = || self.client.rate_limit(key);
+            let result = match (kind, timeout.is_zero()) {
+                ("rate", true) => rate().try_acquire().await,
+                ("rate", false) => rate().timeout(timeout).acquire().await.map_err(Into::into),
+                (_, true) => self.request(key, kind)?.try_acquire().await.map(drop),
+                (_, false) => {
+                    let request = self.request(key, kind)?.timeout(timeout);
+                    request.acquire().await.map(drop).map_err(Into::into)
+                }
+            };
+            match result {
+                Ok(()) => Err(format!("{key} is not full").into()),
+                Err(
+                    TryAcquireError::Full { .. }
+                    | TryAcquireError::Acquire(
+                        AcquireError::Timeout { .. } | AcquireError::Unavailable(_),
+                    ),
+                ) => Ok(started.elapsed().saturating_sub(timeout)),
+                Err(error) => Err(error.into()),
+            }
+        });
+        let slowest = try_join_all(calls).await?.into_iter().max();
+        Ok(slowest.unwrap_or_default().as_micros().try_into()?)
+    }
+
+    async fn burst(&self, key: &str, argument: &str) -> Result<usize> {
+        let (kind, calls) = argument.split_once(',').ok_or("expected REQUEST,CALLS")?;
+        let started = Instant::now();
+        let calls = (0..calls.parse::<u32>()?).map(async |number| -> Result<Duration> {
+            let request = self.request(&format!("{key}-{number}"), kind)?;
+            let slots = request.acquire().await?;
+            let waited = started.elapsed();
+            slots.release().await?;
+            Ok(waited)
+        });
+        let first = try_join_all(calls).await?.into_iter().min();
+        Ok(first.unwrap_or_default().as_micros().try_into()?)
     }
 
     fn request(&self, key: &str, kind: &str) -> Result<Request> {
@@ -79,6 +131,7 @@ impl Worker {
             "max-hold" => slot.max_hold(Duration::from_secs(60)),
             "proceed" => slot.own_claim().if_unavailable(IfUnavailable::Proceed),
             "with-lock" => slot.own_claim().lock(key),
+            "lock" => self.client.request().lock(key),
             "shared" => self.client.request().own_claim().lock_shared(key),
             "new-lock" => self
                 .client
@@ -116,6 +169,24 @@ async fn embedded(key: &str, workers: usize) -> Result<usize> {
     let tasks = hold_each(requests).await?;
     client.close(CLOSE_TIMEOUT).await;
     Ok(tasks)
+}
+
+async fn embedded_tasks(key: &str, tasks: usize) -> Result<usize> {
+    let client = Client::embedded(Limits::new().slots(key, 10))?;
+    let tasks = hold_each((0..tasks).map(|_| client.concurrency(key))).await?;
+    client.close(CLOSE_TIMEOUT).await;
+    Ok(tasks)
+}
+
+async fn cancel(client: &Client, key: &str, tasks: usize) -> Result<usize> {
+    let mut waiting = Box::pin(hold_each((0..tasks).map(|_| client.concurrency(key))));
+    if let Ok(result) = tokio::time::timeout(Duration::from_millis(500), &mut waiting).await {
+        result?;
+        return Err(format!("{key} is not full").into());
+    }
+    let started = Instant::now();
+    drop(waiting);
+    Ok(started.elapsed().as_micros().try_into()?)
 }
 
 /// Returns the seconds since the Unix epoch, which all processes of a host agree on.
