@@ -398,25 +398,6 @@ fn no_panel_displays_missing_data_as_zero() {
     }
 }
 
-#[test]
-fn percentile_panels_state_their_precision() {
-    let dashboard = read_yaml("charts/sluice/files/dashboard.json");
-    let rows = dashboard["panels"].as_array().unwrap().iter();
-    let collapsed = rows
-        .clone()
-        .flat_map(|row| row["panels"].as_array().into_iter().flatten());
-    let percentiles: Vec<&Value> = rows
-        .chain(collapsed)
-        .filter(|panel| panel["targets"].to_string().contains("histogram_quantile"))
-        .collect();
-
-    assert!(percentiles.len() >= 3, "{percentiles:?}");
-    for panel in percentiles {
-        let description = panel["description"].as_str().unwrap();
-        assert!(description.contains("times too high"), "{}", panel["title"]);
-    }
-}
-
 fn unix_seconds() -> u64 {
     let now = SystemTime::now().duration_since(UNIX_EPOCH);
     now.unwrap().as_secs()

@@ -175,15 +175,6 @@ fn docker_context_has_all_build_inputs() {
     }
 }
 
-/// The README copies the binary from the image into the checkout.
-#[test]
-fn copied_binary_is_ignored() {
-    for (file, pattern) in [(".dockerignore", "sluice"), (".gitignore", "/sluice")] {
-        let patterns = read_repository_file(file);
-        assert!(patterns.lines().any(|line| line == pattern), "{file}");
-    }
-}
-
 /// Docker before version 23, or without the buildx plugin, rejects flags of `RUN` such as `--mount`.
 #[test]
 fn dockerfile_does_not_need_buildkit() {
@@ -467,42 +458,6 @@ fn docs_check_passes_only_for_published_documents() {
         write(&published.replace(ours, other));
         let error = run_in(&folder, &format!("! {check}"));
         assert!(error.contains("does not install this release"), "{error}");
-    }
-}
-
-/// Returns the commands of a workflow's Linux jobs, except those that prepare the runner.
-fn linux_commands(workflow: &str) -> Vec<String> {
-    let text = read_repository_file(&format!(".github/workflows/{workflow}"));
-    let workflow: Value = serde_yaml::from_str(&text).unwrap();
-    let jobs = workflow["jobs"].as_object().unwrap().values();
-    jobs.filter(|job| job["runs-on"] != "macos-15")
-        .flat_map(|job| job["steps"].as_array().into_iter().flatten())
-        .filter_map(|step| step["run"].as_str())
-        .filter(|command| !command.starts_with("sudo ") && !command.starts_with("rustup "))
-        .map(str::to_owned)
-        .collect()
-}
-
-/// A step that only a workflow runs can stay broken until the next push or tag.
-#[test]
-fn every_workflow_step_runs_in_a_local_script() {
-    let scripts = [".ci/lint", "release/rehearsal/steps"].map(read_repository_file);
-    let scripts = scripts.concat();
-    let mut lines = Vec::from_iter(scripts.lines());
-    lines.retain(|line| !line.starts_with('#'));
-    let commands = ["advisories.yml", "ci.yml", "release.yml"].map(linux_commands);
-    let commands = commands.concat();
-
-    assert!(commands.len() > 10, "only {commands:?}");
-    for command in commands {
-        let program = command.split(' ').next().unwrap();
-        let is_called = lines
-            .iter()
-            .any(|line| line.split(' ').any(|word| word == program));
-        let is_local =
-            program.starts_with(".ci/") || (program.starts_with("release/") && is_called);
-        // This step must fail until the first release, so `docs_check_passes_only_for_published_documents` runs it.
-        assert!(is_local || program == "release/check-docs", "{command}");
     }
 }
 

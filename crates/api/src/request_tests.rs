@@ -211,10 +211,14 @@ proptest! {
     }
 
     #[test]
-    fn parsing_annotations_never_panics(values in proptest::collection::vec(any::<Vec<u8>>(), names::REQUEST_ANNOTATIONS.len())) {
-        let texts: Vec<_> = values.iter().map(|v| String::from_utf8_lossy(v).into_owned()).collect();
-        let all = names::REQUEST_ANNOTATIONS.iter().map(|n| (*n).to_owned()).zip(texts).collect();
-        let _ = parse(&all);
+    fn any_text_in_one_annotation_is_rejected_or_keeps_the_request(
+        name in proptest::sample::select(&names::REQUEST_ANNOTATIONS[..]),
+        value in prop_oneof![any::<String>(), "[a-z0-9:/=,.\\- ]{0,12}"],
+    ) {
+        // Parsing stops at the first error, so the other annotations are valid.
+        let all = annotations(&[(names::SLOTS, "gpu"), (name, &value)]);
+        let is_ignored = parse(&all) == Ok(None);
+        prop_assert!(!is_ignored || name == names::SLOTS);
     }
 
     #[test]

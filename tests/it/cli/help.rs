@@ -34,8 +34,10 @@ fn overview_has_groups_examples_and_every_command() {
     }
 
     assert_eq!(run("help", 80).expect_success("help"), help.stdout);
-    assert_snapshot!("short_overview", run("-h", 80));
-    assert_snapshot!("no_command", run("", 80));
+    assert_eq!(run("-h", 80).expect_success("-h"), help.stdout);
+    let without_command = run("", 80);
+    assert_eq!(without_command.code, Some(2));
+    assert_eq!(without_command.stderr, help.stdout);
 }
 
 #[test]

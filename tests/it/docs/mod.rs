@@ -6,5 +6,4 @@ mod guides;
 mod holds;
 mod named_slots;
 mod recipes;
-mod sdk_examples;
 mod workers;

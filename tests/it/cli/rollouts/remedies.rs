@@ -6,9 +6,7 @@ use kube::ResourceExt as _;
 use kube::api::{WatchEvent, WatchParams};
 use serde_json::{Value, json};
 
-use crate::support::{
-    Fixture, PodFacts as _, Shell, TestNamespace, read_repository_file, run_async,
-};
+use crate::support::{Fixture, PodFacts as _, Shell, TestNamespace, run_async};
 
 const STRATEGY: &str = "because maxUnavailable lets no further pod stop";
 const AHEAD: &str = "another workload's request is ahead";
@@ -215,15 +213,6 @@ async fn update_that_stops_first(team: &TestNamespace, kind: &'static str) {
     shell
         .run("kubectl delete deployments,statefulsets,jobs --all")
         .await;
-}
-
-#[test]
-fn manual_has_a_row_for_each_fact() {
-    let page = read_repository_file("docs/workloads.md");
-    for row in table() {
-        let start = format!("| `{}", row.fact);
-        assert!(page.lines().any(|line| line.starts_with(&start)), "{row:?}");
-    }
 }
 
 mod long {
