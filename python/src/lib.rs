@@ -1,7 +1,7 @@
 //! The native part of the Python package `sluice`: a thin binding over the SDK. `sluice/` contains
 //! the Python part, and [docs/python.md](../../docs/python.md) is the user guide.
 //!
-//! Modules are layered, and each imports only from those after it (enforced by `tests/it/architecture.rs`):
+//! Modules are layered, and each imports only from those after it (enforced by `tests/repository/architecture.rs`):
 //!
 //! | module | purpose |
 //! |---|---|

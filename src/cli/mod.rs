@@ -1,7 +1,7 @@
 //! The `sluice` command-line tool: argument parsing and dispatch.
 //!
 //! Subcommands make no decisions about slots: they query a ledger, or use the SDK. Modules
-//! are layered, and each imports only from the rows below it (enforced by `tests/it/architecture.rs`):
+//! are layered, and each imports only from the rows below it (enforced by `tests/repository/architecture.rs`):
 //!
 //! | Module | Purpose |
 //! |---|---|

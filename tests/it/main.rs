@@ -7,8 +7,7 @@
 //! | [`chart`], [`policies`] | the Helm chart and its admission policies |
 //! | [`release`] | the release scripts |
 //! | [`cli`] | the CLI, end to end |
-//! | [`docs`] | the manual's commands, links and citations |
-//! | [`architecture`] | the layers of the crates, and their dependencies |
+//! | [`docs`] | the manual's commands |
 //! | [`scenarios`] | the controller, end to end |
 //! | [`sdk`] | the Rust SDK |
 //! | [`autoscaler`] | resizing a limit with a HorizontalPodAutoscaler |
@@ -27,7 +26,6 @@
 //! `tests/run --test it` runs these tests. A `mod timed` or `mod long` declares their tier; see tests/README.md.
 #![cfg(test)]
 
-mod architecture;
 mod autoscaler;
 mod chart;
 mod cli;

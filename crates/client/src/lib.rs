@@ -42,7 +42,7 @@
 //! [`Client::end`] before `process::exit`; in the other cases the claims are left to expire.
 
 // Layers, from the top. Each module depends only on the layers below it (enforced by
-// `tests/it/architecture.rs`), and code belongs in the lowest layer that has everything it needs.
+// `tests/repository/architecture.rs`), and code belongs in the lowest layer that has everything it needs.
 //
 // acquire, request, rate, rate_charge          the request API
 // builder, drain, worker, scope, locks, wait,  the rest of the public API

@@ -20,10 +20,14 @@ mod claim;
 mod command;
 mod control_plane;
 mod controller;
+#[path = "../../repository/files.rs"]
+mod files;
 mod finish;
 mod fixture;
 mod limit;
 pub(crate) mod machine;
+#[allow(dead_code, reason = "`tests/repository` uses the rest")]
+#[path = "../../repository/markdown.rs"]
 mod markdown;
 mod observe;
 mod paths;
@@ -48,9 +52,10 @@ pub(crate) use self::claim::{ClaimBuilder, SHORT_LEASE_SECONDS, phase_of, reason
 pub(crate) use self::command::{Output, run_async, run_to_exit, words};
 pub(crate) use self::control_plane::wait_for_crds;
 pub(crate) use self::controller::Fault;
+pub(crate) use self::files::{files, read_repository_file, repository};
 pub(crate) use self::fixture::{Fixture, FixtureBuilder, TestNamespace};
 pub(crate) use self::markdown::Markdown;
-pub(crate) use self::paths::{SLUICE, files, read_repository_file, repository};
+pub(crate) use self::paths::SLUICE;
 pub(crate) use self::pod::PodFacts;
 pub(crate) use self::proxy::{Link, Proxy};
 pub(crate) use self::proxy_response::ProxyResponse;

@@ -8,21 +8,24 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use crate::support::repository;
-use crate::support::{Output, files, read_repository_file, run_to_exit, words};
+use crate::files::{files, read_repository_file, repository};
+
+/// Runs Cargo in the repository, and returns its stdout.
+fn cargo<'a>(arguments: impl IntoIterator<Item = &'a str>) -> String {
+    let mut cargo = Command::new(env!("CARGO"));
+    let output = cargo
+        .args(arguments)
+        .current_dir(repository())
+        .output()
+        .unwrap();
+    assert!(output.status.success(), "{output:?}");
+    String::from_utf8(output.stdout).unwrap()
+}
 
 /// Returns the dependency tree of a package, one crate per line.
 fn crates_of(package: &str, arguments: &[&str]) -> String {
-    let tree = "tree --locked --edges normal,build --prefix none --package";
-    let mut cargo = Command::new(env!("CARGO"));
-    cargo.args(words(tree)).arg(package).args(arguments);
-    let Output {
-        code,
-        stdout: tree,
-        stderr,
-    } = run_to_exit(cargo.current_dir(repository()));
-    assert_eq!(code, Some(0), "{stderr}");
-    tree
+    let tree = "tree --locked --edges normal,build --prefix none --package".split(' ');
+    cargo(tree.chain([package]).chain(arguments.iter().copied()))
 }
 
 #[test]
@@ -372,8 +375,8 @@ fn client_feature_excludes_controller_and_cli() {
 #[test]
 fn only_final_artifacts_and_tests_select_a_kubernetes_version() {
     let versions = |package, arguments: &str| {
-        let arguments = words(&format!("--format '{{p}} {{f}}' {arguments}"));
-        let arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
+        let mut arguments = Vec::from_iter(arguments.split_whitespace());
+        arguments.extend(["--format", "{p} {f}"]);
         let tree = crates_of(package, &arguments);
         let line = tree.lines().find(|line| line.starts_with("k8s-openapi "));
         line.unwrap().matches("v1_").count()
@@ -417,14 +420,7 @@ fn sdks_and_testenv_do_not_depend_on_root_package() {
 }
 
 fn cargo_metadata() -> serde_json::Value {
-    let mut cargo = Command::new(env!("CARGO"));
-    cargo.args(words("metadata --offline --no-deps --format-version 1"));
-    let Output {
-        code,
-        stdout: metadata,
-        stderr,
-    } = run_to_exit(cargo.current_dir(repository()));
-    assert_eq!(code, Some(0), "{stderr}");
+    let metadata = cargo("metadata --offline --no-deps --format-version 1".split(' '));
     serde_json::from_str(&metadata).unwrap()
 }
 
@@ -433,8 +429,8 @@ fn cargo_metadata() -> serde_json::Value {
 fn every_suite_is_run() {
     let metadata = cargo_metadata();
     let defaults = metadata["workspace_default_members"].as_array().unwrap();
-    let scripts = ["tests/run", ".ci/long"]
-        .map(crate::support::read_repository_file)
+    let scripts = ["tests/run", ".ci/lint", ".ci/long"]
+        .map(read_repository_file)
         .concat();
     let listed: Vec<&str> = scripts.split([' ', '(', ')', '\n']).collect();
     for package in metadata["packages"].as_array().unwrap() {

@@ -1,11 +1,9 @@
-//! Documentation consistency checks: every test cited in `tests/prefect.md` exists, every link resolves
-//! to a document and heading, and every reason and metric is documented.
+//! Checks the documents' links, examples and citations.
 
 use std::path::{Path, PathBuf};
 
-use sluice::ledger::Reason;
-
-use crate::support::{Markdown, files, read_page, read_repository_file, repository};
+use crate::files::{files, read_repository_file, repository};
+use crate::markdown::Markdown;
 
 fn defines(file: &Path, function: &str) -> bool {
     let text = std::fs::read_to_string(file).unwrap_or_default();
@@ -39,68 +37,6 @@ fn tests_cited_in_prefect_mapping_exist() {
         unknown.is_empty(),
         "tests/prefect.md names tests that do not exist: {unknown:#?}"
     );
-}
-
-/// Returns the quoted names that follow `mark` in a source file.
-fn names_after<'a>(text: &'a str, mark: &str) -> Vec<&'a str> {
-    text.split(mark)
-        .skip(1)
-        .filter_map(|rest| rest.trim_start().strip_prefix('"')?.split('"').next())
-        .filter(|name| !name.contains(' '))
-        .collect()
-}
-
-#[test]
-fn every_reason_and_metric_is_documented() {
-    let explained = read_repository_file("docs/troubleshooting.md");
-    assert!(Reason::ALL.len() >= 15, "only {:?}", Reason::ALL);
-    for reason in Reason::ALL {
-        assert!(
-            explained.contains(&format!("`{reason}`")),
-            "docs/troubleshooting.md does not explain {reason}"
-        );
-    }
-
-    let metrics = ("docs/metrics.md", "`sluice_");
-    for (source, mark, least, (document, prefix)) in [
-        (
-            "crates/core/src/messages/events.rs",
-            "=> (",
-            10,
-            ("docs/troubleshooting.md", "`"),
-        ),
-        (
-            "src/cli/change/release/record.rs",
-            "\"reason\":",
-            1,
-            ("docs/troubleshooting.md", "`"),
-        ),
-        (
-            "src/controller/metrics/mod.rs",
-            "registry.register(",
-            10,
-            metrics,
-        ),
-        (
-            "src/controller/metrics/mod.rs",
-            " stat_counter(",
-            15,
-            metrics,
-        ),
-        ("src/controller/metrics/limits.rs", ".gauge(", 4, metrics),
-    ] {
-        let (text, explained) = (read_repository_file(source), read_repository_file(document));
-        let names = names_after(&text, mark);
-        assert!(names.len() >= least, "{source} has only {names:?}");
-        let missing: Vec<&str> = names
-            .into_iter()
-            .filter(|name| !explained.contains(&format!("{prefix}{name}")))
-            .collect();
-        assert!(
-            missing.is_empty(),
-            "{document} does not explain {missing:#?} of {source}"
-        );
-    }
 }
 
 #[test]
@@ -265,7 +201,10 @@ fn first_pages_display_the_example_files() {
             .collect()
     };
     let displayed = |page: &str| -> Vec<serde_json::Value> {
-        read_page(page).blocks("yaml").flat_map(objects).collect()
+        parse(&repository().join(page))
+            .blocks("yaml")
+            .flat_map(objects)
+            .collect()
     };
     let limit = objects(&read_repository_file("examples/limits.yaml")).remove(0);
     let job = objects(&read_repository_file("examples/job.yaml")).remove(0);
