@@ -158,6 +158,31 @@ spec:
                 - Paused
                 - Disabled
                 type: string
+              namespaceShares:
+                additionalProperties:
+                  description: Weight and maximum of one namespace.
+                  properties:
+                    maxSlots:
+                      description: Maximum number of slots that the namespace can hold. Replaces `maxSlotsPerNamespace`, and can be higher or lower.
+                      format: int32
+                      maximum: 1000000.0
+                      minimum: 1.0
+                      nullable: true
+                      type: integer
+                    weight:
+                      description: 'Weight of the namespace. Defaults to 1. A free slot goes to the waiting namespace with the fewest held slots per weight. Nothing is reserved or preempted. Requires `sharing: Fair`, and is not allowed with `decay`.'
+                      format: int32
+                      maximum: 100.0
+                      minimum: 1.0
+                      nullable: true
+                      type: integer
+                  type: object
+                description: Weights and maximums of individual namespaces, by name. They do not allow a namespace to use the limit; see `allowedNamespaces`. With `perWorker`, they apply to each worker.
+                maxProperties: 64
+                type: object
+                x-kubernetes-validations:
+                - message: a key of spec.namespaceShares must be the name of one namespace, such as team-a
+                  rule: self.all(k, k.size() <= 63 && k.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?$'))
               order:
                 default: Backfill
                 description: Queueing policy among waiting pods of equal priority. With `Backfill` (default), a pod that fits can overtake a blocked pod until that pod has waited `reserveAfterSeconds`. With `Strict`, no pod overtakes another.
@@ -248,7 +273,7 @@ spec:
                 type: integer
               sharing:
                 default: FirstCome
-                description: Fairness policy among waiting pods of equal priority. With `FirstCome` (default), the oldest pod is next. With `Fair`, the next pod is from the namespace that holds the fewest slots. Namespaces that hold equally many take turns. With `decay`, they share the rate equally.
+                description: Fairness policy among waiting pods of equal priority. With `FirstCome` (default), the oldest pod is next. With `Fair`, the next pod is from the namespace that holds the fewest slots per weight. Namespaces that hold equally many take turns. With `decay`, they share the rate equally.
                 enum:
                 - FirstCome
                 - Fair
@@ -321,6 +346,8 @@ spec:
               rule: '!has(oldSelf.startup) || has(self.startup)'
             - message: spec.pausedWorkers requires spec.perWorker; resume the workers before you remove it
               rule: '!has(self.pausedWorkers) || self.pausedWorkers.size() == 0 || has(self.perWorker)'
+            - message: 'a weight in spec.namespaceShares requires sharing: Fair, and cannot be combined with decay'
+              rule: '!has(self.namespaceShares) || (has(self.sharing) && self.sharing == ''Fair'' && !has(self.decay)) || self.namespaceShares.all(k, !has(self.namespaceShares[k].weight))'
           status:
             description: Current state of a `ConcurrencyLimit`. Written by the controller.
             nullable: true
