@@ -121,7 +121,7 @@ fn names_added_to_a_limit_in_use_are_granted_after_its_holders_finish() {
     embedded.set_limit("gpu", spec).unwrap();
     assert!(unnamed.names("gpu").is_err());
     let full = request().try_acquire().wait().unwrap_err().to_string();
-    assert!(full.contains("holders without a slot name"), "{full}");
+    assert!(full.contains("holders without slot names"), "{full}");
     drop(unnamed);
     assert_eq!(
         request().acquire().wait().unwrap().name("gpu").unwrap(),

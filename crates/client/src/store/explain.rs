@@ -410,13 +410,9 @@ fn detail(
     reported: Option<&StatusMessage>,
 ) -> String {
     if let Some(reported) = reported {
-        // The message can be old, and has neither descriptions nor the holders of other namespaces.
-        let blamed = statuses.iter().filter(|status| reported.blames(status));
-        let mut blamed: Vec<LimitStatus> = blamed.cloned().collect();
-        abbreviate(&mut blamed);
-        let holders = blamed
-            .first()
-            .and_then(|status| holders(status.found.as_ref()?));
+        // The message can be old, and lacks the names of claims and the holders of other namespaces.
+        let blamed = statuses.iter().find(|status| reported.blames(status));
+        let holders = blamed.and_then(|status| holders(status.found.as_ref()?));
         let held_by =
             holders.map_or_else(String::new, |holders| format!("; now held by {holders}"));
         return reported.displayed(waited.duration) + &held_by;
