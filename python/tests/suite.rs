@@ -10,7 +10,7 @@ mod controller;
 #[path = "suite/environment.rs"]
 mod environment;
 #[expect(dead_code, reason = "shared with the integration tests")]
-#[path = "../../tests/it/support/markdown.rs"]
+#[path = "../../tests/repository/markdown.rs"]
 mod markdown;
 
 use std::fs;
