@@ -44,7 +44,8 @@ fn over_share(change: &LimitChange, new: &Limit) -> Option<String> {
     // The share bounds held slots, and a take holds none.
     let mut holders = change.fresh.iter().filter(|it| !it.rate);
     holders.find_map(|granted| {
-        let namespace = granted.namespace.as_deref().unwrap_or_default();
+        let own = &change.object_ref.namespace;
+        let namespace = granted.namespace.as_deref().unwrap_or(own);
         let most = new.max_of(namespace)?;
         let held = new.status.entries().filter(|it| !it.rate);
         let theirs = held.filter(|it| it.namespace == granted.namespace);
