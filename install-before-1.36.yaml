@@ -242,6 +242,39 @@ spec:
                 - Paused
                 - Disabled
                 type: string
+              namespaceShares:
+                additionalProperties:
+                  description: Weight and maximum of one namespace.
+                  properties:
+                    maxSlots:
+                      description: Maximum number of slots that the namespace can
+                        hold. Replaces `maxSlotsPerNamespace`, and can be higher or
+                        lower.
+                      format: int32
+                      maximum: 1000000
+                      minimum: 1
+                      nullable: true
+                      type: integer
+                    weight:
+                      description: 'Weight of the namespace. Defaults to 1. A free
+                        slot goes to the waiting namespace with the fewest held slots
+                        per weight. Nothing is reserved or preempted. Requires `sharing:
+                        Fair`, and is not allowed with `decay`.'
+                      format: int32
+                      maximum: 100
+                      minimum: 1
+                      nullable: true
+                      type: integer
+                  type: object
+                description: Weights and maximums of individual namespaces, by name.
+                  They do not allow a namespace to use the limit; see `allowedNamespaces`.
+                  With `perWorker`, they apply to each worker.
+                maxProperties: 64
+                type: object
+                x-kubernetes-validations:
+                - message: a key of spec.namespaceShares must be the name of one namespace,
+                    such as team-a
+                  rule: self.all(k, k.size() <= 63 && k.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?$'))
               order:
                 default: Backfill
                 description: Queueing policy among waiting pods of equal priority.
@@ -365,9 +398,9 @@ spec:
                 default: FirstCome
                 description: Fairness policy among waiting pods of equal priority.
                   With `FirstCome` (default), the oldest pod is next. With `Fair`,
-                  the next pod is from the namespace that holds the fewest slots.
-                  Namespaces that hold equally many take turns. With `decay`, they
-                  share the rate equally.
+                  the next pod is from the namespace that holds the fewest slots per
+                  weight. Namespaces that hold equally many take turns. With `decay`,
+                  they share the rate equally.
                 enum:
                 - FirstCome
                 - Fair
@@ -495,6 +528,10 @@ spec:
                 before you remove it
               rule: '!has(self.pausedWorkers) || self.pausedWorkers.size() == 0 ||
                 has(self.perWorker)'
+            - message: 'a weight in spec.namespaceShares requires sharing: Fair, and
+                cannot be combined with decay'
+              rule: '!has(self.namespaceShares) || (has(self.sharing) && self.sharing
+                == ''Fair'' && !has(self.decay)) || self.namespaceShares.all(k, !has(self.namespaceShares[k].weight))'
           status:
             description: Current state of a `ConcurrencyLimit`. Written by the controller.
             nullable: true
