@@ -113,7 +113,7 @@ pub fn run_many(batch: &Batch, progress: impl Fn(u64) + Sync) -> Summary {
 
 /// Coverage targets for a batch of a few thousand seeds: each fault, and each row of the recovery table. A missed target
 /// indicates a gap in the simulation.
-pub const MUST_BE_REACHED: [&str; 112] = [
+pub const MUST_BE_REACHED: [&str; 113] = [
     "response: 409",
     "response: 422",
     "response: 429",
@@ -184,6 +184,7 @@ pub const MUST_BE_REACHED: [&str; 112] = [
     "users: removed a gate manually",
     "users: replaced a limit or lock",
     "users: resized a limit",
+    "users: changed a namespace's share",
     "users: took the name of a derived limit",
     "users: touched a limit or lock",
     "pod: attempt raised",

@@ -10,8 +10,8 @@ use sluice::ledger::testing::lock;
 use sluice::ledger::testing::server::{entries, limit};
 use sluice::ledger::testing::set_worker_paused;
 use sluice::ledger::{
-    Admits, Decay, FamilySpec, LOCK_SLOTS, LimitKey, LimitKind, LimitSpec, Mode, Operator, Order,
-    ReleasePolicy, Requirement, Sharing, Span, Uid,
+    Admits, Decay, FamilySpec, LOCK_SLOTS, LimitKey, LimitKind, LimitSpec, Mode, NamespaceShare,
+    Operator, Order, ReleasePolicy, Requirement, Sharing, Span, Uid,
 };
 
 use super::{Simulation, main_namespace, other_namespace};
@@ -111,6 +111,24 @@ impl Simulation {
             self.server.edit_spec(&key, |spec| spec.capacity = slots);
             self.reach("users: resized a limit");
         }
+    }
+
+    /// Gives one namespace its own weight and maximum, in the shared limit or in a family.
+    pub(super) fn change_share(&mut self) {
+        let key = if self.rng.one_in(3) {
+            limit("fam")
+        } else {
+            other_namespace("wide")
+        };
+        let namespace = self.rng.one_of(&["ns", "other"]);
+        let weight = self.rng.one_of(&[None, Some(2), Some(100)]);
+        let max = self.rng.one_of(&[None, Some(1), Some(3)]);
+        self.server.edit_spec(&key, |spec| {
+            let weight = weight.filter(|_| spec.sharing == Sharing::Fair);
+            let share = NamespaceShare { weight, max };
+            spec.namespace_shares.insert(namespace.into(), share);
+        });
+        self.reach("users: changed a namespace's share");
     }
 
     /// Reports slots that are in use outside Sluice.

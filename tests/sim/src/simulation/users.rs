@@ -81,10 +81,11 @@ enum UserAction {
     CleanUp,
     UseClaims,
     ReportExternalUsage,
+    ChangeShare,
 }
 
 /// The actions, with their weights. Changing a weight or the order changes every seed.
-const ACTIONS: [(UserAction, u64); 23] = [
+const ACTIONS: [(UserAction, u64); 24] = [
     (UserAction::CreatePod, 18),
     (UserAction::DeletePod, 1),
     (UserAction::EditRequest, 2),
@@ -108,6 +109,7 @@ const ACTIONS: [(UserAction, u64); 23] = [
     (UserAction::UseClaims, 12),
     (UserAction::ReportExternalUsage, 1),
     (UserAction::PauseWorker, 1),
+    (UserAction::ChangeShare, 1),
 ];
 
 /// The request of a new pod.
@@ -160,6 +162,7 @@ impl Simulation {
             UserAction::DeletePod => self.delete_pod(),
             UserAction::EditRequest => self.edit_request(),
             UserAction::Resize => self.resize(),
+            UserAction::ChangeShare => self.change_share(),
             UserAction::FlipMode => self.flip_mode(),
             UserAction::DeleteLimit => self.delete_limit(),
             UserAction::CreateLimits => self.create_limits(),
