@@ -113,8 +113,15 @@ impl Generator {
 
     /// Reports usage for a limit that is known to exist, because it has a holder or a report.
     fn report(&mut self, model: &Model) -> Option<Action> {
+        // An old report of 0 does not retain a worker's limit.
+        let reported: Vec<&Key> = model
+            .reports
+            .iter()
+            .filter(|(key, slots)| **slots > 0 || model.manifests.spec(key).is_some())
+            .map(|(key, _)| key)
+            .collect();
         if self.one_in(2)
-            && let Some(key) = self.rng.choice(model.reports.keys())
+            && let Some(key) = self.rng.choice(reported)
         {
             let slots = self.one_of(&[None, Some(0), Some(1), Some(3)]);
             return Some(Action::Report(key.clone(), slots));
