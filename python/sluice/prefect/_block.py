@@ -1,7 +1,5 @@
 """`contextlib.contextmanager` for blocks that hold slots: signal-safe, and checked when used as a decorator."""
 
-from __future__ import annotations
-
 import contextlib
 import functools
 import traceback as tracebacks

@@ -1,7 +1,5 @@
 """An LRU cache of what is known about each limit. Concurrent calls share one read of its settings."""
 
-from __future__ import annotations
-
 import functools
 import math
 import time

@@ -8,8 +8,6 @@ Beyond the seven methods of the protocol, Prefect has three implicit requirement
 - Nested transactions release an inner key twice. So releasing a free lock is not an error.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 import sluice

@@ -1,7 +1,5 @@
 """Code shared by the sync and async functions."""
 
-from __future__ import annotations
-
 import hashlib
 from uuid import UUID
 

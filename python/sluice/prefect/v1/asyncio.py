@@ -1,7 +1,5 @@
 """A drop-in replacement for `prefect.concurrency.v1.asyncio`."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator
 from contextlib import asynccontextmanager
 from uuid import UUID

@@ -1,7 +1,5 @@
 """A drop-in replacement for `prefect.concurrency.v1.sync`."""
 
-from __future__ import annotations
-
 from collections.abc import Generator
 from uuid import UUID
 
