@@ -118,7 +118,7 @@ impl Simulation {
         let key = if self.rng.one_in(3) {
             limit("fam")
         } else {
-            other_namespace("wide")
+            LimitKey::new(LimitKind::Limit, other_namespace(), "wide".into())
         };
         let namespace = self.rng.one_of(&["ns", "other"]);
         let weight = self.rng.one_of(&[None, Some(2), Some(100)]);
