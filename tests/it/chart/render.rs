@@ -362,6 +362,8 @@ async fn alerts_about_the_controller_have_the_namespace_of_the_release() {
         "template",
         "sluice",
         &chart(),
+        "--kube-version",
+        NEWEST,
         "--namespace",
         "2024",
         "--set",

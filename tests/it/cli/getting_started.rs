@@ -243,13 +243,12 @@ async fn wait_and_denial_messages_give_the_cause() {
     // A second limit with that name would be counted separately.
     let open = json!({"slots": 1, "allowedNamespaces": {"from": "All"}});
     other.create_limit("arnold", open).await;
-    let hint = format!("use {}/arnold to refer to it", other.namespace());
+    let hint = format!("write {}/arnold to use it", other.namespace());
     let Output { code, stderr, .. } = run(&fixture, "run --slots arnold", "true");
     assert_eq!(code, Some(123), "{stderr}");
     assert!(stderr.contains(&hint), "{stderr}");
     own.pod("render").slots("arnold").create().await;
     let message = own.wait_for_event("render", "LimitNotFound").await;
-    let hint = format!("write {}/arnold to use it", other.namespace());
     assert!(message.contains(&hint), "{message}");
     assert_eq!(why(&fixture, "render").1, message);
     own.delete_pod("render").await;
