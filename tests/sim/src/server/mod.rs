@@ -162,8 +162,8 @@ pub struct Server {
     /// The configuration.
     pub setup: Setup,
     state: State,
-    /// The events, by namespace and name.
-    events: BTreeMap<(Name, String), sluice::controller::transport::NewEvent>,
+    /// The events and the controllers that wrote them, by namespace and name.
+    events: BTreeMap<(Name, String), (usize, sluice::controller::transport::NewEvent)>,
 }
 
 impl Server {

@@ -134,19 +134,19 @@ pub(crate) fn limit_kind(kind: Kind) -> Option<LimitKind> {
 
 impl Server {
     /// Stores an event. The controller takes a conflict for success, so two events with one name
-    /// would lose the second.
-    fn create_event(&mut self, event: &NewEvent) -> Result<(), Failure> {
+    /// would lose the second. Only rival leaders of one term, which have no election, cannot avoid that.
+    fn create_event(&mut self, from: usize, event: &NewEvent) -> Result<(), Failure> {
         let name = event.name();
-        match self
-            .events
-            .insert((event.namespace.clone(), name.clone()), event.clone())
-        {
-            None => Ok(()),
-            Some(stored) if stored == *event => {
-                Err(Failure::Conflict(format!("event {name} already exists")))
-            }
-            Some(_) => crate::bug("two different events have one name"),
+        let key = (event.namespace.clone(), name.clone());
+        let Some((writer, stored)) = self.events.get(&key) else {
+            self.events.insert(key, (from, event.clone()));
+            return Ok(());
+        };
+        let is_from_rival = *writer != from && stored.time == event.time;
+        if stored != event && !is_from_rival {
+            crate::bug("two different events have one name");
         }
+        Err(Failure::Conflict(format!("event {name} already exists")))
     }
 
     /// Handles a controller's request.
@@ -164,7 +164,7 @@ impl Server {
                 let by = Writer::Controller(from);
                 self.delete_claim(by, deletion).map(|()| Reply::Done)
             }
-            Call::Event(event) => self.create_event(event).map(|()| Reply::Done),
+            Call::Event(event) => self.create_event(from, event).map(|()| Reply::Done),
             Call::Page(scope) => Ok(Reply::Page(self.page(scope.as_ref()))),
             Call::GetLease => Ok(Reply::Lease(self.lease().cloned())),
             Call::PutLease(base, record) => {
