@@ -83,7 +83,7 @@ async fn errors_name_the_object_and_the_fix() {
         (
             "queue gpu:w",
             format!("limit {ns}/gpu:w does not exist"),
-            "is not per worker: use gpu",
+            "is not per worker: request gpu",
         ),
         (
             "why pod",

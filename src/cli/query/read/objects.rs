@@ -39,7 +39,8 @@ impl Query<'_> {
             self.read_limits(reach, &mut objects, &mut denials).await?;
 
             // The limits alone often show that the requests of these namespaces are not enough.
-            let mut needed = Reach::needed(self.keys, &objects.limits, &[]);
+            let mut needed =
+                Reach::needed(self.keys, &objects.limits, &objects.visibility.limits, &[]);
             if needed <= reach {
                 let reader = Reader {
                     server: self.server,
@@ -50,7 +51,12 @@ impl Query<'_> {
                 objects.requests = requests.into_iter().map(Arc::new).collect();
                 self.read_requested_limits(&mut objects, &mut denials)
                     .await?;
-                needed = Reach::needed(self.keys, &objects.limits, &objects.requests);
+                needed = Reach::needed(
+                    self.keys,
+                    &objects.limits,
+                    &objects.visibility.limits,
+                    &objects.requests,
+                );
             }
             if needed <= reach {
                 break (objects, denials);

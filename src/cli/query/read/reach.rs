@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use crate::cli::query::model::leases;
 use crate::cli::query::model::request::RequestInfo;
+use crate::cli::query::model::visibility::Coverage;
 use crate::ledger::{Admits, LimitKey, LimitObject};
 
 /// The objects that a snapshot needs, from the fewest to the most.
@@ -23,9 +24,11 @@ pub(super) enum Reach {
 
 impl Reach {
     /// Returns the reach that the queues of `keys` need, according to the objects read so far.
+    /// `coverage` is that of `limits`.
     pub(super) fn needed(
         keys: &BTreeSet<LimitKey>,
         limits: &[LimitObject],
+        coverage: &Coverage,
         requests: &[Arc<RequestInfo>],
     ) -> Self {
         let involved = involved(keys, requests);
@@ -51,7 +54,7 @@ impl Reach {
         };
         if involved.iter().all(is_known) {
             Self::Namespaces
-        } else if requests.iter().any(lacks_shared_limit) {
+        } else if *coverage == Coverage::Cluster && requests.iter().any(lacks_shared_limit) {
             // Only its holders show whether it was deleted.
             Self::Cluster
         } else {
