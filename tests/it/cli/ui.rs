@@ -133,6 +133,8 @@ async fn rows_search_and_scroll_position_survive_updates_and_navigation() {
     );
     assert_ne!(top, 0);
     wait_for_text(&fixture, &browser, ".answer", "Next in the queue").await;
+    let overflow = browser.run("return document.documentElement.scrollWidth - innerWidth");
+    assert!(overflow.as_i64().unwrap() <= 0, "{overflow}");
     browser.run("history.back()");
     wait_for_text(&fixture, &browser, ".queue", "aaab").await;
     assert_eq!(browser.run("return scrollY"), top);
