@@ -20,8 +20,9 @@ function h(name, attributes, ...children) {
   for (const { dataset } of node.children) {
     const { key } = dataset;
     if (!key) continue;
-    repeats.set(key, (repeats.get(key) ?? 0) + 1);
-    dataset.key = `${repeats.get(key)} ${key}`;
+    const earlier = repeats.get(key) ?? 0;
+    repeats.set(key, earlier + 1);
+    if (earlier) dataset.key = `${key} ${earlier}`;
   }
   return node;
 }
