@@ -20,7 +20,7 @@
 - {story: two separators, rule: names-valid, verdict: refused, message: invalid entry "a-_b", spec: {slotNames: [a-_b]}}
 - {story: a letter outside ASCII, rule: names-valid, verdict: refused, message: invalid entry "é", spec: {slotNames: [é]}}
 - {story: a trailing newline, rule: names-valid, verdict: refused, spec: {slotNames: ["a\n"]}}
-- {story: an empty list, verdict: refused, message: should have at least 1 items, steps: [{spec: {slotNames: []}}]}
+- {story: an empty list, verdict: refused, message: have at least 1 item, steps: [{spec: {slotNames: []}}]}
 - {story: distinct names, rule: names-distinct, verdict: accepted, spec: {slotNames: [amber, birch]}}
 - {story: a name twice, rule: names-distinct, verdict: refused, spec: {slotNames: [amber, birch, amber]}}
 - {story: the duplicate is in the message, rule: names-distinct, verdict: refused, message: key birch already exists,
