@@ -3708,8 +3708,8 @@ spec:
           : 'supported annotations are sluice.dev/slots, locks, rate-limits, timeout, on-timeout, priority, if-missing and only-latest; set sluice.dev/worker as a label'))
         + object.metadata.?labels.orValue({}).filter(k, k in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest']
             && !(k in object.metadata.?annotations.orValue({})
-              && string(object.metadata.labels[k]).split(',').map(e, e.trim()).join(',')
-              == string(object.metadata.?annotations.orValue({})[k]).split(',').map(e, e.trim()).join(',')))
+              && (size(object.metadata.labels[k]) > 4096 ? string(object.metadata.labels[k]) : string(object.metadata.labels[k]).split(',').map(e, e.trim()).join(','))
+              == (size(object.metadata.?annotations.orValue({})[k]) > 4096 ? string(object.metadata.?annotations.orValue({})[k]) : string(object.metadata.?annotations.orValue({})[k]).split(',').map(e, e.trim()).join(','))))
           .map(k, 'label ' + k + ' has no effect: use annotations to request slots and locks, and move it to ' + 'metadata.' + 'annotations')
         + ((object.metadata.?annotations.orValue({})[?'sluice.dev/on-timeout'].orValue('') == 'Fail' && !('sluice.dev/timeout' in object.metadata.?annotations.orValue({})))
           ? ['annotation sluice.dev/on-timeout has no effect without a timeout: remove it, or add sluice.dev/timeout, such as 1h'] : []))
@@ -3720,8 +3720,8 @@ spec:
           : 'supported annotations are sluice.dev/slots, locks, rate-limits, timeout, on-timeout, priority, if-missing and only-latest; set sluice.dev/worker as a label'))
         + oldObject.metadata.?labels.orValue({}).filter(k, k in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest']
             && !(k in oldObject.metadata.?annotations.orValue({})
-              && string(oldObject.metadata.labels[k]).split(',').map(e, e.trim()).join(',')
-              == string(oldObject.metadata.?annotations.orValue({})[k]).split(',').map(e, e.trim()).join(',')))
+              && (size(oldObject.metadata.labels[k]) > 4096 ? string(oldObject.metadata.labels[k]) : string(oldObject.metadata.labels[k]).split(',').map(e, e.trim()).join(','))
+              == (size(oldObject.metadata.?annotations.orValue({})[k]) > 4096 ? string(oldObject.metadata.?annotations.orValue({})[k]) : string(oldObject.metadata.?annotations.orValue({})[k]).split(',').map(e, e.trim()).join(','))))
           .map(k, 'label ' + k + ' has no effect: use annotations to request slots and locks, and move it to ' + 'metadata.' + 'annotations')
         + ((oldObject.metadata.?annotations.orValue({})[?'sluice.dev/on-timeout'].orValue('') == 'Fail' && !('sluice.dev/timeout' in oldObject.metadata.?annotations.orValue({})))
           ? ['annotation sluice.dev/on-timeout has no effect without a timeout: remove it, or add sluice.dev/timeout, such as 1h'] : [])))).size() > 0
@@ -3906,8 +3906,8 @@ spec:
           : 'supported annotations are sluice.dev/slots, locks, rate-limits, timeout, on-timeout, priority, if-missing and only-latest; set sluice.dev/worker as a label'))
         + object.metadata.?labels.orValue({}).filter(k, k in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest']
             && !(k in object.metadata.?annotations.orValue({})
-              && string(object.metadata.labels[k]).split(',').map(e, e.trim()).join(',')
-              == string(object.metadata.?annotations.orValue({})[k]).split(',').map(e, e.trim()).join(',')))
+              && (size(object.metadata.labels[k]) > 4096 ? string(object.metadata.labels[k]) : string(object.metadata.labels[k]).split(',').map(e, e.trim()).join(','))
+              == (size(object.metadata.?annotations.orValue({})[k]) > 4096 ? string(object.metadata.?annotations.orValue({})[k]) : string(object.metadata.?annotations.orValue({})[k]).split(',').map(e, e.trim()).join(','))))
           .map(k, 'label ' + k + ' has no effect: use annotations to request slots and locks, and move it to ' + 'metadata.' + 'annotations')
         + ((object.metadata.?annotations.orValue({})[?'sluice.dev/on-timeout'].orValue('') == 'Fail' && !('sluice.dev/timeout' in object.metadata.?annotations.orValue({})))
           ? ['annotation sluice.dev/on-timeout has no effect without a timeout: remove it, or add sluice.dev/timeout, such as 1h'] : []))
@@ -3918,8 +3918,8 @@ spec:
           : 'supported annotations are sluice.dev/slots, locks, rate-limits, timeout, on-timeout, priority, if-missing and only-latest; set sluice.dev/worker as a label'))
         + oldObject.metadata.?labels.orValue({}).filter(k, k in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest']
             && !(k in oldObject.metadata.?annotations.orValue({})
-              && string(oldObject.metadata.labels[k]).split(',').map(e, e.trim()).join(',')
-              == string(oldObject.metadata.?annotations.orValue({})[k]).split(',').map(e, e.trim()).join(',')))
+              && (size(oldObject.metadata.labels[k]) > 4096 ? string(oldObject.metadata.labels[k]) : string(oldObject.metadata.labels[k]).split(',').map(e, e.trim()).join(','))
+              == (size(oldObject.metadata.?annotations.orValue({})[k]) > 4096 ? string(oldObject.metadata.?annotations.orValue({})[k]) : string(oldObject.metadata.?annotations.orValue({})[k]).split(',').map(e, e.trim()).join(','))))
           .map(k, 'label ' + k + ' has no effect: use annotations to request slots and locks, and move it to ' + 'metadata.' + 'annotations')
         + ((oldObject.metadata.?annotations.orValue({})[?'sluice.dev/on-timeout'].orValue('') == 'Fail' && !('sluice.dev/timeout' in oldObject.metadata.?annotations.orValue({})))
           ? ['annotation sluice.dev/on-timeout has no effect without a timeout: remove it, or add sluice.dev/timeout, such as 1h'] : []))))
@@ -4350,18 +4350,18 @@ spec:
       ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest'].map(k, [k]
         + [dyn(object.metadata.?annotations.orValue({})), dyn(variables.jobAnnotations), dyn(variables.podAnnotations)]
           .filter(place, k in place && !(k in variables.effective
-            && string(place[k]).split(',').map(e, e.trim()).join(',')
-            == string(variables.effective[k]).split(',').map(e, e.trim()).join(',')))
-          .map(place, string(place[k]).split(',').map(e, e.trim()).join(',')))
+            && (size(place[k]) > 4096 ? string(place[k]) : string(place[k]).split(',').map(e, e.trim()).join(','))
+            == (size(variables.effective[k]) > 4096 ? string(variables.effective[k]) : string(variables.effective[k]).split(',').map(e, e.trim()).join(','))))
+          .map(place, (size(place[k]) > 4096 ? string(place[k]) : string(place[k]).split(',').map(e, e.trim()).join(','))))
         .filter(mistake, mistake.size() > 1)
   - name: requestLabels
     expression: >-
       ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest'].map(k, [k]
         + [dyn(object.metadata.?labels.orValue({})), dyn(variables.job.?metadata.?labels.orValue({})), dyn(variables.podLabels)]
           .filter(place, k in place && !(k in variables.effective
-            && string(place[k]).split(',').map(e, e.trim()).join(',')
-            == string(variables.effective[k]).split(',').map(e, e.trim()).join(',')))
-          .map(place, string(place[k]).split(',').map(e, e.trim()).join(',')))
+            && (size(place[k]) > 4096 ? string(place[k]) : string(place[k]).split(',').map(e, e.trim()).join(','))
+            == (size(variables.effective[k]) > 4096 ? string(variables.effective[k]) : string(variables.effective[k]).split(',').map(e, e.trim()).join(','))))
+          .map(place, (size(place[k]) > 4096 ? string(place[k]) : string(place[k]).split(',').map(e, e.trim()).join(','))))
         .filter(mistake, mistake.size() > 1)
   # Adding the timeout makes a stored `Fail` take effect, and so is a new mistake.
   - name: failedReplicas
@@ -4435,18 +4435,18 @@ spec:
       ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest'].map(k, [k]
         + [dyn(oldObject.metadata.?annotations.orValue({})), dyn(variables.old_jobAnnotations), dyn(variables.old_podAnnotations)]
           .filter(place, k in place && !(k in variables.old_effective
-            && string(place[k]).split(',').map(e, e.trim()).join(',')
-            == string(variables.old_effective[k]).split(',').map(e, e.trim()).join(',')))
-          .map(place, string(place[k]).split(',').map(e, e.trim()).join(',')))
+            && (size(place[k]) > 4096 ? string(place[k]) : string(place[k]).split(',').map(e, e.trim()).join(','))
+            == (size(variables.old_effective[k]) > 4096 ? string(variables.old_effective[k]) : string(variables.old_effective[k]).split(',').map(e, e.trim()).join(','))))
+          .map(place, (size(place[k]) > 4096 ? string(place[k]) : string(place[k]).split(',').map(e, e.trim()).join(','))))
         .filter(mistake, mistake.size() > 1)
   - name: old_requestLabels
     expression: >-
       ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest'].map(k, [k]
         + [dyn(oldObject.metadata.?labels.orValue({})), dyn(variables.old_job.?metadata.?labels.orValue({})), dyn(variables.old_podLabels)]
           .filter(place, k in place && !(k in variables.old_effective
-            && string(place[k]).split(',').map(e, e.trim()).join(',')
-            == string(variables.old_effective[k]).split(',').map(e, e.trim()).join(',')))
-          .map(place, string(place[k]).split(',').map(e, e.trim()).join(',')))
+            && (size(place[k]) > 4096 ? string(place[k]) : string(place[k]).split(',').map(e, e.trim()).join(','))
+            == (size(variables.old_effective[k]) > 4096 ? string(variables.old_effective[k]) : string(variables.old_effective[k]).split(',').map(e, e.trim()).join(','))))
+          .map(place, (size(place[k]) > 4096 ? string(place[k]) : string(place[k]).split(',').map(e, e.trim()).join(','))))
         .filter(mistake, mistake.size() > 1)
   - name: old_failedReplicas
     expression: >-
@@ -6031,8 +6031,8 @@ spec:
           : 'supported annotations are sluice.dev/slots, locks, rate-limits, timeout, on-timeout, priority, if-missing and only-latest; set sluice.dev/worker as a label'))
         + object.metadata.?labels.orValue({}).filter(k, k in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest']
             && !(k in object.metadata.?annotations.orValue({})
-              && string(object.metadata.labels[k]).split(',').map(e, e.trim()).join(',')
-              == string(object.metadata.?annotations.orValue({})[k]).split(',').map(e, e.trim()).join(','))
+              && (size(object.metadata.labels[k]) > 4096 ? string(object.metadata.labels[k]) : string(object.metadata.labels[k]).split(',').map(e, e.trim()).join(','))
+              == (size(object.metadata.?annotations.orValue({})[k]) > 4096 ? string(object.metadata.?annotations.orValue({})[k]) : string(object.metadata.?annotations.orValue({})[k]).split(',').map(e, e.trim()).join(',')))
             && (!variables.isOfOperator || ((k.matches('^sluice(([.-][a-z]+)?[/.](slot|lock|rate-limit)s?)?$')
               || (!(k in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest'])
                 && !['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].exists(r, r in object.metadata.?annotations.orValue({}))))
@@ -6346,18 +6346,18 @@ spec:
       ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest'].map(k, [k]
         + [dyn(object.metadata.?annotations.orValue({})), dyn(variables.jobAnnotations), dyn(variables.podAnnotations)]
           .filter(place, k in place && !(k in variables.effective
-            && string(place[k]).split(',').map(e, e.trim()).join(',')
-            == string(variables.effective[k]).split(',').map(e, e.trim()).join(',')))
-          .map(place, string(place[k]).split(',').map(e, e.trim()).join(',')))
+            && (size(place[k]) > 4096 ? string(place[k]) : string(place[k]).split(',').map(e, e.trim()).join(','))
+            == (size(variables.effective[k]) > 4096 ? string(variables.effective[k]) : string(variables.effective[k]).split(',').map(e, e.trim()).join(','))))
+          .map(place, (size(place[k]) > 4096 ? string(place[k]) : string(place[k]).split(',').map(e, e.trim()).join(','))))
         .filter(mistake, mistake.size() > 1)
   - name: requestLabels
     expression: >-
       ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest'].map(k, [k]
         + [dyn(object.metadata.?labels.orValue({})), dyn(variables.job.?metadata.?labels.orValue({})), dyn(variables.podLabels)]
           .filter(place, k in place && !(k in variables.effective
-            && string(place[k]).split(',').map(e, e.trim()).join(',')
-            == string(variables.effective[k]).split(',').map(e, e.trim()).join(',')))
-          .map(place, string(place[k]).split(',').map(e, e.trim()).join(',')))
+            && (size(place[k]) > 4096 ? string(place[k]) : string(place[k]).split(',').map(e, e.trim()).join(','))
+            == (size(variables.effective[k]) > 4096 ? string(variables.effective[k]) : string(variables.effective[k]).split(',').map(e, e.trim()).join(','))))
+          .map(place, (size(place[k]) > 4096 ? string(place[k]) : string(place[k]).split(',').map(e, e.trim()).join(','))))
         .filter(mistake, mistake.size() > 1)
   # Adding the timeout makes a stored `Fail` take effect, and so is a new mistake.
   - name: failedReplicas
@@ -6431,18 +6431,18 @@ spec:
       ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest'].map(k, [k]
         + [dyn(oldObject.metadata.?annotations.orValue({})), dyn(variables.old_jobAnnotations), dyn(variables.old_podAnnotations)]
           .filter(place, k in place && !(k in variables.old_effective
-            && string(place[k]).split(',').map(e, e.trim()).join(',')
-            == string(variables.old_effective[k]).split(',').map(e, e.trim()).join(',')))
-          .map(place, string(place[k]).split(',').map(e, e.trim()).join(',')))
+            && (size(place[k]) > 4096 ? string(place[k]) : string(place[k]).split(',').map(e, e.trim()).join(','))
+            == (size(variables.old_effective[k]) > 4096 ? string(variables.old_effective[k]) : string(variables.old_effective[k]).split(',').map(e, e.trim()).join(','))))
+          .map(place, (size(place[k]) > 4096 ? string(place[k]) : string(place[k]).split(',').map(e, e.trim()).join(','))))
         .filter(mistake, mistake.size() > 1)
   - name: old_requestLabels
     expression: >-
       ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest'].map(k, [k]
         + [dyn(oldObject.metadata.?labels.orValue({})), dyn(variables.old_job.?metadata.?labels.orValue({})), dyn(variables.old_podLabels)]
           .filter(place, k in place && !(k in variables.old_effective
-            && string(place[k]).split(',').map(e, e.trim()).join(',')
-            == string(variables.old_effective[k]).split(',').map(e, e.trim()).join(',')))
-          .map(place, string(place[k]).split(',').map(e, e.trim()).join(',')))
+            && (size(place[k]) > 4096 ? string(place[k]) : string(place[k]).split(',').map(e, e.trim()).join(','))
+            == (size(variables.old_effective[k]) > 4096 ? string(variables.old_effective[k]) : string(variables.old_effective[k]).split(',').map(e, e.trim()).join(','))))
+          .map(place, (size(place[k]) > 4096 ? string(place[k]) : string(place[k]).split(',').map(e, e.trim()).join(','))))
         .filter(mistake, mistake.size() > 1)
   - name: old_failedReplicas
     expression: >-

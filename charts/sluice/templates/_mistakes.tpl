@@ -101,9 +101,10 @@ adding spec.perWorker while a claim holds this limit grants its slots again, bec
 ({{ . }}[?'sluice.dev/on-timeout'].orValue('') == 'Fail' && !('sluice.dev/timeout' in {{ . }}))
 {{- end -}}
 
-{{/* CEL: the value of an annotation, without the white space around its entries. Argument: a CEL expression for the value. */}}
+{{/* CEL: the value of an annotation, without the white space around its entries. Splitting a value that is too long to be valid
+could exceed the cost limit. Argument: a CEL expression for the value. */}}
 {{- define "sluice.mistakes.trimmed" -}}
-string({{ . }}).split(',').map(e, e.trim()).join(',')
+(size({{ . }}) > 4096 ? string({{ . }}) : string({{ . }}).split(',').map(e, e.trim()).join(','))
 {{- end -}}
 
 {{/* CEL: the key `k` of a map has another value than the one in effect. Argument: a dict with CEL expressions for the maps "place"
