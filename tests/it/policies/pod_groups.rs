@@ -58,7 +58,8 @@ async fn assert_pods_follow_their_job(client: &Client, namespace: &str) {
     let basic = with("/spec", "scheduling", basic);
     let own = json!({"podGroupName": "train-own"});
     let own = with("/spec/template/spec", "schedulingGroup", own);
-    let delegated = json!({"scheduling.k8s.io/group-template-name": "workers"});
+    let delegated = json!({"scheduling.k8s.io/workload-name": "train",
+        "scheduling.k8s.io/group-template-name": "workers"});
     let delegated = with("/metadata", "annotations", delegated);
     let former_gang = with(
         "/spec/template/metadata/annotations",
