@@ -26,7 +26,7 @@ impl PolicyCluster {
     }
 
     /// Like [`Self::apply_warnings`], with one more flag for kubectl.
-    pub(super) fn apply_warnings_with(&self, flag: &str, object: &Value) -> String {
+    fn apply_warnings_with(&self, flag: &str, object: &Value) -> String {
         let arguments = [
             "apply",
             "--dry-run=server",

@@ -41,7 +41,7 @@ async fn warnings(cluster: &PolicyCluster, mut object: Value) -> String {
     let stored = cluster.plane.apply(&object.to_string(), &arguments).await;
     stored.unwrap();
     object["metadata"]["labels"]["team"] = "a".into();
-    created + &cluster.apply_warnings_with("--server-side", &object)
+    created + &cluster.apply_warnings(&object)
 }
 
 #[tokio::test]
