@@ -136,6 +136,7 @@ async fn lock_per_branch_is_created_on_demand_and_shared_with_the_sdk() {
         (&format!("{s} run --lock {busy} -- true"), 124, "is not free", "error"),
         (&format!("{s} acquire --parent $$ --lock {busy}; exit"), 124, "is not free", "error"),
         (&format!("{s} hold --for 1h lock/{busy}"), 124, "is not free", "error"),
+        (&format!("{s} lock --create feature/ABC_12 --timeout 4s -- true"), 124, "is held", "sha256"),
         (&format!("{s} lock --create feature/abc-12 -- echo ran"), 0, "ran", "warning"),
         (&format!("{s} hold --create 'lock/fix, größe' --shared --for 1h"), 0, "lock/fix, größe:shared", "warning"),
         (&format!("{s} lock --create 'fix, größe' --shared --timeout 0 -- true"), 0, "", "warning"),

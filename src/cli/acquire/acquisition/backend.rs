@@ -396,7 +396,7 @@ impl Backend {
             if key.as_str() == name {
                 text
             } else {
-                text.replace(&format!("lock {key}"), &format!("lock {}", quoted(name)))
+                text.replace(key.as_str(), &quoted(name))
             }
         };
         let reason = request.on_demand.iter().fold(reason, name);
