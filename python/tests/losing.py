@@ -25,6 +25,8 @@ class Losable:
 
     def __init__(self, client: sluice.Client, threads: ThreadPoolExecutor) -> None:
         self.request = client.concurrency("gpu", id=uuid.uuid4().hex, timeout=TIMEOUT)
+        self.is_taken_over = threading.Event()
+        """Set once the second holder has finished. The loss can interrupt `lose` before it returns."""
         self._threads = threads
 
     def lose(self) -> Future[None]:
@@ -32,6 +34,7 @@ class Losable:
 
     def _take_over(self) -> None:
         self.request.acquire().release()
+        self.is_taken_over.set()
 
     def lose_now(self, slots: sluice.Slots) -> None:
         self.lose()

@@ -44,9 +44,9 @@ def test_wrapper_is_not_skipped_by_a_call_that_fails_after_the_loss(first):
 
     # A pending exception would be raised in `contextlib`, which would then leave the slots held.
     with pytest.raises((sluice.SlotsLost, ZeroDivisionError)), forms.wrapped(first.request):
-        second = first.lose()
+        first.lose()
         next(time_out())
-    second.result(TIMEOUT)
+    assert first.is_taken_over.wait(TIMEOUT)
     assert sluice.look("gpu").held == 0
 
 

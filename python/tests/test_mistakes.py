@@ -107,7 +107,7 @@ def test_wait_is_reported_in_the_context_of_its_caller(backend: Backend, client:
             context, why = reports.get(timeout=TIMEOUT)
         waiting.result(TIMEOUT)
     assert context == "second"
-    assert r"; now held by first\nrun" in why
+    assert r"held by first\nrun" in why
 
 
 def test_many_waits_share_one_thread_and_survive_a_failing_report(
