@@ -214,7 +214,8 @@ impl<'a> Session<'a> {
         for (key, count) in gated {
             if key.starts_with(&format!("{}/", self.team.namespace())) {
                 let page = view(&self.page, &format!("limit/{key}")).await;
-                found.equal(&format!("{name}, {key}"), &number(&page, "blocked"), &count);
+                // The page has no count until it has seen a new limit.
+                found.equal(&format!("{name}, {key}"), &page["blocked"], &json!(count));
             }
         }
     }
