@@ -434,7 +434,10 @@ async fn team_gets_the_same_answers_at_every_permission_level() {
         user.compare_overviews(&found).await;
     };
     join_all(users[1..].iter().map(read)).await;
-    join_all(users.iter().map(|user| user.compare_scripts(&found))).await;
+    // On a slow machine, the scripts of all users at once exceed their timeouts before they queue.
+    for user in &users {
+        user.compare_scripts(&found).await;
+    }
 
     // A team without limits of its own is not told to create its first.
     cluster.team.delete_limit("cache").await;
