@@ -103,7 +103,8 @@ def test_unknown_keyword_suggests_a_fix() -> None:
 
 
 def test_zero_timeout_does_not_wait() -> None:
-    late = pytest.raises(sluice.AcquireTimeout, match=r"^gpu=1 is not free: limit embedded/gpu is full; 1 of 1 slots are held")
+    message = r"^gpu=1 is not free: limit embedded/gpu is full; 1 of 1 slots are held"
+    late = pytest.raises(sluice.AcquireTimeout, match=message)
     with sluice.embedded({"gpu": 1}), sluice.concurrency("gpu"), late:
         sluice.concurrency("gpu", timeout=0).acquire()
 
