@@ -66,6 +66,7 @@ impl Request {
         match phase {
             Some(ClaimPhase::TimedOut) => UngrantedCause::Timeout,
             _ if was_stopped && self.is_superseded(context) => UngrantedCause::Superseded,
+            Some(ClaimPhase::Denied) => UngrantedCause::Cancelled,
             None if was_stopped => UngrantedCause::Timeout,
             Some(_) if is_due => UngrantedCause::Timeout,
             None | Some(_) => UngrantedCause::Cancelled,

@@ -97,6 +97,18 @@ fn withdrawn_claim_has_timed_out_only_at_its_timeout() {
 }
 
 #[test]
+fn claim_that_is_denied_at_its_timeout_is_cancelled() {
+    let (mut harness, _) = full();
+    create(
+        &mut harness,
+        failing_after(10, claim("large", "gpu=2", 600)),
+    );
+    // Only a new claim is denied, so the controller must see it late.
+    harness.advance_ms(10_500);
+    assert_eq!(lines(&mut harness), ["Cancelled large gpu waited 9"]);
+}
+
+#[test]
 fn deleted_pod_is_cancelled_and_its_wait_spans_a_failover() {
     let (mut harness, _) = full();
     // This timeout only causes an event.
