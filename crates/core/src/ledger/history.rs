@@ -7,7 +7,7 @@
 //! A release line describes the whole grant, because a crash can lose the line of the grant. `held`
 //! lines repeat each lease periodically, so that a short log still identifies the current holders.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use super::Ledger;
 use super::history_index::{Capacity, HistoryIndex, IndexedLease};
@@ -18,6 +18,9 @@ use crate::data::{
 use crate::limit::Limit;
 use crate::request::{PhaseKind, Release, ReleaseReason};
 
+/// How many ungranted requests are remembered. It exceeds the writes by which a watch can lag.
+const RECENT_UNGRANTED_MAX: usize = 1_024;
+
 /// The state of an enabled history.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) struct History {
@@ -26,6 +29,9 @@ pub(super) struct History {
     /// The requests whose leases may differ from the index.
     changed: BTreeSet<Uid>,
     index: HistoryIndex,
+    /// The response to a request's last patch lets the ledger forget it. A lagging watch then
+    /// delivers its earlier versions, so it ends a second time.
+    recent_ungranted: VecDeque<Uid>,
 }
 
 impl History {
@@ -189,7 +195,10 @@ impl Ledger {
         if let Some(history) = &mut self.history
             && let Some(request) = self.requests.get(uid)
             && let Some(ungranted) = request.as_ungranted(&self.context)
+            && !history.recent_ungranted.contains(uid)
         {
+            history.recent_ungranted.push_front(uid.clone());
+            history.recent_ungranted.truncate(RECENT_UNGRANTED_MAX);
             let entry = HistoryEntry::Ungranted(Box::new(ungranted));
             history.entries.push(entry);
         }

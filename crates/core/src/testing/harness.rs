@@ -171,7 +171,7 @@ impl Harness {
         copy
     }
 
-    fn now(&self) -> Now {
+    pub(crate) fn now(&self) -> Now {
         let is_frozen = self.bug == Some(SeededBug::ClockFrozen);
         Now {
             tick: Tick(self.tick),

@@ -52,6 +52,24 @@ fn timeout_is_recorded_once_for_the_limit_that_blocked() {
 }
 
 #[test]
+fn lagging_watch_does_not_repeat_a_timeout() {
+    let (mut harness, _) = full();
+    wait(&mut harness, failing_after(10, pod("late", "gpu")), 9);
+    let before = harness.server.log.len();
+    harness.settle_seconds(2);
+    assert_eq!(lines(&mut harness), ["Timeout late gpu waited 10"]);
+
+    let changes = harness.server.log[before..].iter();
+    let events: Vec<_> = changes.filter_map(|it| it.change.watch_event()).collect();
+    for event in events {
+        let now = harness.now();
+        harness.controllers[0].ledger.handle(now, event);
+        harness.advance_ms(1);
+    }
+    assert_eq!(lines(&mut harness), [""; 0]);
+}
+
+#[test]
 fn failover_after_the_timeout_neither_repeats_nor_loses_it() {
     let mut interrupted = 0;
     for steps in 0..12 {
