@@ -202,10 +202,11 @@ TABLE: dict[Scene, list[Use]] = {
         *refused("slowest try of a rate", "spent", "rate", 0, 0.3),
         *refused("slowest try of a worker", "tile:full", "", 0, 0.3),
         *sdk("cancellation", lambda library: cancellations(library, "full"), target=LINEAR),
-        *sdk("slowest timeout without a controller", lambda library: outage(library, "free"), target=("ratio", 1)),
         cli("sluice lock taken --timeout 0s -- true", DENIAL + BLOCKER + LOGIN, codes=(124,)),
         cli("sluice rate-limit spent --timeout 0s", DENIAL + BLOCKER + LOGIN, codes=(124,)),
         cli("sluice run --slots tile:full --timeout 0s -- true", DENIAL + BLOCKER + LOGIN, codes=(124,)),
+        # The controller deletes these claims once it resumes, which would count for a later row.
+        *sdk("slowest timeout without a controller", lambda library: outage(library, "free"), target=("ratio", 1)),
     ],
     scenes.RATES: [
         Use("Python: share with a burst of a tenth", share("sluice", "process"), None, None, ("share", 0.9)),
