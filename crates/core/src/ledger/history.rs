@@ -18,7 +18,7 @@ use crate::data::{
 use crate::limit::Limit;
 use crate::request::{PhaseKind, Release, ReleaseReason};
 
-/// How many ungranted requests are remembered. It exceeds the writes by which a watch can lag.
+/// How many ungranted requests are remembered. A watch that lags further repeats their lines.
 const RECENT_UNGRANTED_MAX: usize = 1_024;
 
 /// The state of an enabled history.
@@ -30,7 +30,7 @@ pub(super) struct History {
     changed: BTreeSet<Uid>,
     index: HistoryIndex,
     /// The response to a request's last patch lets the ledger forget it. A lagging watch then
-    /// delivers its earlier versions, so it ends a second time.
+    /// delivers the pod as still waiting, so it ends a second time.
     recent_ungranted: VecDeque<Uid>,
 }
 

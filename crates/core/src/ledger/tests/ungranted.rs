@@ -59,9 +59,10 @@ fn lagging_watch_does_not_repeat_a_timeout() {
     harness.settle_seconds(2);
     assert_eq!(lines(&mut harness), ["Timeout late gpu waited 10"]);
 
-    let changes = harness.server.log[before..].iter();
-    let events: Vec<_> = changes.filter_map(|it| it.change.watch_event()).collect();
-    for event in events {
+    for position in before..harness.server.log.len() {
+        let Some(event) = harness.server.log[position].change.watch_event() else {
+            continue;
+        };
         let now = harness.now();
         harness.controllers[0].ledger.handle(now, event);
         harness.advance_ms(1);
