@@ -44,14 +44,14 @@
 // Layers, from the top. Each module depends only on the layers below it (enforced by
 // `tests/repository/architecture.rs`), and code belongs in the lowest layer that has everything it needs.
 //
-// acquire, request, rate, rate_charge          the request API
+// acquire, hold, request, rate, rate_charge    the request API
 // builder, drain, worker, scope, locks, wait,  the rest of the public API
 // back_off, look
 // client               the `Client` handle
 // reuse                claim pooling and rate allotments
 // claim                claim tasks and the `Slots` guard
 // engine               the I/O thread and the state that its tasks share
-// hold                 the holder's view of its slots: lease, state, events
+// holder               the holder's view of its slots: lease, state, events
 // embedded, cluster    the in-process and API server backends, independent of each other
 // store                the `Store` trait, which both backends implement
 // convert              API specs to ledger data; also used by the controller
@@ -73,6 +73,7 @@ mod drain;
 mod embedded;
 mod engine;
 mod fail_open;
+mod hold;
 mod holder;
 mod locks;
 mod look;
@@ -90,8 +91,6 @@ mod worker;
 pub use acquire::Acquisition;
 pub use builder::ClientBuilder;
 pub use claim::Slots;
-#[doc(hidden)]
-pub use claim::external;
 pub use client::Client;
 #[cfg(feature = "cluster")]
 #[doc(hidden)]

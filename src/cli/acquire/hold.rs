@@ -1,11 +1,10 @@
 //! `sluice hold`: holds slots and locks until a fixed time, without a running process.
 //!
-//! A hold is a claim with `spec.renew.until`. The command writes that claim itself, because a
-//! renewal by the SDK would drop the field.
+//! A hold is a claim with `spec.renew.until`.
 //!
-//! - [`waiter`]: queues a new hold or resumes one, and cancels it on failure.
+//! - [`waiter`]: waits for a grant through the SDK, confirms it, and cancels it on failure.
+//! - [`join`]: waits for the claim of another command with the same `--id`.
 //! - [`end_time`]: sets or extends the end time of a granted hold.
-//! - [`manifest`]: the claim to create, and whether an existing one is the same hold.
 //! - [`claims`]: API requests with retries, and the server's time.
 //! - [`receipt`]: the output.
 //!
@@ -13,9 +12,8 @@
 
 mod claims;
 mod end_time;
-mod manifest;
+mod join;
 mod receipt;
-mod timer;
 mod waiter;
 
 use std::time::Duration;
@@ -244,14 +242,22 @@ async fn extend(arguments: &Arguments, name: &str) -> Result<(), CliError> {
 }
 
 async fn acquire(arguments: &Arguments) -> Result<(), CliError> {
-    let request = arguments.request()?;
+    let mut request = arguments.request()?;
     let end = arguments.end_time()?;
+    if let EndTime::At(_) = end {
+        request.timeout = Some(
+            request
+                .timeout
+                .unwrap_or(Duration::MAX)
+                .min(end.remaining()),
+        );
+    }
     let scope = &arguments.options.scope;
     let quiet = arguments.options.quiet;
 
     let mut signals = Signals::listen()?;
     let backend = Backend::open(scope, None, warnings::print).await?;
-    let waiter = Waiter::new(&backend, scope, request.id.as_ref());
+    let waiter = Waiter::new(&backend, scope);
 
     let holding = async {
         let hold = waiter.acquire(&request, end).await?;
@@ -261,8 +267,7 @@ async fn acquire(arguments: &Arguments) -> Result<(), CliError> {
         }
         Ok(hold)
     };
-    let explain = async |waited, detail| waiter.explain(&request, waited, detail).await;
-    let hold = progress::with_explanation(holding, explain, &request, &mut signals, quiet).await;
+    let hold = progress::with_progress(holding, &backend, &request, &mut signals, quiet).await;
 
     let result = hold
         .and_then(|hold| receipt::print(arguments, backend.namespace(), &hold, &request.on_demand));

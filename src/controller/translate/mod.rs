@@ -33,7 +33,7 @@ pub(crate) use parse_guard::MetaWire;
 pub(crate) use parse_guard::{MetaOnly, ParseGuard, Wire};
 pub(crate) use patch::{add, metadata_path, remove};
 #[cfg(feature = "cli")]
-pub(crate) use pod::effective_priority;
+pub(crate) use pod::{amount, effective_priority};
 pub use pod::pod;
 pub(crate) use pod::{has_request, is_managed};
 #[cfg(feature = "cli")]

@@ -228,7 +228,7 @@ fn limit_kind(kind: MentionKind) -> LimitKind {
     }
 }
 
-fn amount(amount: ApiAmount) -> Amount {
+pub(crate) fn amount(amount: ApiAmount) -> Amount {
     match amount {
         ApiAmount::Slots(slots) => Amount::Slots(slots),
         ApiAmount::Rate(slots) => Amount::Rate(slots),

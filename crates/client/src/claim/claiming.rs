@@ -121,7 +121,7 @@ enum Occupant {
     BeforeRestart,
     /// Another process took the ID over after this request's own claim had ended.
     Replacement,
-    /// Another client has it although the name is random.
+    /// Another client has it, and the name is random or that of a hold.
     Stranger,
 }
 
@@ -329,6 +329,7 @@ impl Claiming {
 
         // The name is the caller's ID, or else derived from the pod, or else random.
         match (&plan.id, &plan.pod) {
+            _ if plan.spec.is_hold() => Occupant::Stranger,
             (Some(_), _) if self.params.is_requeued && !self.has_our_session(found) => {
                 Occupant::Replacement
             }

@@ -26,7 +26,6 @@ use std::time::Duration;
 
 use sluice_core::bounds::SHORT_TIMEOUT_MAX;
 
-use crate::data::remaining_timeout;
 use crate::store::{DECISION_TIMEOUT, DECISION_WRITES, RESPONSE_TIMEOUT_MIN};
 
 /// A claim with a shorter timeout waits until the controller grants it or reports it as blocked.
@@ -50,7 +49,7 @@ pub(crate) enum Decider {
 
 /// The content of a successful response from the API server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Response {
+pub(super) enum Response {
     /// The submission's claim, which therefore exists.
     Claim,
     /// Anything that precedes the claim, such as a created lock or a read that found no claim.
@@ -138,7 +137,7 @@ enum ReportWait {
 
 /// The meaning of an expired deadline.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Expiry {
+pub(super) enum Expiry {
     /// The request has waited for its timeout, and is known to be blocked.
     TimedOut,
     /// The request has waited for a long timeout, and no controller has reported it as blocked.
@@ -151,7 +150,7 @@ pub enum Expiry {
 
 /// What a submission without a report is waiting for in its own process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum LocalWait {
+pub(super) enum LocalWait {
     /// A holder that excludes it, or a claim that is reported as blocked.
     Blocked,
     /// A permit, a pooled claim or an allotment, without evidence that its slots are in use.
@@ -180,7 +179,7 @@ enum Progress {
 
 /// The deadline of one submission.
 #[derive(Debug)]
-pub struct Deadline {
+pub(super) struct Deadline {
     mode: WaitMode,
     /// The request's timeout.
     timeout: Option<Duration>,
@@ -206,23 +205,8 @@ impl Deadline {
         }
     }
 
-    /// Returns the deadline of a request to a controller, after `spent` of its `timeout` has been used.
-    pub fn for_request(timeout: Option<Duration>, spent: Duration) -> Self {
-        let left = timeout.map(|timeout| remaining_timeout(timeout, spent));
-        let deducted = timeout
-            .unwrap_or_default()
-            .saturating_sub(left.unwrap_or_default());
-        Self::new(WaitMode::first(left, deducted, Decider::Controller), left)
-    }
-
-    /// Records that the submission is about to create another claim, on which nothing is reported yet.
-    pub fn restart(&mut self, now: Duration) {
-        *self = Self::new(self.mode, self.timeout);
-        self.on_creating(now);
-    }
-
     /// Returns when the submission gives up, if ever.
-    pub fn due(&self) -> Option<Duration> {
+    pub(super) fn due(&self) -> Option<Duration> {
         let due = match self.mode {
             WaitMode::Plain | WaitMode::Long | WaitMode::Short | WaitMode::Remainder => {
                 self.timeout?
@@ -279,7 +263,7 @@ impl Deadline {
     }
 
     /// Records that the submission is about to create its claim.
-    pub fn on_creating(&mut self, now: Duration) {
+    pub(super) fn on_creating(&mut self, now: Duration) {
         self.progress = Progress::Creating { since: now };
         if self.depends_on_report() {
             self.deferred_until = Some(now + RESPONSE_TIMEOUT_MIN);
@@ -289,7 +273,7 @@ impl Deadline {
     /// Records a response. Until the claim exists, each one extends
     /// the wait for the report, because the time that the server takes is no evidence that the
     /// slots are in use.
-    pub fn on_response(&mut self, response: Response, now: Duration) {
+    pub(super) fn on_response(&mut self, response: Response, now: Duration) {
         // Later responses are polls and renewals, whose latency delays no report.
         let Progress::Creating { since } = self.progress else {
             return;
@@ -330,7 +314,7 @@ impl Deadline {
     }
 
     /// Records that the request is known to be blocked, so that its timeout can expire.
-    pub fn on_blocked(&mut self) {
+    pub(super) fn on_blocked(&mut self) {
         self.is_blocked = true;
     }
 
@@ -341,7 +325,7 @@ impl Deadline {
 
     /// Defers a long timeout that has expired while its claim has no report, at most once. Returns
     /// whether it did.
-    pub fn defer(&mut self, now: Duration, local_wait: impl FnOnce() -> LocalWait) -> bool {
+    pub(super) fn defer(&mut self, now: Duration, local_wait: impl FnOnce() -> LocalWait) -> bool {
         if self.mode.report_wait() != ReportWait::OnceAfterExpiry {
             return false;
         }
@@ -370,7 +354,7 @@ impl Deadline {
 
     /// Returns what it means that the deadline has expired. `local_wait` is called only if the
     /// submission has no report.
-    pub fn expiry(&self, now: Duration, local_wait: impl FnOnce() -> LocalWait) -> Expiry {
+    pub(super) fn expiry(&self, now: Duration, local_wait: impl FnOnce() -> LocalWait) -> Expiry {
         let is_in_process = self.progress == Progress::InProcess;
         match self.mode {
             // Only a decision ends a try, and it would have arrived before the deadline.
@@ -536,22 +520,16 @@ mod tests {
             (6, 10, (2, Expiry::Unreported)),
             (60, 10, (52, Expiry::Unreported)),
         ] {
-            let deadline = Deadline::for_request(Some(timeout * SECOND), login * SECOND);
+            let mut draft = crate::data::Draft {
+                timeout: Some(timeout * SECOND),
+                ..Default::default()
+            };
+            draft.deduct(login * SECOND);
+            let mode = WaitMode::first(draft.timeout, draft.deducted, Decider::Controller);
+            let deadline = Deadline::new(mode, draft.timeout);
             let found = run(deadline, Reached::SilentController, LocalWait::Dedicated);
             assert_eq!(found, expected, "{timeout} s after a login of {login} s");
         }
-    }
-
-    #[test]
-    fn report_on_an_earlier_claim_does_not_time_out_the_next() {
-        let mut deadline = Deadline::for_request(Some(2 * SECOND), Duration::ZERO);
-        deadline.on_creating(Duration::ZERO);
-        deadline.on_blocked();
-
-        deadline.restart(SECOND);
-        deadline.on_response(Response::Claim, SECOND);
-
-        assert_eq!(deadline.due(), Some(16 * SECOND));
     }
 
     #[test]

@@ -401,6 +401,11 @@ impl ClaimLifecycle {
             self.actions.push(Action::HandOver(Arc::clone(&self.claim)));
             return self.release(ReleaseCause::Unneeded, None, cx);
         }
+        if self.claim.spec.is_hold() {
+            // The caller confirms the grant. A renewal would remove the end time.
+            self.actions.push(Action::HandOver(Arc::clone(&self.claim)));
+            return self.finish(TaskOutcome::Detached);
+        }
 
         let duration = lease_or_default(self.claim.status.lease_duration_seconds);
         let seq = self.claim.spec.renew.seq;
@@ -572,7 +577,7 @@ impl ClaimLifecycle {
     fn sequence(&self, lease: Option<&ClaimLease>) -> RenewalSequence {
         match lease {
             Some(lease) => lease.sequence().clone(),
-            None => RenewalSequence::new(self.claim.spec.renew.seq),
+            None => RenewalSequence::new(self.claim.last_own_renewal()),
         }
     }
 }

@@ -15,7 +15,6 @@
 //! | `deadline` | when a submission gives up, and what that means |
 //! | `diagnosis` | explains why the caller is still waiting |
 //! | `begin`, `in_process` | start an acquisition; with an in-process store, most need no task |
-//! | `external` | waits for a claim that no client owns, as `sluice hold` does |
 //! | `slots` | the guard returned to the caller |
 //! | `watch_dispatch` | routes events from the client's single watch to claim tasks |
 //! | `transit` | how long a grant was delayed on its way to the client |
@@ -39,7 +38,6 @@ mod countdown;
 mod deadline;
 mod diagnosis;
 mod events;
-pub mod external;
 mod holding;
 mod in_process;
 mod lifecycle;

@@ -136,7 +136,7 @@ async fn search(engine: &Arc<Engine>, name: &str) {
                 if is_ours && !found.is_ending() && !engine.is_excluded(&found.uid) {
                     debug!(target: "sluice::client", claim = name, "releasing an orphaned claim");
                     engine.record_done(&found.uid);
-                    release(engine, found.at(), found.spec.renew.seq).await;
+                    release(engine, found.at(), found.last_own_renewal()).await;
                 }
                 return;
             }

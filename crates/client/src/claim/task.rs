@@ -455,6 +455,7 @@ fn warn_if_lease_is_lowered(claim: &ClaimVersion) {
     if let Some(requested) = claim.spec.lease_duration_seconds
         && let Some(granted) = claim.status.lease_duration_seconds
         && granted < requested
+        && !claim.spec.is_hold()
     {
         WARNED.call_once(|| {
             warn!(

@@ -8,10 +8,11 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::{AcquireError, IfUnavailable, OnDemandLock, OnLoss, Pod, Token, Wanted};
+use k8s_openapi::jiff::Timestamp;
 use sluice_api::claim::{
     ClaimIfMissing, ClaimKind, ClaimLock, ClaimSlots, DEFAULT_LEASE_DURATION_SECONDS,
-    LimitReference, MAX_CLAIM_SECONDS, MAX_COPIES, MAX_HOLDER_LENGTH, MIN_LEASE_DURATION_SECONDS,
-    SlotClaimSpec,
+    LimitReference, MAX_CLAIM_SECONDS, MAX_COPIES, MAX_HOLD_SECONDS, MAX_HOLDER_LENGTH,
+    MIN_LEASE_DURATION_SECONDS, SlotClaimSpec,
 };
 use sluice_api::granted::GrantedKind;
 use sluice_api::key::{QualifiedKey, quoted};
@@ -19,6 +20,7 @@ use sluice_api::limit::ConcurrencyLimitSpec;
 use sluice_api::request::{MAX_ENTRIES, MAX_WEIGHT, parse_only_latest};
 use sluice_api::spec::MAX_SECONDS;
 use sluice_api::status::LockMode;
+use sluice_core::bounds::SHORT_TIMEOUT_MAX;
 
 mod checks;
 mod conflicts;
@@ -30,7 +32,7 @@ use checks::{bad_limit, bad_lock, check_id, invalid, seconds_within, warn_if_rou
 const REMAINING_MIN: Duration = Duration::from_millis(1);
 
 /// Returns what is left of a timeout after `spent`. Only a timeout of zero leaves zero.
-pub(crate) fn remaining_timeout(timeout: Duration, spent: Duration) -> Duration {
+fn remaining_timeout(timeout: Duration, spent: Duration) -> Duration {
     if timeout.is_zero() {
         return timeout;
     }
@@ -58,6 +60,8 @@ pub(crate) struct Draft {
     pub(crate) only_latest: Option<String>,
     pub(crate) template: Option<Box<ConcurrencyLimitSpec>>,
     pub(crate) pod: Option<Pod>,
+    /// Whether the claim is a hold (`hold.rs`).
+    pub(crate) is_hold: bool,
     /// Prevents other acquisitions from using the claim.
     pub(crate) own_claim: bool,
     /// Whether the request is repeated after a denial, which must not count as a second acquisition.
@@ -201,7 +205,7 @@ impl Draft {
 
         let is_held = self.kind == ClaimKind::Concurrency;
         let pod = if is_held { self.pod.as_ref() } else { None };
-        let spec = SlotClaimSpec {
+        let mut spec = SlotClaimSpec {
             holder,
             slots,
             locks,
@@ -217,6 +221,9 @@ impl Draft {
             takeover: is_held && (self.id.is_some() || pod.is_some()),
             ..SlotClaimSpec::default()
         };
+        if self.is_hold {
+            make_hold(&mut spec);
+        }
 
         let needs_permit = self.id.is_none()
             && self.hold_max.is_none()
@@ -288,6 +295,17 @@ impl Draft {
         };
         Ok(merged.into_iter().map(entry).collect())
     }
+}
+
+/// Changes a spec into that of a hold whose end time has passed.
+fn make_hold(spec: &mut SlotClaimSpec) {
+    spec.renew.until = Some(Timestamp::UNIX_EPOCH.to_string());
+    spec.lease_duration_seconds = Some(MAX_HOLD_SECONDS);
+    spec.pod_ref = None;
+    spec.takeover = false;
+    // A long timeout applies to this caller only, because a later one may join the wait.
+    let is_short = |seconds: &i32| u64::from(seconds.unsigned_abs()) * 1_000 <= SHORT_TIMEOUT_MAX.0;
+    spec.timeout_seconds = spec.timeout_seconds.filter(is_short);
 }
 
 /// Sums duplicate limits and sorts them by key.
@@ -453,7 +471,7 @@ impl Plan {
         if other.user != user {
             return Some(format!("it belongs to user {}", quoted(&other.user)));
         }
-        if other.is_hold() {
+        if other.is_hold() && !spec.is_hold() {
             // A takeover would remove its end time.
             return Some("it was created by `sluice hold`".to_owned());
         }

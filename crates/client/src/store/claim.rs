@@ -113,9 +113,19 @@ pub enum Watched {
 }
 
 impl ClaimVersion {
+    /// Returns the last renewal that the claim's session may have written. A release with this precondition
+    /// spares a hold that any command has confirmed.
+    pub(crate) fn last_own_renewal(&self) -> i64 {
+        if self.spec.is_hold() {
+            0
+        } else {
+            self.spec.renew.seq
+        }
+    }
+
     /// Returns whether the controller revoked the claim because it was not renewed in time, and it
     /// has not been released since.
-    pub(crate) fn has_expired(&self) -> bool {
+    pub fn has_expired(&self) -> bool {
         self.status.phase == ClaimPhase::Revoked
             && !self.spec.release
             && self.status.reason == sluice_core::RevokeReason::Expired.word()

@@ -397,7 +397,11 @@ pub(crate) async fn load_description(
     // A claim without a grant has only taken the name of a deleted holder.
     claim.status.grants.first()?;
 
-    let end = claim.spec.hold_until();
+    // The end time of an unconfirmed hold is a placeholder.
+    let end = claim
+        .spec
+        .hold_until()
+        .filter(|end| *end > Timestamp::UNIX_EPOCH);
     held_by.holder = claim.spec.holder;
     Some((name, end?))
 }

@@ -136,6 +136,11 @@ impl Backend {
         Ok(self.connected().await?.client.server_startup().clone())
     }
 
+    /// Returns the SDK's form of a prepared request.
+    pub(crate) async fn request(&self, request: &ValidatedRequest) -> Result<Request, CliError> {
+        Ok(sdk_request(&self.connected().await?.client, request))
+    }
+
     /// Acquires slots and locks, waiting until they are granted.
     pub(crate) async fn acquire(&self, request: &ValidatedRequest) -> Result<Held, CliError> {
         let request = self.prepare(request).await?;
@@ -222,7 +227,7 @@ impl Backend {
         request: &ValidatedRequest,
     ) -> Result<ValidatedRequest, CliError> {
         let started = Instant::now();
-        self.log_in(request, request.timeout).await?;
+        self.log_in(request).await?;
 
         let preparing = async {
             let connected = self.connected().await?;
@@ -261,19 +266,10 @@ impl Backend {
         Ok(prepared)
     }
 
-    /// Connects, and waits for a credential plugin on behalf of a command with this timeout.
-    pub(crate) async fn log_in(
-        &self,
-        request: &ValidatedRequest,
-        timeout: Option<Duration>,
-    ) -> Result<(), CliError> {
+    /// Connects, and waits for a credential plugin.
+    async fn log_in(&self, request: &ValidatedRequest) -> Result<(), CliError> {
         let connected = self.connected().await?;
-        let mut login = sdk_request(&connected.client, request);
-        if let Some(timeout) = timeout {
-            login = login.timeout(timeout);
-        }
-
-        if let Err(error) = login.log_in().await {
+        if let Err(error) = sdk_request(&connected.client, request).log_in().await {
             return Err(with_exit_code(exit::FAILED, format!("{request}: {error}")));
         }
         connected.logged_in_at.get_or_init(Instant::now);
@@ -348,17 +344,6 @@ impl Backend {
         waited: Duration,
         detail: Detail,
     ) -> String {
-        self.explain_claim(request, None, waited, detail).await
-    }
-
-    /// Like [`Self::explain_wait`], for `claim` if the SDK does not manage the request's claim.
-    pub(crate) async fn explain_claim(
-        &self,
-        request: &ValidatedRequest,
-        claim: Option<&str>,
-        waited: Duration,
-        detail: Detail,
-    ) -> String {
         // Stay silent for now: a credential plugin may be prompting on the terminal.
         let is_ready = |connected: &&Connected| {
             connected
@@ -391,7 +376,7 @@ impl Backend {
             return format!("{prefix}: {reason}");
         }
 
-        let reason = self.obstacles(request, claim, waited, detail).await;
+        let reason = self.obstacles(request, waited, detail).await;
         let name = |text: String, (key, name): (&Key, &String)| {
             if key.as_str() == name {
                 text
@@ -408,7 +393,6 @@ impl Backend {
     pub(crate) async fn obstacles(
         &self,
         request: &ValidatedRequest,
-        claim: Option<&str>,
         waited: Duration,
         detail: Detail,
     ) -> String {
@@ -424,7 +408,8 @@ impl Backend {
             lock: mention.kind() == MentionKind::Lock,
             key: key(mention),
         });
-        let claim = claim.map(str::to_owned);
+        // The claim of a joined hold belongs to another command.
+        let claim = request.id.as_deref().map(str::to_owned);
         match detail {
             Detail::Full => client.obstacles_of(wanted.collect(), waited, claim).await,
             Detail::Brief => {
@@ -492,7 +477,7 @@ fn sdk_request(client: &Client, request: &ValidatedRequest) -> Request {
         .if_missing(request.if_missing)
         .on_loss(request.outage.on_loss.into())
         .if_unavailable(request.outage.if_unavailable.into());
-    if let Some(timeout) = request.timeout.filter(|timeout| !timeout.is_zero()) {
+    if let Some(timeout) = request.timeout {
         sdk_request = sdk_request.timeout(timeout).deduct(request.spent);
     }
     if let Some(lease) = request.lease {

@@ -34,18 +34,6 @@ pub(crate) async fn with_progress<T>(
     signals: &mut Signals,
     quiet: bool,
 ) -> Result<T, CliError> {
-    let explain = async |waited, detail| backend.explain_wait(request, waited, detail).await;
-    with_explanation(future, explain, request, signals, quiet).await
-}
-
-/// Like [`with_progress`], but gets the reason from `explain`, which receives the time waited.
-pub(crate) async fn with_explanation<T>(
-    future: impl Future<Output = Result<T, CliError>>,
-    explain: impl AsyncFn(Duration, Detail) -> String,
-    request: &ValidatedRequest,
-    signals: &mut Signals,
-    quiet: bool,
-) -> Result<T, CliError> {
     let mut future = std::pin::pin!(future);
     let mut line = StatusLine::new(quiet);
     let detail = if line.terminal {
@@ -56,7 +44,7 @@ pub(crate) async fn with_explanation<T>(
     let since = line.since;
     let poll_after = async |delay| {
         tokio::time::sleep(delay).await;
-        explain(since.elapsed(), detail).await
+        backend.explain_wait(request, since.elapsed(), detail).await
     };
 
     let mut reading = std::pin::pin!(poll_after(INITIAL_DELAY));

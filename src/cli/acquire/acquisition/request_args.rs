@@ -254,6 +254,11 @@ pub(crate) fn default_holder(program: &str) -> String {
 }
 
 impl ValidatedRequest {
+    /// Returns what is left of the timeout.
+    pub(crate) fn remaining(&self) -> Option<Duration> {
+        Some(self.timeout?.saturating_sub(self.spent))
+    }
+
     /// Returns the lock that `--create` creates for `mention`, if any.
     pub(crate) fn on_demand_lock(&self, mention: &Mention) -> Option<OnDemandLock> {
         let lock = OnDemandLock::new(self.on_demand.get(&mention.key)?.as_str());

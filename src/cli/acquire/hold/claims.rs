@@ -2,15 +2,11 @@
 //!
 //! Every write has a precondition or a fixed name, so it is safe to repeat after a lost response.
 
-use std::cell::RefCell;
-
-use futures::TryFutureExt as _;
-
 use crate::cli::api_error;
 use crate::cli::args::{Scope, Server};
 use crate::cli::error::{CliError, with_exit_code};
 use crate::cli::exit;
-use crate::client::store::{ClaimVersion, Retry, Retryable as _, ServerStartup, StoreError};
+use crate::client::store::{ClaimVersion, Retry, ServerStartup, StoreError};
 use crate::client::{AcquireError, Cluster, Store as _};
 use crate::ledger::Micros;
 
@@ -22,8 +18,6 @@ pub(super) struct Claims {
     pub(super) store: Cluster,
     pub(super) server: Server,
     scope: Scope,
-    /// The denial that is being retried.
-    denial: RefCell<Option<StoreError>>,
 }
 
 impl Claims {
@@ -35,7 +29,6 @@ impl Claims {
             store: Cluster::connect(config, Some(namespace))?.with_startup(startup),
             server,
             scope: scope.clone(),
-            denial: RefCell::default(),
         })
     }
 
@@ -43,24 +36,12 @@ impl Claims {
         &self.server.namespace
     }
 
-    /// Returns the denial that a request was retrying when its future was dropped.
-    pub(super) fn take_denial(&self) -> Option<StoreError> {
-        self.denial.take()
-    }
-
     /// Sends a request with retries.
-    pub(super) async fn retry<T, F>(&self, mut request: impl FnMut() -> F) -> Result<T, StoreError>
+    pub(super) async fn retry<T, F>(&self, request: impl FnMut() -> F) -> Result<T, StoreError>
     where
         F: Future<Output = Result<T, StoreError>>,
     {
-        let record = |error: &StoreError| {
-            self.denial
-                .replace(error.is_denial().then(|| error.clone()));
-        };
-        let attempt = || request().inspect_err(record);
-        let result = Retry::DEFAULT.send(&self.store, attempt).await;
-        self.denial.take();
-        result
+        Retry::DEFAULT.send(&self.store, request).await
     }
 
     /// Reads a claim, or returns `None` if it does not exist.

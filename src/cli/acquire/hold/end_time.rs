@@ -35,11 +35,16 @@ pub(super) enum EndTime {
 
 impl EndTime {
     /// Returns how long a hold lasts that is granted or extended at `now`.
-    pub(super) fn duration(self, now: Micros) -> Duration {
+    fn duration(self, now: Micros) -> Duration {
         match self {
             Self::After(duration) => duration,
             Self::At(at) => Duration::from_micros(at.0.saturating_sub(now.0)),
         }
+    }
+
+    /// Like [`Self::duration`], by the local clock, which the user chose the time by.
+    pub(super) fn remaining(self) -> Duration {
+        self.duration(Micros(Timestamp::now().as_microsecond().unsigned_abs()))
     }
 
     fn timestamp(self, now: Micros) -> Timestamp {
@@ -106,7 +111,7 @@ pub(super) async fn extend(
 }
 
 /// Returns the time `duration` after `now`, rounded to the nearest second.
-pub(super) fn after(now: Micros, duration: Duration) -> Timestamp {
+fn after(now: Micros, duration: Duration) -> Timestamp {
     let seconds = now.0.saturating_add(500_000) / 1_000_000 + duration.as_secs();
     let seconds = i64::try_from(seconds).unwrap_or(i64::MAX);
     Timestamp::from_second(seconds).unwrap_or(Timestamp::MAX)

@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use sluice::api::lock::LockSpec;
 use sluice_client::{
-    AcquireError, Client, IfUnavailable, LimitTemplate, LockError, LockManager as _, Request, Slots,
+    AcquireError, Client, IfUnavailable, LimitTemplate, LockError, LockManager as _, Request,
+    Slots, TryAcquireError,
 };
 use tokio::time::{sleep, timeout};
 
@@ -58,6 +59,9 @@ pub(super) enum Operation {
     TimeOut,
     TimeOutWithProceed,
     Cancel,
+    Hold,
+    CancelHold,
+    TimeOutHold,
     Resume,
     Close,
     Look,
@@ -90,6 +94,9 @@ impl Operation {
         Self::TimeOut,
         Self::TimeOutWithProceed,
         Self::Cancel,
+        Self::Hold,
+        Self::CancelHold,
+        Self::TimeOutHold,
         Self::Resume,
         Self::Close,
         Self::Look,
@@ -166,7 +173,10 @@ impl Clients {
                 )
                 .await
             }
-            Operation::Cancel => self.cancel().await,
+            Operation::Cancel => self.cancel(|| self.lock().acquire()).await,
+            Operation::Hold => self.leave_hold_unconfirmed().await,
+            Operation::CancelHold => self.cancel(|| self.lock().hold("hold")).await,
+            Operation::TimeOutHold => self.time_out_hold().await,
             Operation::Resume => self.resume().await,
             Operation::Close => self.close().await,
             Operation::Look => self.look().await,
@@ -242,14 +252,40 @@ impl Clients {
         Ok(blocker.release().await?)
     }
 
-    async fn cancel(&self) -> Checked {
+    async fn cancel<F: Future>(&self, wait: impl Fn() -> F) -> Checked {
         let blocker = self.block_lock().await?;
         for delay in [SECOND / 1_000, 5 * SECOND] {
-            expect(
-                timeout(delay, self.lock().acquire()).await.is_err(),
-                "a wait",
-            )?;
+            expect(timeout(delay, wait()).await.is_err(), "a wait")?;
         }
+        Ok(blocker.release().await?)
+    }
+
+    /// The manual: the slots of a hold are free within 15 s of its end, and this one has none.
+    async fn leave_hold_unconfirmed(&self) -> Checked {
+        let blocker = self.block_lock().await?;
+        let unblock = async {
+            sleep(LEASE).await;
+            blocker.release().await
+        };
+        let (held, unblocked) = futures::join!(self.lock().hold("hold"), unblock);
+        unblocked?;
+        held?;
+        Ok(timeout(45 * SECOND, self.block_lock())
+            .await??
+            .release()
+            .await?)
+    }
+
+    async fn time_out_hold(&self) -> Checked {
+        let blocker = self.block_lock().await?;
+        let result = self.lock().timeout(20 * SECOND).hold("hold").await;
+        expect(
+            matches!(
+                result,
+                Err(TryAcquireError::Acquire(AcquireError::Timeout { .. }))
+            ),
+            &format!("a timeout, not {result:?}"),
+        )?;
         Ok(blocker.release().await?)
     }
 

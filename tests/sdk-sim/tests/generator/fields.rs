@@ -62,7 +62,7 @@ const EXCLUDED: &[&str] = &[
     "Lock.lockDelaySeconds",
     // It supersedes requests, so two runs would do different work.
     "SlotClaim.onlyLatest",
-    // Only `sluice hold` sets it.
+    // `sweep` and `requests/holds.rs` test holds, which no client renews.
     "SlotClaim.renew.until",
 ];
 

@@ -5,6 +5,7 @@
 mod cancellation;
 mod controller;
 mod free_lock;
+mod holds;
 mod losses;
 mod no_controller;
 mod refusals;
