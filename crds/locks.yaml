@@ -54,7 +54,7 @@ spec:
                     - Selector
                     type: string
                   selector:
-                    description: 'Label selector for the allowed namespaces. Required with `from: Selector` and denied otherwise. An empty selector matches every namespace.'
+                    description: "Label selector for the allowed namespaces. Required with `from: Selector` and denied otherwise. An empty selector matches every namespace."
                     properties:
                       matchExpressions:
                         description: matchExpressions is a list of label selector requirements. The requirements are ANDed.
@@ -133,21 +133,21 @@ spec:
                 type: string
               settleSeconds:
                 default: 10
-                description: 'Seconds to wait before releasing the lock of a pod that is gone, if its termination is unconfirmed. If the pod was already terminating, they start when its grace period ends, or after one hour. Applies only to `releasePolicy: Presumed`.'
+                description: "Seconds to wait before releasing the lock of a pod that is gone, if its termination is unconfirmed. If the pod was already terminating, they start when its grace period ends, or after one hour. Applies only to `releasePolicy: Presumed`."
                 format: int32
                 maximum: 86400.0
                 minimum: 0.0
                 type: integer
               terminatingTimeoutSeconds:
-                description: 'Seconds after its grace period at which a pod that is still terminating, as on a lost node, is presumed dead and released. The pod may still be running. If unset, it holds until it terminates or its Node is deleted. Does not apply to whole Jobs, and is not allowed with `releasePolicy: Confirmed`.'
+                description: "Seconds after its grace period at which a pod that is still terminating, as on a lost node, is presumed dead and released. The pod may still be running. If unset, it holds until it terminates or its Node is deleted. Does not apply to whole Jobs, and is not allowed with `releasePolicy: Confirmed`."
                 format: int32
                 maximum: 86400.0
                 minimum: 0.0
                 type: integer
             type: object
             x-kubernetes-validations:
-            - message: 'terminatingTimeoutSeconds presumes that a pod is dead, so it requires releasePolicy: Presumed'
-              rule: '!has(self.terminatingTimeoutSeconds) || !has(self.releasePolicy) || self.releasePolicy != ''Confirmed'''
+            - message: "terminatingTimeoutSeconds presumes that a pod is dead, so it requires releasePolicy: Presumed"
+              rule: "!has(self.terminatingTimeoutSeconds) || !has(self.releasePolicy) || self.releasePolicy != 'Confirmed'"
           status:
             description: Current state of a limit or lock. Written by the controller.
             nullable: true
@@ -225,13 +225,13 @@ spec:
                 type: array
                 x-kubernetes-list-type: atomic
               batch:
-                default: ''
+                default: ""
                 description: ID of the write that produced this status.
                 maxLength: 64
                 type: string
               conditions:
                 default: []
-                description: 'Current conditions: `Ready` (true even if all slots are in use), `Saturated`, `OverCommitted`, `Quarantined`, `Unguarded` and `Inactive`.'
+                description: "Current conditions: `Ready` (true even if all slots are in use), `Saturated`, `OverCommitted`, `Quarantined`, `Unguarded` and `Inactive`."
                 items:
                   description: Condition contains details for one aspect of the current state of this API Resource.
                   properties:
@@ -298,7 +298,7 @@ spec:
                 - message: status.lastToken must not decrease, and the status must not be removed
                   rule: self >= oldSelf
               leader:
-                default: ''
+                default: ""
                 description: Identity of the controller process that was the leader in that term.
                 maxLength: 64
                 type: string
@@ -381,10 +381,10 @@ spec:
                 type: integer
               open:
                 default: false
-                description: 'Whether pods may have started without being counted because of `mode: Disabled`. Nothing is granted until they are counted.'
+                description: "Whether pods may have started without being counted because of `mode: Disabled`. Nothing is granted until they are counted."
                 type: boolean
               previousBatch:
-                default: ''
+                default: ""
                 description: ID of the preceding write.
                 maxLength: 64
                 type: string
@@ -403,9 +403,9 @@ spec:
             type: object
             x-kubernetes-validations:
             - message: a lease's token must not exceed status.lastToken
-              rule: '[self.lastToken].all(last, self.leases.all(l, l.token <= last))'
+              rule: "[self.lastToken].all(last, self.leases.all(l, l.token <= last))"
             - message: a holder's uid must appear only once in leases and adopted
-              rule: '(self.leases.map(l, l.uid) + self.adopted.map(l, l.uid)).transformMapEntry(i, uid, {uid: i}).size() == self.leases.size() + self.adopted.size()'
+              rule: "(self.leases.map(l, l.uid) + self.adopted.map(l, l.uid)).transformMapEntry(i, uid, {uid: i}).size() == self.leases.size() + self.adopted.size()"
             - message: when status.batch changes, status.previousBatch must be its previous value
               rule: self.previousBatch == oldSelf.batch || self.batch == oldSelf.batch || oldSelf.batch == ''
             - message: status.leases and status.adopted are written by the controller only; to free the slots of a holder, use `sluice release`
@@ -415,14 +415,14 @@ spec:
         title: Lock
         type: object
         x-kubernetes-validations:
-        - message: 'the name must be a valid key: segments of a-z and 0-9 separated by a single ''-'' or ''.'', joined by ''--''; the last segment must not be shared or exclusive'
+        - message: "the name must be a valid key: segments of a-z and 0-9 separated by a single '-' or '.', joined by '--'; the last segment must not be shared or exclusive"
           rule: self.metadata.name.matches('^[a-z0-9]+([-.][a-z0-9]+)*(--[a-z0-9]+([-.][a-z0-9]+)*)*$') && !self.metadata.name.matches('(^|--)(shared|exclusive)$')
         - message: spec.allowedNamespaces.selector is required when spec.allowedNamespaces.from is Selector
           rule: self.spec.allowedNamespaces.from != 'Selector' || has(self.spec.allowedNamespaces.selector)
         - message: an exclusive holder must be the only holder, including adopted holders; the lock cannot be granted until it is
-          rule: '!has(self.status) || self.status.leases.size() == 0 || self.status.leases.size() + self.status.adopted.size() == 1 || (self.status.leases.all(l, l.mode == ''Shared'') && self.status.adopted.all(l, l.mode == ''Shared'')) || (has(oldSelf.status) && self.status.lastToken == oldSelf.status.lastToken && self.status.leases.size() <= oldSelf.status.leases.size() && self.status.leases.filter(l, l.mode == ''Exclusive'').size() <= oldSelf.status.leases.filter(l, l.mode == ''Exclusive'').size())'
+          rule: "!has(self.status) || self.status.leases.size() == 0 || self.status.leases.size() + self.status.adopted.size() == 1 || (self.status.leases.all(l, l.mode == 'Shared') && self.status.adopted.all(l, l.mode == 'Shared')) || (has(oldSelf.status) && self.status.lastToken == oldSelf.status.lastToken && self.status.leases.size() <= oldSelf.status.leases.size() && self.status.leases.filter(l, l.mode == 'Exclusive').size() <= oldSelf.status.leases.filter(l, l.mode == 'Exclusive').size())"
         - message: status.lastToken must not decrease, and the status must not be removed
-          rule: '!has(oldSelf.status) || has(self.status)'
+          rule: "!has(oldSelf.status) || has(self.status)"
     served: true
     storage: true
     subresources:

@@ -80,7 +80,7 @@ spec:
                     - Selector
                     type: string
                   selector:
-                    description: 'Label selector for the allowed namespaces. Required with `from: Selector` and denied otherwise. An empty selector matches every namespace.'
+                    description: "Label selector for the allowed namespaces. Required with `from: Selector` and denied otherwise. An empty selector matches every namespace."
                     properties:
                       matchExpressions:
                         description: matchExpressions is a list of label selector requirements. The requirements are ANDed.
@@ -170,7 +170,7 @@ spec:
                       nullable: true
                       type: integer
                     weight:
-                      description: 'Weight of the namespace. Defaults to 1. A free slot goes to the waiting namespace with the fewest held slots per weight. Nothing is reserved or preempted. Requires `sharing: Fair`, and is not allowed with `decay`.'
+                      description: "Weight of the namespace. Defaults to 1. A free slot goes to the waiting namespace with the fewest held slots per weight. Nothing is reserved or preempted. Requires `sharing: Fair`, and is not allowed with `decay`."
                       format: int32
                       maximum: 100.0
                       minimum: 1.0
@@ -196,7 +196,7 @@ spec:
                 type: string
               pausedNames:
                 additionalProperties:
-                  default: ''
+                  default: ""
                   maxLength: 200
                   type: string
                 description: Slot names that are not granted, each with a reason. The current holder keeps a paused name. With `perWorker`, the key `WORKER:NAME` pauses a name for one worker, and `NAME` for all.
@@ -204,19 +204,19 @@ spec:
                 type: object
                 x-kubernetes-validations:
                 - message: a key of spec.pausedNames must be a slot name or WORKER:NAME
-                  messageExpression: '''invalid key "%s": expected a slot name or WORKER:NAME''.format([self.filter(k, !((k.size() > 127 ? k.matches(''^[a-z0-9]+([-.][a-z0-9]+)*:[A-Za-z0-9]+([-_.][A-Za-z0-9]+)*$'') : k.matches(''^([a-z0-9]+([-.][a-z0-9]+)*:|[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?:)?[A-Za-z0-9]+([-_.][A-Za-z0-9]+)*$'')) && !k.matches(''^[^:]{254}|[^:]{64}$'')))[0]])'
-                  rule: 'self.all(k, ((k.size() > 127 ? k.matches(''^[a-z0-9]+([-.][a-z0-9]+)*:[A-Za-z0-9]+([-_.][A-Za-z0-9]+)*$'') : k.matches(''^([a-z0-9]+([-.][a-z0-9]+)*:|[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?:)?[A-Za-z0-9]+([-_.][A-Za-z0-9]+)*$'')) && !k.matches(''^[^:]{254}|[^:]{64}$'')))'
+                  messageExpression: "'invalid key \"%s\": expected a slot name or WORKER:NAME'.format([self.filter(k, !((k.size() > 127 ? k.matches('^[a-z0-9]+([-.][a-z0-9]+)*:[A-Za-z0-9]+([-_.][A-Za-z0-9]+)*$') : k.matches('^([a-z0-9]+([-.][a-z0-9]+)*:|[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?:)?[A-Za-z0-9]+([-_.][A-Za-z0-9]+)*$')) && !k.matches('^[^:]{254}|[^:]{64}$')))[0]])"
+                  rule: "self.all(k, ((k.size() > 127 ? k.matches('^[a-z0-9]+([-.][a-z0-9]+)*:[A-Za-z0-9]+([-_.][A-Za-z0-9]+)*$') : k.matches('^([a-z0-9]+([-.][a-z0-9]+)*:|[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?:)?[A-Za-z0-9]+([-_.][A-Za-z0-9]+)*$')) && !k.matches('^[^:]{254}|[^:]{64}$')))"
               pausedWorkers:
                 additionalProperties:
-                  default: ''
+                  default: ""
                   maxLength: 200
                   type: string
-                description: 'Workers that get no new grants, by the value of the pod label, each with a reason. Holders keep their slots. Requires `perWorker`, and has no effect with `mode: Disabled`. Omit it from manifests, so that applying them retains the entries of `sluice pause`.'
+                description: "Workers that get no new grants, by the value of the pod label, each with a reason. Holders keep their slots. Requires `perWorker`, and has no effect with `mode: Disabled`. Omit it from manifests, so that applying them retains the entries of `sluice pause`."
                 maxProperties: 1000
                 type: object
                 x-kubernetes-validations:
-                - message: 'a key of spec.pausedWorkers must be a worker''s name: use only the value of the pod label, such as worker-1'
-                  rule: 'self.all(k, k.size() > 63 ? k.size() <= 253 && k.matches(''^[a-z0-9]+([-.][a-z0-9]+)*$'') : k.matches(''^[A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?$''))'
+                - message: "a key of spec.pausedWorkers must be a worker's name: use only the value of the pod label, such as worker-1"
+                  rule: "self.all(k, k.size() > 63 ? k.size() <= 253 && k.matches('^[a-z0-9]+([-.][a-z0-9]+)*$') : k.matches('^[A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?$'))"
               perWorker:
                 description: If set, each worker gets a separate limit with `slots` slots.
                 properties:
@@ -259,14 +259,14 @@ spec:
                 type: string
               reserveAfterSeconds:
                 default: 60
-                description: 'Seconds after which a blocked pod can no longer be overtaken and free slots are reserved for it. Applies only to `order: Backfill`.'
+                description: "Seconds after which a blocked pod can no longer be overtaken and free slots are reserved for it. Applies only to `order: Backfill`."
                 format: int32
                 maximum: 604800.0
                 minimum: 0.0
                 type: integer
               settleSeconds:
                 default: 10
-                description: 'Seconds to wait before releasing the slots of a pod that is gone, if its termination is unconfirmed. If the pod was already terminating, they start when its grace period ends, or after one hour. Applies only to `releasePolicy: Presumed`.'
+                description: "Seconds to wait before releasing the slots of a pod that is gone, if its termination is unconfirmed. If the pod was already terminating, they start when its grace period ends, or after one hour. Applies only to `releasePolicy: Presumed`."
                 format: int32
                 maximum: 86400.0
                 minimum: 0.0
@@ -279,7 +279,7 @@ spec:
                 - Fair
                 type: string
               slotNames:
-                description: 'Names of the slots: a list of distinct names, or one inclusive range such as `0..3`. Each granted slot has one name, and no two holders share a name. The first `slots` names are in service, so set `slots` too. A name consists of letters and digits, separated by a single `-`, `_` or `.`. Once set, this field can be edited but not removed.'
+                description: "Names of the slots: a list of distinct names, or one inclusive range such as `0..3`. Each granted slot has one name, and no two holders share a name. The first `slots` names are in service, so set `slots` too. A name consists of letters and digits, separated by a single `-`, `_` or `.`. Once set, this field can be edited but not removed."
                 items:
                   maxLength: 63
                   type: string
@@ -289,13 +289,13 @@ spec:
                 x-kubernetes-list-type: atomic
                 x-kubernetes-validations:
                 - message: spec.slotNames must contain names of letters and digits separated by a single '-', '_' or '.', or only one range without leading zeros, such as 0..3
-                  messageExpression: '''invalid entry "%s": expected letters and digits separated by a single -, _ or ., or a range without leading zeros such as 0..3, which must be the only entry''.format([self.filter(n, !n.matches(''^[A-Za-z0-9]+([-_.][A-Za-z0-9]+)*$''))[0]])'
+                  messageExpression: "'invalid entry \"%s\": expected letters and digits separated by a single -, _ or ., or a range without leading zeros such as 0..3, which must be the only entry'.format([self.filter(n, !n.matches('^[A-Za-z0-9]+([-_.][A-Za-z0-9]+)*$'))[0]])"
                   rule: self.all(n, n.matches('^[A-Za-z0-9]+([-_.][A-Za-z0-9]+)*$')) || (self.size() == 1 && self[0].matches('^(0|[1-9][0-9]{0,8})[.][.](0|[1-9][0-9]{0,8})$'))
                 - message: a range in spec.slotNames must start with the lower number and have at most 1000 names
-                  messageExpression: 'int(self[0].split(''..'')[1]) - int(self[0].split(''..'')[0]) + 1 < 1 ? ''range "%s" is reversed: put the lower number first''.format([self[0]]) : ''range "%s" has %d names: specify at most 1000''.format([self[0], int(self[0].split(''..'')[1]) - int(self[0].split(''..'')[0]) + 1])'
+                  messageExpression: "int(self[0].split('..')[1]) - int(self[0].split('..')[0]) + 1 < 1 ? 'range \"%s\" is reversed: put the lower number first'.format([self[0]]) : 'range \"%s\" has %d names: specify at most 1000'.format([self[0], int(self[0].split('..')[1]) - int(self[0].split('..')[0]) + 1])"
                   rule: self.size() != 1 || !self[0].matches('^(0|[1-9][0-9]{0,8})[.][.](0|[1-9][0-9]{0,8})$') || [int(self[0].split('..')[1]) - int(self[0].split('..')[0]) + 1].all(count, count >= 1 && count <= 1000)
                 - message: spec.slotNames must not list a name twice
-                  rule: 'self.transformMapEntry(i, n, {n: i}).size() == self.size()'
+                  rule: "self.transformMapEntry(i, n, {n: i}).size() == self.size()"
               slots:
                 default: 1
                 description: Number of slots. Defaults to 1. Lowering it never evicts running pods; new grants stop until usage is within the limit. Omit it from manifests if an autoscaler sets it.
@@ -304,7 +304,7 @@ spec:
                 minimum: 0.0
                 type: integer
               startup:
-                description: 'If set, this is a startup limit: a pod releases its slots when it first becomes Ready, and is not counted again. Not allowed with `decay`, `perWorker`, `slotNames` or `releasePolicy: Confirmed`. Once set, this field can be edited but not removed.'
+                description: "If set, this is a startup limit: a pod releases its slots when it first becomes Ready, and is not counted again. Not allowed with `decay`, `perWorker`, `slotNames` or `releasePolicy: Confirmed`. Once set, this field can be edited but not removed."
                 properties:
                   timeoutSeconds:
                     default: 600
@@ -322,7 +322,7 @@ spec:
                 - until
                 type: object
               terminatingTimeoutSeconds:
-                description: 'Seconds after its grace period at which a pod that is still terminating, as on a lost node, is presumed dead and released. The pod may still be running. If unset, it holds until it terminates or its Node is deleted. Does not apply to whole Jobs, and is not allowed with `releasePolicy: Confirmed`.'
+                description: "Seconds after its grace period at which a pod that is still terminating, as on a lost node, is presumed dead and released. The pod may still be running. If unset, it holds until it terminates or its Node is deleted. Does not apply to whole Jobs, and is not allowed with `releasePolicy: Confirmed`."
                 format: int32
                 maximum: 86400.0
                 minimum: 0.0
@@ -330,24 +330,24 @@ spec:
             type: object
             x-kubernetes-validations:
             - message: spec.slots and spec.perWorker.overrides must not exceed the number of names in spec.slotNames
-              messageExpression: '[(self.slotNames.size() != 1 || !self.slotNames[0].contains(''..'') ? self.slotNames.size() : self.slotNames[0].matches(''^(0|[1-9][0-9]{0,8})[.][.](0|[1-9][0-9]{0,8})$'') ? int(self.slotNames[0].split(''..'')[1]) - int(self.slotNames[0].split(''..'')[0]) + 1 : 0)].map(count, self.slots > count ? ''spec.slots is %d, but spec.slotNames has only %d: add names or lower spec.slots''.format([self.slots, count]) : ''spec.perWorker.overrides gives worker "%s" more slots than the %d in spec.slotNames: add names or lower the override''.format([self.perWorker.overrides.filter(w, self.perWorker.overrides[w] > count)[0], count]))[0]'
-              rule: '!has(self.slotNames) || [(self.slotNames.size() != 1 || !self.slotNames[0].contains(''..'') ? self.slotNames.size() : self.slotNames[0].matches(''^(0|[1-9][0-9]{0,8})[.][.](0|[1-9][0-9]{0,8})$'') ? int(self.slotNames[0].split(''..'')[1]) - int(self.slotNames[0].split(''..'')[0]) + 1 : 0)].all(count, count < 1 || (self.slots <= count && (!has(self.perWorker) || !has(self.perWorker.overrides) || self.perWorker.overrides.all(worker, slots, slots <= count))))'
-            - message: 'spec.slotNames cannot be combined with spec.decay or mode: Disabled, because only held and counted slots have names; to stop grants, use mode: Paused'
-              rule: '!has(self.slotNames) || (!has(self.decay) && self.mode != ''Disabled'')'
+              messageExpression: "[(self.slotNames.size() != 1 || !self.slotNames[0].contains('..') ? self.slotNames.size() : self.slotNames[0].matches('^(0|[1-9][0-9]{0,8})[.][.](0|[1-9][0-9]{0,8})$') ? int(self.slotNames[0].split('..')[1]) - int(self.slotNames[0].split('..')[0]) + 1 : 0)].map(count, self.slots > count ? 'spec.slots is %d, but spec.slotNames has only %d: add names or lower spec.slots'.format([self.slots, count]) : 'spec.perWorker.overrides gives worker \"%s\" more slots than the %d in spec.slotNames: add names or lower the override'.format([self.perWorker.overrides.filter(w, self.perWorker.overrides[w] > count)[0], count]))[0]"
+              rule: "!has(self.slotNames) || [(self.slotNames.size() != 1 || !self.slotNames[0].contains('..') ? self.slotNames.size() : self.slotNames[0].matches('^(0|[1-9][0-9]{0,8})[.][.](0|[1-9][0-9]{0,8})$') ? int(self.slotNames[0].split('..')[1]) - int(self.slotNames[0].split('..')[0]) + 1 : 0)].all(count, count < 1 || (self.slots <= count && (!has(self.perWorker) || !has(self.perWorker.overrides) || self.perWorker.overrides.all(worker, slots, slots <= count))))"
+            - message: "spec.slotNames cannot be combined with spec.decay or mode: Disabled, because only held and counted slots have names; to stop grants, use mode: Paused"
+              rule: "!has(self.slotNames) || (!has(self.decay) && self.mode != 'Disabled')"
             - message: spec.slotNames must not be removed; to stop using names, delete the limit and create it again
-              rule: '!has(oldSelf.slotNames) || has(self.slotNames)'
+              rule: "!has(oldSelf.slotNames) || has(self.slotNames)"
             - message: spec.pausedNames requires spec.slotNames, and a key WORKER:NAME requires spec.perWorker
-              rule: '!has(self.pausedNames) || self.pausedNames.size() == 0 || (has(self.slotNames) && (has(self.perWorker) || self.pausedNames.all(k, !k.contains('':''))))'
-            - message: 'terminatingTimeoutSeconds presumes that a pod is dead, so it requires releasePolicy: Presumed'
-              rule: '!has(self.terminatingTimeoutSeconds) || !has(self.releasePolicy) || self.releasePolicy != ''Confirmed'''
-            - message: 'spec.startup cannot be combined with decay, perWorker, slotNames or releasePolicy: Confirmed'
-              rule: '!has(self.startup) || !has(self.decay) && !has(self.perWorker) && !has(self.slotNames) && (!has(self.releasePolicy) || self.releasePolicy != ''Confirmed'')'
+              rule: "!has(self.pausedNames) || self.pausedNames.size() == 0 || (has(self.slotNames) && (has(self.perWorker) || self.pausedNames.all(k, !k.contains(':'))))"
+            - message: "terminatingTimeoutSeconds presumes that a pod is dead, so it requires releasePolicy: Presumed"
+              rule: "!has(self.terminatingTimeoutSeconds) || !has(self.releasePolicy) || self.releasePolicy != 'Confirmed'"
+            - message: "spec.startup cannot be combined with decay, perWorker, slotNames or releasePolicy: Confirmed"
+              rule: "!has(self.startup) || !has(self.decay) && !has(self.perWorker) && !has(self.slotNames) && (!has(self.releasePolicy) || self.releasePolicy != 'Confirmed')"
             - message: spec.startup must not be removed; to count running pods, delete the limit and create it again
-              rule: '!has(oldSelf.startup) || has(self.startup)'
+              rule: "!has(oldSelf.startup) || has(self.startup)"
             - message: spec.pausedWorkers requires spec.perWorker; resume the workers before you remove it
-              rule: '!has(self.pausedWorkers) || self.pausedWorkers.size() == 0 || has(self.perWorker)'
-            - message: 'a weight in spec.namespaceShares requires sharing: Fair, and cannot be combined with decay'
-              rule: '!has(self.namespaceShares) || (has(self.sharing) && self.sharing == ''Fair'' && !has(self.decay)) || self.namespaceShares.all(k, !has(self.namespaceShares[k].weight))'
+              rule: "!has(self.pausedWorkers) || self.pausedWorkers.size() == 0 || has(self.perWorker)"
+            - message: "a weight in spec.namespaceShares requires sharing: Fair, and cannot be combined with decay"
+              rule: "!has(self.namespaceShares) || (has(self.sharing) && self.sharing == 'Fair' && !has(self.decay)) || self.namespaceShares.all(k, !has(self.namespaceShares[k].weight))"
           status:
             description: Current state of a `ConcurrencyLimit`. Written by the controller.
             nullable: true
@@ -364,7 +364,7 @@ spec:
                       minimum: 0.0
                       type: integer
                     comesBack:
-                      description: 'Share of the limit''s rate that is allotted to the holder: the rate at which the holder''s slots refill.'
+                      description: "Share of the limit's rate that is allotted to the holder: the rate at which the holder's slots refill."
                       nullable: true
                       properties:
                         perSeconds:
@@ -456,13 +456,13 @@ spec:
                 type: array
                 x-kubernetes-list-type: atomic
               batch:
-                default: ''
+                default: ""
                 description: ID of the write that produced this status.
                 maxLength: 64
                 type: string
               conditions:
                 default: []
-                description: 'Current conditions: `Ready` (true even if all slots are in use), `Saturated`, `OverCommitted`, `Quarantined`, `Unguarded` and `Inactive`.'
+                description: "Current conditions: `Ready` (true even if all slots are in use), `Saturated`, `OverCommitted`, `Quarantined`, `Unguarded` and `Inactive`."
                 items:
                   description: Condition contains details for one aspect of the current state of this API Resource.
                   properties:
@@ -529,7 +529,7 @@ spec:
                 - message: status.lastToken must not decrease, and the status must not be removed
                   rule: self >= oldSelf
               leader:
-                default: ''
+                default: ""
                 description: Identity of the controller process that was the leader in that term.
                 maxLength: 64
                 type: string
@@ -545,7 +545,7 @@ spec:
                       minimum: 0.0
                       type: integer
                     comesBack:
-                      description: 'Share of the limit''s rate that is allotted to the holder: the rate at which the holder''s slots refill.'
+                      description: "Share of the limit's rate that is allotted to the holder: the rate at which the holder's slots refill."
                       nullable: true
                       properties:
                         perSeconds:
@@ -670,7 +670,7 @@ spec:
                 type: integer
               open:
                 default: false
-                description: 'Whether pods may have started without being counted because of `mode: Disabled`. Nothing is granted until they are counted.'
+                description: "Whether pods may have started without being counted because of `mode: Disabled`. Nothing is granted until they are counted."
                 type: boolean
               pausedWorkers:
                 description: Entries of `spec.pausedWorkers` that the controller enforces. Absent if there are none.
@@ -693,7 +693,7 @@ spec:
                 - since
                 type: object
               previousBatch:
-                default: ''
+                default: ""
                 description: ID of the preceding write.
                 maxLength: 64
                 type: string
@@ -710,7 +710,7 @@ spec:
                 nullable: true
                 type: string
               slots:
-                description: 'Effective number of slots: the value of `spec.slots` when this status was written.'
+                description: "Effective number of slots: the value of `spec.slots` when this status was written."
                 format: int32
                 maximum: 1000000.0
                 minimum: 0.0
@@ -734,7 +734,7 @@ spec:
                   description: A worker of a family.
                   properties:
                     worker:
-                      description: 'Name of the worker: the last segment of its limit''s key.'
+                      description: "Name of the worker: the last segment of its limit's key."
                       maxLength: 253
                       minLength: 1
                       type: string
@@ -747,9 +747,9 @@ spec:
             type: object
             x-kubernetes-validations:
             - message: a lease's token must not exceed status.lastToken
-              rule: '[self.lastToken].all(last, self.leases.all(l, l.token <= last))'
+              rule: "[self.lastToken].all(last, self.leases.all(l, l.token <= last))"
             - message: a holder's uid must appear only once in leases and adopted
-              rule: '(self.leases.map(l, l.uid) + self.adopted.map(l, l.uid)).transformMapEntry(i, uid, {uid: i}).size() == self.leases.size() + self.adopted.size()'
+              rule: "(self.leases.map(l, l.uid) + self.adopted.map(l, l.uid)).transformMapEntry(i, uid, {uid: i}).size() == self.leases.size() + self.adopted.size()"
             - message: when status.batch changes, status.previousBatch must be its previous value
               rule: self.previousBatch == oldSelf.batch || self.batch == oldSelf.batch || oldSelf.batch == ''
             - message: status.leases and status.adopted are written by the controller only; to free the slots of a holder, use `sluice release`
@@ -757,23 +757,23 @@ spec:
             - message: status.leader may change only with a higher status.epoch
               rule: self.leader == oldSelf.leader || self.epoch != oldSelf.epoch
             - message: a slot name must appear only once in leases
-              rule: 'self.schema < 3 || self.leases.transformMapEntry(i, l, has(l.slotNames), l.slotNames.transformMapEntry(j, n, {n: i})).size() >= 0'
+              rule: "self.schema < 3 || self.leases.transformMapEntry(i, l, has(l.slotNames), l.slotNames.transformMapEntry(j, n, {n: i})).size() >= 0"
         title: ConcurrencyLimit
         type: object
         x-kubernetes-validations:
-        - message: 'the name must be a valid key: segments of a-z and 0-9 separated by a single ''-'' or ''.'', joined by ''--'''
-          messageExpression: 'self.metadata.name.contains('':'') ? "a name cannot contain \":\". For a limit per worker, such as gpu:worker-1, name it gpu and set spec.perWorker. For a single limit with that key, write -- in place of the colon" : "the name must be a valid key: segments of a-z and 0-9 separated by a single ''-'' or ''.'', joined by ''--''"'
+        - message: "the name must be a valid key: segments of a-z and 0-9 separated by a single '-' or '.', joined by '--'"
+          messageExpression: "self.metadata.name.contains(':') ? \"a name cannot contain \\\":\\\". For a limit per worker, such as gpu:worker-1, name it gpu and set spec.perWorker. For a single limit with that key, write -- in place of the colon\" : \"the name must be a valid key: segments of a-z and 0-9 separated by a single '-' or '.', joined by '--'\""
           rule: self.metadata.name.matches('^[a-z0-9]+([-.][a-z0-9]+)*(--[a-z0-9]+([-.][a-z0-9]+)*)*$')
         - message: spec.allowedNamespaces.selector is required when spec.allowedNamespaces.from is Selector
           rule: self.spec.allowedNamespaces.from != 'Selector' || has(self.spec.allowedNamespaces.selector)
         - message: leases and adopted holders must not exceed spec.slots; no slots can be granted while they do
-          rule: '!has(self.status) || self.status.leases.size() == 0 || self.status.leases.map(l, l.slots).sum() + self.status.adopted.map(l, l.slots).sum() <= self.spec.slots || (has(oldSelf.status) && self.status.lastToken == oldSelf.status.lastToken && self.status.leases.map(l, l.slots).sum() <= oldSelf.status.leases.map(l, l.slots).sum())'
+          rule: "!has(self.status) || self.status.leases.size() == 0 || self.status.leases.map(l, l.slots).sum() + self.status.adopted.map(l, l.slots).sum() <= self.spec.slots || (has(oldSelf.status) && self.status.lastToken == oldSelf.status.lastToken && self.status.leases.map(l, l.slots).sum() <= oldSelf.status.leases.map(l, l.slots).sum())"
         - message: status.lastToken must not decrease, and the status must not be removed
-          rule: '!has(oldSelf.status) || has(self.status)'
+          rule: "!has(oldSelf.status) || has(self.status)"
         - message: with spec.slotNames, the name must have at most 52 characters before its first '--', because they become part of the annotation sluice.dev/slot-names.SEGMENT
-          rule: '!has(self.spec.slotNames) || self.metadata.name.matches(''^.{1,52}(--|$)'')'
+          rule: "!has(self.spec.slotNames) || self.metadata.name.matches('^.{1,52}(--|$)')"
         - message: a limit with spec.slotNames requires status.schema 3 or later; upgrade the Sluice controller
-          rule: '!has(self.spec.slotNames) || !has(self.status) || self.status.schema >= 3 || self.status.batch == (has(oldSelf.status) ? oldSelf.status.batch : '''')'
+          rule: "!has(self.spec.slotNames) || !has(self.status) || self.status.schema >= 3 || self.status.batch == (has(oldSelf.status) ? oldSelf.status.batch : '')"
     served: true
     storage: true
     subresources:

@@ -58,20 +58,20 @@ spec:
             description: The request of a `SlotClaim`. Immutable, except for `session`, `user`, `copies`, `renew` and `release`.
             properties:
               copies:
-                description: 'Number of acquisitions that can use the grant concurrently, each with all of `slots`. Defaults to 1. The claim waits for the slots of one acquisition, and gets more only if they are free at that time (`status.copies`). While the claim is granted, the client can lower this number to release slots. Requires `reusable`; not allowed with locks or `kind: RateLimit`.'
+                description: "Number of acquisitions that can use the grant concurrently, each with all of `slots`. Defaults to 1. The claim waits for the slots of one acquisition, and gets more only if they are free at that time (`status.copies`). While the claim is granted, the client can lower this number to release slots. Requires `reusable`; not allowed with locks or `kind: RateLimit`."
                 format: int32
                 maximum: 10000.0
                 minimum: 1.0
                 nullable: true
                 type: integer
               holder:
-                default: ''
+                default: ""
                 description: Human-readable description of the holder, such as a host, a run or a purpose.
                 maxLength: 256
                 type: string
               ifMissing:
                 default: Deny
-                description: 'Action if a limit or lock does not exist or is too small when the claim is created: `Deny` (default), `Wait`, or `Ignore` (continue without those that do not exist).'
+                description: "Action if a limit or lock does not exist or is too small when the claim is created: `Deny` (default), `Wait`, or `Ignore` (continue without those that do not exist)."
                 enum:
                 - Wait
                 - Deny
@@ -176,17 +176,17 @@ spec:
                     pattern: ^[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}(\.[0-9]{1,9})?(Z|[+-][0-9]{2}:[0-9]{2})$
                     type: string
                   until:
-                    description: 'Time on the API server''s clock at which the holder gives up its slots, such as `2026-01-31T18:00:00Z`. It only shortens the lease. If it is set, limits without `leaseDurationSeconds` allow a lease of 24 hours instead of 1 hour. Ignored with `podRef`, `reusable` and `kind: RateLimit`.'
+                    description: "Time on the API server's clock at which the holder gives up its slots, such as `2026-01-31T18:00:00Z`. It only shortens the lease. If it is set, limits without `leaseDurationSeconds` allow a lease of 24 hours instead of 1 hour. Ignored with `podRef`, `reusable` and `kind: RateLimit`."
                     maxLength: 35
                     nullable: true
                     pattern: ^[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}(\.[0-9]{1,9})?(Z|[+-][0-9]{2}:[0-9]{2})$
                     type: string
                 type: object
               reusable:
-                description: 'Whether the client can reuse the grant for consecutive acquisitions. The client releases the slots when it no longer needs them, or when the controller recalls them (`status.allowedCopies`). With `kind: RateLimit` and a single limit, the claim is allotted a share of the rate (`status.comesBack`).'
+                description: "Whether the client can reuse the grant for consecutive acquisitions. The client releases the slots when it no longer needs them, or when the controller recalls them (`status.allowedCopies`). With `kind: RateLimit` and a single limit, the claim is allotted a share of the rate (`status.comesBack`)."
                 type: boolean
               session:
-                default: ''
+                default: ""
                 description: Random ID of the holder's process and attempt. A process takes over the claim by writing its own ID, and the previous holder then loses it.
                 maxLength: 63
                 type: string
@@ -215,7 +215,7 @@ spec:
                       minimum: 1.0
                       type: integer
                     worker:
-                      description: 'Worker of a family: any label value. `limit: gpu, worker: worker-1` is equivalent to `gpu:worker-1`.'
+                      description: "Worker of a family: any label value. `limit: gpu, worker: worker-1` is equivalent to `gpu:worker-1`."
                       maxLength: 253
                       minLength: 1
                       nullable: true
@@ -237,7 +237,7 @@ spec:
                 nullable: true
                 type: integer
               user:
-                default: ''
+                default: ""
                 description: User that created the claim, verified by an admission policy. Only this user can change or delete the claim, or transfer it by setting this field to another user.
                 maxLength: 512
                 type: string
@@ -247,7 +247,7 @@ spec:
             description: Current state of a `SlotClaim`. Written by the controller.
             properties:
               ahead:
-                description: 'Number of requests ahead of this claim in the queue when `message` was written. Informational: it is not updated as the queue advances, and counting stops at 1000. Absent if the claim is not queued.'
+                description: "Number of requests ahead of this claim in the queue when `message` was written. Informational: it is not updated as the queue advances, and counting stops at 1000. Absent if the claim is not queued."
                 format: int32
                 minimum: 0.0
                 type: integer
@@ -358,7 +358,7 @@ spec:
                       maxLength: 64
                       type: string
                     via:
-                      description: 'How the claim reached the limit: `key` for a worker of a family, or `plain`. The controller uses it to count the claim if the family becomes a plain limit. Set only if the key has several segments.'
+                      description: "How the claim reached the limit: `key` for a worker of a family, or `plain`. The controller uses it to count the claim if the family becomes a plain limit. Set only if the key has several segments."
                       maxLength: 32
                       type: string
                   required:
@@ -418,7 +418,7 @@ spec:
                 type: string
               phase:
                 default: Pending
-                description: 'Phase of the claim: `Pending` while it is waiting and `Granted` while it holds its slots. `Denied`, `TimedOut`, `Revoked` and `Released` are final. The slots of a `Revoked` claim can remain in use for some time, because its holder may not have noticed yet.'
+                description: "Phase of the claim: `Pending` while it is waiting and `Granted` while it holds its slots. `Denied`, `TimedOut`, `Revoked` and `Released` are final. The slots of a `Revoked` claim can remain in use for some time, because its holder may not have noticed yet."
                 enum:
                 - Pending
                 - Granted
@@ -432,7 +432,7 @@ spec:
                 maxLength: 64
                 type: string
               uses:
-                description: 'Number of consecutive acquisitions that can use the grant. Each has a separate fencing token: `grants` contains the tokens of the last, and those of the first are lower by `uses` - 1. Omitted if 1.'
+                description: "Number of consecutive acquisitions that can use the grant. Each has a separate fencing token: `grants` contains the tokens of the last, and those of the first are lower by `uses` - 1. Omitted if 1."
                 format: int32
                 maximum: 1000000.0
                 minimum: 1.0
@@ -451,7 +451,7 @@ spec:
         - message: a claim of kind RateLimit must not specify locks
           rule: self.spec.kind != 'RateLimit' || self.spec.locks.size() == 0
         - message: spec.copies requires spec.reusable, kind Concurrency and no locks
-          rule: '!has(self.spec.copies) || (self.spec.?reusable.orValue(false) && self.spec.kind == ''Concurrency'' && self.spec.locks.size() == 0)'
+          rule: "!has(self.spec.copies) || (self.spec.?reusable.orValue(false) && self.spec.kind == 'Concurrency' && self.spec.locks.size() == 0)"
         - message: minSlots must not exceed slots, and requires kind RateLimit without spec.reusable
           rule: self.spec.slots.all(s, !has(s.minSlots) || (s.minSlots <= s.slots && self.spec.kind == 'RateLimit' && !self.spec.?reusable.orValue(false)))
         - message: a claim of kind BackOff must not specify locks, spec.reusable, spec.podRef or spec.renew.until
@@ -459,11 +459,11 @@ spec:
         - message: a change to spec.renew must increase spec.renew.seq by 1 to 1000; spec.session may change only with such a renewal and not with a release; both are immutable once the claim is released or in a final phase
           rule: (self.spec.renew == oldSelf.spec.renew && self.spec.session == oldSelf.spec.session) || (self.spec.renew.seq > oldSelf.spec.renew.seq && self.spec.renew.seq <= oldSelf.spec.renew.seq + 1000 && !oldSelf.spec.release && (!self.spec.release || self.spec.session == oldSelf.spec.session) && (!has(oldSelf.status) || oldSelf.status.phase in ['Pending', 'Granted']))
         - message: spec.release must not be changed back to false
-          rule: '!oldSelf.spec.release || self.spec.release'
+          rule: "!oldSelf.spec.release || self.spec.release"
         - message: the status of a Denied, TimedOut, Revoked or Released claim is immutable; a Granted claim keeps its grants, and can only become Revoked or Released or have its allowedCopies lowered
-          rule: '!has(oldSelf.status) || (has(self.status) && (self.status == oldSelf.status || oldSelf.status.phase == ''Pending'' || (oldSelf.status.phase == ''Granted'' && (self.status.phase in [''Revoked'', ''Released''] || (self.status.phase == ''Granted'' && has(self.status.allowedCopies) && self.status.attempt == oldSelf.status.attempt && (!has(oldSelf.status.allowedCopies) || self.status.allowedCopies <= oldSelf.status.allowedCopies))) && self.status.grants == oldSelf.status.grants && self.status.?uses == oldSelf.status.?uses && self.status.?copies == oldSelf.status.?copies && self.status.?comesBack.?slots == oldSelf.status.?comesBack.?slots && self.status.?leaseDurationSeconds == oldSelf.status.?leaseDurationSeconds && self.status.?lockDelaySeconds == oldSelf.status.?lockDelaySeconds)))'
+          rule: "!has(oldSelf.status) || (has(self.status) && (self.status == oldSelf.status || oldSelf.status.phase == 'Pending' || (oldSelf.status.phase == 'Granted' && (self.status.phase in ['Revoked', 'Released'] || (self.status.phase == 'Granted' && has(self.status.allowedCopies) && self.status.attempt == oldSelf.status.attempt && (!has(oldSelf.status.allowedCopies) || self.status.allowedCopies <= oldSelf.status.allowedCopies))) && self.status.grants == oldSelf.status.grants && self.status.?uses == oldSelf.status.?uses && self.status.?copies == oldSelf.status.?copies && self.status.?comesBack.?slots == oldSelf.status.?comesBack.?slots && self.status.?leaseDurationSeconds == oldSelf.status.?leaseDurationSeconds && self.status.?lockDelaySeconds == oldSelf.status.?lockDelaySeconds)))"
         - message: status.attempt must not decrease, and the status must not be removed
-          rule: '!has(oldSelf.status) || (has(self.status) && self.status.attempt >= oldSelf.status.attempt)'
+          rule: "!has(oldSelf.status) || (has(self.status) && self.status.attempt >= oldSelf.status.attempt)"
     served: true
     storage: true
     subresources:
