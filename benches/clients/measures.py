@@ -126,13 +126,14 @@ def microseconds(worker: Worker, *words: object) -> float:
     return worker.result().operations / 1e6
 
 
-def refusals(library: str, key: str, request: str, timeout: int, *, is_spread: bool = False) -> Measure:
-    """Times the slowest of `size` failing calls beyond its timeout in ms. They start at once, or during one second."""
+def refusals(library: str, key: str, request: str, timeout: int, *, seconds: int = 0) -> Measure:
+    """Times the slowest failing call beyond its timeout in ms: of `size` at once, or per second for `seconds`."""
 
     def measure(run: Run) -> Figures:
         [worker] = run.start_workers(library)
-        argument = f"{request},{run.size},{1000 // run.size if is_spread else 0},{timeout}"
-        return run.repeat(3, lambda _: microseconds(worker, "refuse", key, argument), 3 * run.size)
+        calls, spacing, samples = (seconds * run.size, 1000 // run.size, 1) if seconds else (run.size, 0, 3)
+        argument = f"{request},{calls},{spacing},{timeout}"
+        return run.repeat(samples, lambda _: microseconds(worker, "refuse", key, argument), samples * calls)
 
     return measure
 

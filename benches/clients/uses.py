@@ -110,11 +110,11 @@ def cli(
     return Use(name, commands(lines, **options), necessary, "kubectl", target)
 
 
-def refused(name: str, key: str, request: str, timeout: int, writes: float, *, is_spread: bool = False) -> list[Use]:
+def refused(name: str, key: str, request: str, timeout: int, writes: float, *, seconds: int = 0) -> list[Use]:
     """Returns the uses of failing calls. Their figure is the slowest call's time beyond its timeout."""
     return sdk(
         name,
-        lambda library: refusals(library, key, request, timeout, is_spread=is_spread),
+        lambda library: refusals(library, key, request, timeout, seconds=seconds),
         target=("ratio", SLOWEST_REFUSAL),
         second_target=("writes", writes),
     )
@@ -195,9 +195,9 @@ TABLE: dict[Scene, list[Use]] = {
     ),
     scenes.REFUSALS: [
         *refused("slowest try, at once", "full", "", 0, 0.3),
-        *refused("slowest try, during 1 s", "full", "", 0, 0.3, is_spread=True),
+        *refused("slowest try, for 10 s", "full", "", 0, 0.3, seconds=10),
         *refused("slowest timeout, at once", "full", "", 200, 0.8),
-        *refused("slowest timeout, during 1 s", "full", "", 200, 0.3, is_spread=True),
+        *refused("slowest timeout, for 10 s", "full", "", 200, 0.3, seconds=10),
         *refused("slowest try of a lock", "taken", "lock", 0, 0.3),
         *refused("slowest try of a rate", "spent", "rate", 0, 0.3),
         *refused("slowest try of a worker", "tile:full", "", 0, 0.3),

@@ -2,7 +2,7 @@
 //!
 //! An operation checks its own results, so they are the same in every run. Afterwards nothing may be
 //! held, and the rate limit must be charged exactly. It is assumed that a late request arrives
-//! within ten seconds, and while the client is running. `tests/it/cli/sweep.rs` covers the CLI.
+//! within ten seconds, and while the client is running. `tests/it/cli/common/sweep.rs` covers the CLI.
 
 mod behind_proxy;
 pub(crate) mod operations;

@@ -1,6 +1,6 @@
 //! Fails or delays single requests of the controller and of the SDK, on their real transports.
 //!
-//! `sluice_sdk_sim::sweep` covers every operation of the SDK, and `tests/it/cli/sweep.rs` the commands.
+//! `sluice_sdk_sim::sweep` covers every operation of the SDK, and `tests/it/cli/common/sweep.rs` the commands.
 
 mod cancellation;
 mod controller;

@@ -9,13 +9,13 @@ use tokio::time::{Instant, sleep};
 
 use super::{ONE_SLOT, connect, start};
 
-const CALLS: u32 = 100;
 const SHORT: Duration = Duration::from_millis(200);
 const CREATE: &str = "POST slotclaims";
 
 /// Starts a call at each interval. Returns each error, and how long it took.
 async fn fail(
     client: &Client,
+    calls: u32,
     timeout: Duration,
     interval: Duration,
 ) -> Vec<(AcquireError, Duration)> {
@@ -25,18 +25,20 @@ async fn fail(
         let result = client.concurrency("l0").timeout(timeout).acquire().await;
         (result.unwrap_err(), started.elapsed())
     };
-    join_all((0..CALLS).map(call)).await
+    join_all((0..calls).map(call)).await
 }
 
 #[test]
 fn identical_calls_share_a_refusal_until_the_limit_is_free() {
     let cases = [
-        (Duration::ZERO, Duration::ZERO, 10),
-        (Duration::ZERO, Duration::from_millis(10), 15),
-        (SHORT, Duration::ZERO, 30),
-        (SHORT, Duration::from_millis(10), 40),
+        (100, Duration::ZERO, Duration::ZERO, 10),
+        (100, Duration::ZERO, Duration::from_millis(10), 15),
+        (100, SHORT, Duration::ZERO, 30),
+        (100, SHORT, Duration::from_millis(10), 40),
+        // The claims that the pool orders stay pending, so only the probes recur.
+        (1_000, SHORT, Duration::from_millis(10), 100),
     ];
-    for (timeout, interval, creates_max) in cases {
+    for (calls, timeout, interval, creates_max) in cases {
         let run = async {
             let cluster = start(&[ONE_SLOT]);
             let other = connect(&cluster).builder(None).build().unwrap();
@@ -44,7 +46,7 @@ fn identical_calls_share_a_refusal_until_the_limit_is_free() {
             let connection = connect(&cluster);
             let client = connection.builder(None).build().unwrap();
 
-            for (error, _) in fail(&client, timeout, interval).await {
+            for (error, _) in fail(&client, calls, timeout, interval).await {
                 assert!(matches!(error, AcquireError::Timeout { .. }), "{error}");
             }
             let creates = connection.count(CREATE);
@@ -81,7 +83,7 @@ fn known_outage_fails_short_calls_at_their_timeout() {
             assert!(started.elapsed() > Duration::from_secs(10));
 
             let before = connection.count(CREATE);
-            for (error, waited) in fail(&client, timeout, Duration::from_millis(10)).await {
+            for (error, waited) in fail(&client, 100, timeout, Duration::from_millis(10)).await {
                 assert!(matches!(error, AcquireError::Unavailable(_)), "{error}");
                 assert!(error.to_string().contains("no controller"), "{error}");
                 assert!(
