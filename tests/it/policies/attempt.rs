@@ -5,12 +5,15 @@ use k8s_openapi::api::core::v1::Pod;
 use kube::api::{Api, ApiResource, DynamicObject, PostParams};
 use serde_json::{Value, json};
 
-use super::cluster::{PolicyCluster, annotated, annotation, assert_denied, is_gated, labelled};
+use super::cluster::{
+    PolicyCluster, annotated, annotation, assert_denied, is_gated, labelled, requesting_pod,
+};
 
 const ATTEMPT: &str = "sluice.dev/attempt";
 
 by_policy_and_webhook! {
     request_edits_increment_attempt,
+    pod_with_duplicate_ports_can_be_edited,
     other_edits_keep_attempt,
     user_written_attempt_is_ignored,
     timed_out_is_final,
@@ -54,6 +57,20 @@ async fn replaced_waiting_pod_stays_gated(cluster: PolicyCluster) {
     // An administrator who removes only the gate wants the pod to start.
     let open = json!({"spec": {"schedulingGates": null}});
     assert!(!is_gated(&cluster.edited(&operator, "pod", &open).await));
+}
+
+/// Kubernetes 1.34 rejects such an edit if a policy responds with an apply configuration.
+async fn pod_with_duplicate_ports_can_be_edited(cluster: PolicyCluster) {
+    let dev = cluster.dev();
+    let mut pod = requesting_pod("pod");
+    pod["spec"]["containers"][0]["ports"] = json!([{"containerPort": 80}, {"containerPort": 80}]);
+    cluster.create(&dev, &pod).await.unwrap();
+
+    let edit = annotated("sluice.dev/slots", "gpu=2");
+    assert_eq!(
+        attempt(&cluster.edited(&dev, "pod", &edit).await),
+        Some("1")
+    );
 }
 
 async fn request_edits_increment_attempt(cluster: PolicyCluster) {
