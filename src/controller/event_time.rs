@@ -8,9 +8,8 @@
 
 use std::collections::VecDeque;
 
-use k8s_openapi::jiff::Timestamp;
-
 use super::config::EVENTS_MAX;
+use crate::client::convert;
 use crate::ledger::{Epoch, Micros};
 
 /// Maximum length of an object name, in bytes.
@@ -51,9 +50,7 @@ impl EventTime {
 
     /// Returns the value of `eventTime`.
     pub(crate) fn timestamp(self) -> String {
-        let micros = i64::try_from(self.at.0).unwrap_or(0);
-        let time = Timestamp::from_microsecond(micros).unwrap_or(Timestamp::UNIX_EPOCH);
-        format!("{time:.6}")
+        format!("{:.6}", convert::timestamp(self.at))
     }
 }
 

@@ -36,6 +36,8 @@ pub mod served;
 pub mod slot_names;
 pub mod spec;
 pub mod status;
+#[doc(hidden)]
+pub mod text;
 mod via;
 pub mod worker;
 

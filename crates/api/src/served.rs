@@ -7,6 +7,7 @@
 use serde_json::Value;
 
 use crate::all_crds;
+use crate::text::truncated_list;
 
 /// The path of the OpenAPI document for Sluice's kinds, which every authenticated user can read.
 pub const DOCUMENT: &str = "/openapi/v3/apis/sluice.dev/v1alpha1";
@@ -46,13 +47,13 @@ pub fn document_lacks(document: &Value) -> String {
             ));
         }
     }
-    summarize(&missing)
+    truncated_list(&missing, LISTED_MAX)
 }
 
 /// Describes the schema features that are missing from an installed CRD. Returns an empty string if
 /// there are none.
 pub fn crd_lacks(ours: &Value, served: &Value) -> String {
-    summarize(&missing_features(ours, schema(served)))
+    truncated_list(missing_features(ours, schema(served)), LISTED_MAX)
 }
 
 fn schema(crd: &Value) -> &Value {
@@ -116,18 +117,6 @@ fn compare(path: &str, ours: &Value, served: &Value, found: &mut Vec<String>) {
         if ours[inner].is_object() {
             compare(&format!("{path}[]"), &ours[inner], &served[inner], found);
         }
-    }
-}
-
-fn summarize(missing: &[String]) -> String {
-    let first: Vec<&str> = missing
-        .iter()
-        .take(LISTED_MAX)
-        .map(String::as_str)
-        .collect();
-    match missing.len().saturating_sub(LISTED_MAX) {
-        0 => first.join(", "),
-        more => format!("{} and {more} more", first.join(", ")),
     }
 }
 

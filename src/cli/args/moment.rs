@@ -9,6 +9,7 @@ use jiff::{Timestamp, ToSpan as _};
 use crate::api::duration::parse_duration;
 use crate::cli::error::CliError;
 use crate::cli::output::format::timestamp;
+use crate::client::convert;
 use crate::ledger::Micros;
 
 /// A time as the user wrote it.
@@ -133,9 +134,7 @@ impl Moment {
             }
         };
 
-        u64::try_from(time.as_microsecond())
-            .map(Micros)
-            .map_err(|_| InvalidMoment::Range)
+        convert::micros(time).ok_or(InvalidMoment::Range)
     }
 }
 

@@ -3,11 +3,11 @@
 use std::borrow::Cow;
 use std::fmt;
 
-use jiff::Timestamp;
 use serde::Deserialize;
 use serde::de::{Deserializer, Error, Visitor};
 
 use super::usage::Capacity;
+use crate::client::convert;
 use crate::ledger::{LimitKey, LimitKind, Micros};
 
 /// The log target of history lines.
@@ -249,8 +249,7 @@ impl Scalar<'_> {
     }
 
     fn time(&self) -> Option<Micros> {
-        let time: Timestamp = self.text()?.parse().ok()?;
-        u64::try_from(time.as_microsecond()).ok().map(Micros)
+        convert::micros(self.text()?.parse().ok()?)
     }
 }
 

@@ -7,6 +7,7 @@ use super::coverage::Coverage;
 use super::log::SECOND;
 use super::summary::{Outcomes, Summary};
 use super::view::{GapView, Requester, Row, View};
+use crate::api::text::truncated_list;
 use crate::cli::output::format::{self, Time, timestamp};
 use crate::cli::output::table::{Columns, printable};
 use crate::ledger::Micros;
@@ -168,17 +169,8 @@ pub(super) fn rotations(coverage: &Coverage, zone: &TimeZone) -> Option<String> 
 /// Lists the limits that pass `test`, or returns `None` if there is none.
 fn limits_where(view: &View<'_>, test: impl Fn(&Summary<'_>) -> bool) -> Option<String> {
     let matching = view.limits.iter().filter(|summary| test(summary));
-    let names = matching
-        .clone()
-        .map(|summary| view.label(summary.limit))
-        .take(LISTED_MAX)
-        .collect::<Vec<_>>()
-        .join(", ");
-    match matching.count() {
-        0 => None,
-        count if count <= LISTED_MAX => Some(names),
-        count => Some(format!("{names} and {} more", count - LISTED_MAX)),
-    }
+    let labels = matching.map(|summary| view.label(summary.limit));
+    Some(truncated_list(labels, LISTED_MAX)).filter(|list| !list.is_empty())
 }
 
 /// States what the input proves.

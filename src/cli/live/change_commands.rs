@@ -20,7 +20,7 @@ pub(super) fn change_commands(object: &LimitObject) -> Vec<(String, String)> {
     let spec = object.spec.read();
     let role = match family_key(object) {
         Some(family) => Role::Worker { family },
-        None if spec.is_some_and(|spec| spec.family.is_some()) => Role::Family,
+        None if object.is_family() => Role::Family,
         None => Role::Standalone,
     };
 

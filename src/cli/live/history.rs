@@ -65,7 +65,7 @@ fn samples(limits: &[LimitObject], now: Micros) -> BTreeMap<LimitKey, Sample> {
         .collect();
     let families: BTreeSet<&LimitKey> = limits
         .iter()
-        .filter(|limit| is_family(limit))
+        .filter(|limit| limit.is_family())
         .map(|limit| &limit.key)
         .collect();
 
@@ -88,17 +88,13 @@ fn samples(limits: &[LimitObject], now: Micros) -> BTreeMap<LimitKey, Sample> {
     samples
 }
 
-fn is_family(limit: &LimitObject) -> bool {
-    limit.spec.read().is_some_and(|spec| spec.family.is_some())
-}
-
 /// Samples the status of one limit. A family counts as having no slots.
 fn sample(limit: &LimitObject, now: Micros) -> Sample {
     let row = rows::limit(limit);
     Sample {
         at: now.0 / 1_000_000,
         in_use: leases::used(limit).saturating_add(leases::external(limit)),
-        slots: if is_family(limit) {
+        slots: if limit.is_family() {
             0
         } else {
             row.slots.unwrap_or(1)

@@ -9,6 +9,7 @@ use kube::runtime::watcher::{self, Config, Error, Event};
 use serde_json::Value;
 
 use crate::apiserver;
+use crate::client::convert;
 use crate::controller::config::IDLE_WATCH_SECONDS;
 use crate::controller::lists;
 use crate::controller::translate::{MetaOnly, ParseGuard};
@@ -121,11 +122,10 @@ fn revision(object: &ObjectMeta) -> String {
 }
 
 fn created(object: &ObjectMeta) -> Micros {
-    let micros = object
-        .creation_timestamp
-        .as_ref()
-        .map_or(0, |time| time.0.as_microsecond());
-    Micros(u64::try_from(micros).unwrap_or_default())
+    let created = object.creation_timestamp.as_ref();
+    created
+        .and_then(|time| convert::micros(time.0))
+        .unwrap_or_default()
 }
 
 /// Returns the name of the policy that `binding` fully enforces.

@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use jiff::Timestamp;
 use kube::api::DynamicObject;
 use serde::Deserialize;
 use serde_json::value::RawValue;
@@ -12,10 +11,9 @@ use super::parse_guard::{MetaWire, Wire};
 use super::pod::version;
 use super::status;
 use crate::api::{names, worker};
+use crate::client::convert;
 use crate::convert::{limit_key, limit_spec, lock_spec};
-use crate::ledger::{
-    ExternalUsage, LimitKind, LimitObject, LimitSpec, Micros, Name, Owner, Parsed, Uid,
-};
+use crate::ledger::{ExternalUsage, LimitKind, LimitObject, LimitSpec, Name, Owner, Parsed, Uid};
 
 /// Maximum number of uids read from the release annotation.
 pub(crate) const RELEASES_MAX: usize = 1_000;
@@ -147,10 +145,9 @@ fn external_usage(meta: &MetaWire) -> Result<Option<ExternalUsage>, String> {
         return Ok(None);
     };
     let read = text.split_once(' ').and_then(|(slots, counted_at)| {
-        let counted_at: Timestamp = counted_at.trim().parse().ok()?;
         Some(ExternalUsage {
             slots: slots.parse::<u32>().ok()?.into(),
-            counted_at: Micros(u64::try_from(counted_at.as_microsecond()).ok()?),
+            counted_at: convert::micros(counted_at.trim().parse().ok()?)?,
         })
     });
     let truncated: String = text.chars().take(QUARANTINE_CHARS_MAX).collect();

@@ -32,9 +32,9 @@ pub(crate) use limit::{LimitWire, limit_of};
 pub(crate) use parse_guard::MetaWire;
 pub(crate) use parse_guard::{MetaOnly, ParseGuard, Wire};
 pub(crate) use patch::{add, metadata_path, remove};
+pub use pod::pod;
 #[cfg(feature = "cli")]
 pub(crate) use pod::{amount, effective_priority};
-pub use pod::pod;
 pub(crate) use pod::{has_request, is_managed};
 #[cfg(feature = "cli")]
 pub(crate) use pod_wire::PodStatusWire;

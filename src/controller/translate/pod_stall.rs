@@ -1,8 +1,7 @@
 //! Derives from a pod's status why the pod makes no progress. Used only in messages and metrics.
 
-use jiff::Timestamp;
-
 use super::pod_wire::{ContainerStatusWire, PodStatusWire, PodWire};
+use crate::client::convert;
 use crate::ledger::bounds::PROGRESS_WITHIN;
 use crate::ledger::{Containers, End, Micros, RequestView, Span, Stall};
 
@@ -65,8 +64,7 @@ pub(super) fn stall(pod: &PodWire, view: &RequestView) -> Option<(Stall, Micros)
 
 /// Parses an RFC 3339 time. An invalid one only disables the diagnosis that needs it.
 pub(super) fn parse_time(text: &str) -> Option<Micros> {
-    let time: Timestamp = text.parse().ok()?;
-    u64::try_from(time.as_microsecond()).ok().map(Micros)
+    convert::micros(text.parse().ok()?)
 }
 
 fn all_containers(status: &PodStatusWire) -> impl Iterator<Item = &ContainerStatusWire> {

@@ -17,6 +17,7 @@ use crate::api::status::{
     LedgerStatus, Level as ApiLevel, LockHold, LockMode, LockStatus, PausedWorkers, ReservedWorker,
     SlotCount,
 };
+use crate::client::convert;
 use crate::controller::transport::PatchOperation;
 use crate::convert::{api_decay, api_slot_names, decay, slot_names};
 use crate::ledger::bounds::STATUS_SCHEMA;
@@ -255,7 +256,7 @@ fn batch(text: String) -> Option<Batch> {
 }
 
 pub(super) fn micros(time: &Time) -> Micros {
-    Micros(u64::try_from(time.0.as_microsecond()).unwrap_or(0))
+    convert::micros(time.0).unwrap_or_default()
 }
 
 pub(super) fn time(micros: Micros) -> Time {

@@ -80,7 +80,7 @@ fn min_slots(spec: &SlotClaimSpec) -> Vec<u32> {
 /// Returns the end of a hold. A hold with an invalid time lasts as long as its lease.
 fn until(spec: &SlotClaimSpec) -> Micros {
     spec.hold_until().map_or(Micros::NEVER, |until| {
-        Micros(u64::try_from(until.as_microsecond()).unwrap_or(0))
+        super::micros(until).unwrap_or_default()
     })
 }
 

@@ -32,6 +32,11 @@ pub fn limit_key(kind: LimitKind, namespace: Name, name: &str) -> LimitKey {
     }
 }
 
+/// Converts a time for the ledger. Returns `None` for one before 1970.
+pub fn micros(time: Timestamp) -> Option<Micros> {
+    u64::try_from(time.as_microsecond()).ok().map(Micros)
+}
+
 /// Converts a time of the ledger. One after the year 9999 becomes the last valid time.
 pub fn timestamp(time: Micros) -> Timestamp {
     let micros = i64::try_from(time.0).unwrap_or(i64::MAX);

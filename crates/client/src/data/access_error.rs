@@ -1,5 +1,6 @@
 //! Kubeconfig and credential errors.
 
+use sluice_api::text::truncated_list;
 use std::error::Error;
 use std::io;
 use std::path::PathBuf;
@@ -70,20 +71,13 @@ pub enum KubeconfigError {
 }
 
 fn list_contexts(known: &[String]) -> String {
-    let more = match known.len().checked_sub(LISTED_NAMES_MAX) {
-        Some(more) if more > 0 => format!(" and {more} more"),
-        _ => String::new(),
-    };
-    let names: Vec<&str> = known
-        .iter()
-        .take(LISTED_NAMES_MAX)
-        .map(String::as_str)
-        .collect();
-
-    if names.is_empty() {
+    if known.is_empty() {
         "; no contexts are defined".to_owned()
     } else {
-        format!("; available contexts: {}{more}", names.join(", "))
+        format!(
+            "; available contexts: {}",
+            truncated_list(known, LISTED_NAMES_MAX)
+        )
     }
 }
 

@@ -63,8 +63,7 @@ pub use on_demand::OnDemandLock;
 pub(crate) use on_demand::{hash, lock_named, lock_of, with_idle_default};
 pub use outage::{Health, IfUnavailable, OnLoss};
 pub(crate) use plan::{
-    Draft, Plan, lease_or_default, merged, resolve_keys, resolved_key,
-    whole_seconds,
+    Draft, Plan, lease_or_default, merged, resolve_keys, resolved_key, whole_seconds,
 };
 pub use pod::{Pod, PodUnknown};
 pub use seeded_bug::SeededBug;

@@ -16,6 +16,7 @@ use super::{
 use crate::data::{Found, Health, HeldBy, LimitStatus, Lookup, Obstacles, Wanted};
 use sluice_api::claim::{ClaimPhase, LimitReference};
 use sluice_api::granted::GrantedKind;
+use sluice_api::text::truncated_list;
 use sluice_core::{Reason, unread};
 
 /// Maximum number of holders listed in a message.
@@ -506,13 +507,7 @@ fn status(status: &LimitStatus, paused_names: Option<&str>) -> String {
 
 /// Lists the first holders, if there are any.
 fn holders(found: &Found) -> Option<String> {
-    let listed = found.holders.iter().take(HOLDERS_LISTED_MAX);
-    let named: Vec<String> = listed.map(ToString::to_string).collect();
-    match found.holders.len() - named.len() {
-        _ if named.is_empty() => None,
-        0 => Some(named.join(", ")),
-        more => Some(format!("{} and {more} more", named.join(", "))),
-    }
+    (!found.holders.is_empty()).then(|| truncated_list(&found.holders, HOLDERS_LISTED_MAX))
 }
 
 #[cfg(test)]

@@ -1,6 +1,7 @@
 //! How the slot names of a limit restrict its grants, for explaining why a request is waiting.
 
 use sluice_api::key::quoted;
+use sluice_api::text::truncated_list;
 use sluice_core::bounds::PAUSED_NAMES_LISTED_MAX;
 use sluice_core::{LimitSpec, NAMES_SCHEMA};
 
@@ -46,23 +47,15 @@ impl NameStatus {
 }
 
 fn list_paused(spec: &LimitSpec) -> Option<String> {
-    let mut paused = spec.paused_names();
-    let listed = paused
-        .by_ref()
-        .take(PAUSED_NAMES_LISTED_MAX)
-        .map(|(name, reason)| {
-            if reason.is_empty() {
-                name.to_string()
-            } else {
-                format!("{name} ({})", quoted(reason))
-            }
-        });
+    let paused = spec.paused_names().map(|(name, reason)| {
+        if reason.is_empty() {
+            name.to_string()
+        } else {
+            format!("{name} ({})", quoted(reason))
+        }
+    });
 
-    let listed = listed.reduce(|all, next| all + ", " + &next)?;
-    Some(match paused.count() {
-        0 => listed,
-        more => format!("{listed} and {more} more"),
-    })
+    Some(truncated_list(paused, PAUSED_NAMES_LISTED_MAX)).filter(|list| !list.is_empty())
 }
 
 #[cfg(test)]

@@ -65,6 +65,11 @@ pub struct LimitObject {
 }
 
 impl LimitObject {
+    /// Returns whether the spec is valid and has `perWorker`.
+    pub fn is_family(&self) -> bool {
+        self.spec.read().is_some_and(|spec| spec.family.is_some())
+    }
+
     /// Returns the external usage if it counts against this limit. It does not for a family, which
     /// has no slots itself, for a rate limit or lock, which cannot be used externally, or for a
     /// named limit, because a report does not say which names are in use.

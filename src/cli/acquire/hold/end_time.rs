@@ -11,6 +11,7 @@ use super::claims::{Claims, failed};
 use crate::api::ClaimPhase;
 use crate::cli::error::{CliError, with_exit_code};
 use crate::cli::exit;
+use crate::client::convert;
 use crate::client::store::{ClaimVersion, StoreError};
 use crate::ledger::Micros;
 
@@ -44,7 +45,7 @@ impl EndTime {
 
     /// Like [`Self::duration`], by the local clock, which the user chose the time by.
     pub(super) fn remaining(self) -> Duration {
-        self.duration(Micros(Timestamp::now().as_microsecond().unsigned_abs()))
+        self.duration(convert::micros(Timestamp::now()).unwrap_or_default())
     }
 
     fn timestamp(self, now: Micros) -> Timestamp {
@@ -91,7 +92,7 @@ pub(super) async fn extend(
             .await
         {
             Ok(claim) => {
-                let until = Micros(until.as_microsecond().unsigned_abs());
+                let until = convert::micros(until).unwrap_or_default();
                 return Ok(Hold { claim, until, now });
             }
             Err(error @ (StoreError::Refused(_) | StoreError::NotFound(_))) => {

@@ -3,6 +3,7 @@
 use schemars::JsonSchema;
 use serde::Serialize;
 
+use crate::api::text::truncated_list;
 use crate::cli::api_error;
 use crate::cli::error::CliError;
 use crate::cli::output::table::{Cell, Columns, Tone};
@@ -114,11 +115,7 @@ pub(super) fn scope_clause(only: Option<&str>) -> String {
 
 /// Joins the first [`NAMED_MAX`] names and appends a count of the rest.
 pub(super) fn join_truncated(names: &[String]) -> String {
-    let first = names.iter().take(NAMED_MAX).cloned().collect::<Vec<_>>();
-    match names.len().saturating_sub(NAMED_MAX) {
-        0 => first.join(", "),
-        more => format!("{} and {more} more", first.join(", ")),
-    }
+    truncated_list(names, NAMED_MAX)
 }
 
 /// Replaces several denied checks with one last row. The JSON output has the message of each.

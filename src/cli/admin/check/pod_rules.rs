@@ -268,7 +268,7 @@ fn serves(limit: &LimitObject, mention: &Mention) -> bool {
         namespace.into(),
         mention.key.object_name().into(),
     );
-    let is_family = limit.spec.read().is_some_and(|spec| spec.family.is_some());
+    let is_family = limit.is_family();
     limit.key == key || (is_family && key.parent().is_some_and(|(family, _)| family == limit.key))
 }
 

@@ -10,6 +10,7 @@ use crate::api::names;
 use crate::cli::args::kind::matches_kind;
 use crate::cli::output::format;
 use crate::cli::output::table::printable;
+use crate::client::convert;
 use crate::controller::translate::PodWire;
 use crate::ledger::{
     BlockingPods, ClaimPhase, HolderKind, Lease, LimitKey, Micros, Name, PodPhase, Reason,
@@ -198,11 +199,10 @@ impl Health {
             .map(|time| time.0)
             .max();
 
-        let micros = latest.and_then(|time| u64::try_from(time.as_microsecond()).ok());
         Self {
             waiting_reason: None,
             scheduling_group: None,
-            renewed_at: micros.map(Micros),
+            renewed_at: latest.and_then(convert::micros),
         }
     }
 }

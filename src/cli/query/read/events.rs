@@ -2,7 +2,7 @@
 //!
 //! Events carry causes that limits and pods do not reveal, and are the only source for users who
 //! cannot read the limits. Claims report the same information in their status. Tested in
-//! `tests/it/cli/request_status.rs`.
+//! `tests/it/cli/why/request_status.rs`.
 
 use std::collections::BTreeMap;
 
@@ -16,6 +16,7 @@ use crate::api::names;
 use crate::cli::error::CliError;
 use crate::cli::objects::list_pages;
 use crate::cli::query::model::request::{LatestEvents, Statement};
+use crate::client::convert;
 use crate::controller::translate::event::{read_old_pods, read_related};
 use crate::ledger::{Micros, Name, Reason, Uid};
 
@@ -145,7 +146,7 @@ pub(crate) fn read(event: Event) -> Option<(Uid, Statement)> {
 fn time_of(event: &Event) -> Option<Micros> {
     let precise = event.event_time.as_ref().map(|at| at.0);
     let time = precise.or_else(|| event.last_timestamp.as_ref().map(|at| at.0))?;
-    u64::try_from(time.as_microsecond()).ok().map(Micros)
+    convert::micros(time)
 }
 
 #[cfg(test)]

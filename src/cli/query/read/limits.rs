@@ -16,6 +16,7 @@ use crate::cli::command_line::CommandLine;
 use crate::cli::error::{CliError, failed};
 use crate::cli::objects::list_pages;
 use crate::client::ServerClock;
+use crate::client::convert;
 use crate::client::store::Retry;
 use crate::controller::translate;
 use crate::ledger::{Admits, LimitKey, LimitKind, LimitObject, Micros, Parsed, Span};
@@ -45,7 +46,7 @@ fn written_at(object: &DynamicObject) -> Option<Micros> {
         .flatten()
         .filter(|entry| entry.subresource.as_deref() == Some("status"));
     let at = of_status.filter_map(|entry| entry.time.as_ref()).max()?;
-    u64::try_from(at.0.as_microsecond()).ok().map(Micros)
+    convert::micros(at.0)
 }
 
 /// Returns the limit as it would be after `elapsed`, with a rate limit refilled accordingly.

@@ -188,7 +188,7 @@ impl Snapshot {
     }
 
     fn usage_of(&self, limit: &LimitObject) -> Usage {
-        let is_family = limit.spec.read().is_some_and(|spec| spec.family.is_some());
+        let is_family = limit.is_family();
         let parts: Vec<&LimitObject> = if is_family {
             self.workers(&limit.key).collect()
         } else {

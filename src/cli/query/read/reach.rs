@@ -40,10 +40,7 @@ impl Reach {
 
         let existing: BTreeMap<&LimitKey, &LimitObject> =
             limits.iter().map(|limit| (&limit.key, limit)).collect();
-        let is_family = |key: &LimitKey| {
-            let spec = existing.get(key).and_then(|limit| limit.spec.read());
-            spec.is_some_and(|spec| spec.family.is_some())
-        };
+        let is_family = |key: &LimitKey| existing.get(key).is_some_and(|limit| limit.is_family());
         let is_known = |key: &LimitKey| {
             existing.contains_key(key) || key.parent().is_some_and(|(parent, _)| is_family(&parent))
         };

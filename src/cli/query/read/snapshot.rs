@@ -279,7 +279,7 @@ impl Snapshot {
     /// name has the same form.
     pub(crate) fn family_of(&self, limit: &LimitKey) -> Option<&LimitObject> {
         let family = self.limits.get(&limit.parent()?.0)?;
-        family.spec.read()?.family.is_some().then_some(family)
+        family.is_family().then_some(family)
     }
 
     /// Iterates over the limits of a family's workers.

@@ -4,6 +4,7 @@ use schemars::JsonSchema;
 use serde::Serialize;
 
 use crate::api::slot_names::{compact, split_paused_key};
+use crate::api::text::truncated_list;
 use crate::cli::command_line::changes;
 use crate::cli::output::format;
 use crate::cli::output::table::{Cell, Columns, Tone};
@@ -103,16 +104,9 @@ fn partition_paused(limit: &LimitObject) -> (Vec<PausedName>, Vec<PausedName>) {
 
 /// Formats names for a message: `amber, birch`, or `0..7`. A long list is truncated.
 pub(crate) fn summary(names: &[String]) -> String {
-    let mut entries = match names.len() {
-        ..=2 => names.to_vec(),
-        _ => compact(names),
-    };
-    let omitted = entries.len().saturating_sub(LISTED_MAX);
-    entries.truncate(LISTED_MAX);
-
-    match omitted {
-        0 => entries.join(", "),
-        _ => format!("{} and {omitted} more", entries.join(", ")),
+    match names.len() {
+        ..=2 => names.join(", "),
+        _ => truncated_list(compact(names), LISTED_MAX),
     }
 }
 

@@ -4,6 +4,7 @@
 //! step can also wait for a claim while its pod requests nothing.
 
 use super::state::State;
+use crate::api::text::truncated_list;
 use crate::cli::command_line::CommandLine;
 use crate::cli::query::model::leases;
 use crate::cli::query::model::request::{self, RequestInfo};
@@ -122,16 +123,9 @@ pub(super) fn waiting_step(pod: &RequestInfo, state: State, snapshot: &Snapshot)
 
 /// Lists the first [`DESCRIBED_MAX`] holders, and counts the others.
 fn names(holders: &[&RequestInfo]) -> String {
-    let list = holders
-        .iter()
-        .take(DESCRIBED_MAX)
-        .map(|holder| format!("{} {}", holder.view.kind().word(), holder.view.name))
-        .collect::<Vec<_>>()
-        .join(", ");
-    match holders.len().saturating_sub(DESCRIBED_MAX) {
-        0 => list,
-        more => format!("{list} and {more} more"),
-    }
+    let name =
+        |holder: &&RequestInfo| format!("{} {}", holder.view.kind().word(), holder.view.name);
+    truncated_list(holders.iter().map(name), DESCRIBED_MAX)
 }
 
 #[cfg(test)]
