@@ -2,7 +2,7 @@
 //!
 //! The same tests run against the model and a real control plane, so that simulation results carry
 //! over to the real server. Each test uses a [`Backend`], which provides a controller's transport
-//! and user operations.
+//! and user operations. Extend them for a new write of the controller, or a CRD rule that the simulation models.
 #![cfg(test)]
 
 use futures::StreamExt as _;

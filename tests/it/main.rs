@@ -24,6 +24,9 @@
 //! elapse.
 //!
 //! `tests/run --test it` runs these tests. A `mod timed` or `mod long` declares their tier; see tests/README.md.
+//!
+//! A fixture method's prefix says what it does: `create_` and `run_` act, `get_` and `list_` read, and `wait_for_` and
+//! `assert_` check. For a command's settled output, use a snapshot, as `cli/change.rs` does. `just generate` updates them.
 #![cfg(test)]
 
 mod autoscaler;

@@ -8,7 +8,7 @@
 //! - [`claims`]: API requests with retries, and the server's time.
 //! - [`receipt`]: the output.
 //!
-//! Tested against a real control plane in `tests/it/cli/hold*.rs`.
+//! Tested against a real control plane in `tests/it/cli/hold`.
 
 mod claims;
 mod end_time;

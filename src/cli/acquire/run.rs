@@ -2,7 +2,7 @@
 //!
 //! [`crate::cli::acquire::acquisition`] acquires the slots, and [`supervise`] runs the command under a
 //! guardian from [`crate::cli::acquire::process`]. The controller makes all decisions about slots. Tested
-//! against a real control plane in `tests/it/cli/run.rs`.
+//! against a real control plane in `tests/it/cli/run/mod.rs`.
 
 mod supervise;
 

@@ -2,7 +2,7 @@
 //!
 //! `lock/feature/login` is both the key `login` in the namespace `feature` and the name
 //! `feature/login`. It identifies whichever lock exists, and is rejected if both do. Tested in
-//! `tests/it/cli/lock_names.rs`.
+//! `tests/it/cli/common/lock_names.rs`.
 
 use std::collections::BTreeMap;
 

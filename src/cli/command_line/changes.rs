@@ -1,7 +1,7 @@
 //! The suggested commands that change the cluster.
 //!
 //! Hold a new one against the invariant on advice in ARCHITECTURE.md, and add a test that follows
-//! it. `tests/it/cli/advice.rs` has most of those.
+//! it. `tests/it/cli/why/advice.rs` has most of those.
 
 use std::fmt::Display;
 

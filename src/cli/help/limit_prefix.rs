@@ -1,7 +1,7 @@
 //! Advice for `limit/NAME` and `limit NAME`, which users infer from `lock/NAME`.
 //!
 //! `limit` is a valid name of a namespace and of a limit, so these forms cannot be accepted. The
-//! advice appears only after the command has failed. Tested in `tests/it/cli/habits.rs`.
+//! advice appears only after the command has failed. Tested in `tests/it/cli/common/habits.rs`.
 
 use std::ffi::OsString;
 

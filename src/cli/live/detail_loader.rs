@@ -6,7 +6,7 @@
 //! rejects, which only events explain, the stuck holders that
 //! the watches do not reveal, and deadlocked rollouts. A healthy cluster without waiting requests
 //! needs no read. Tested in
-//! `tests/it/cli/live.rs`, `tests/it/cli/ui.rs` and `tests/it/cli/request_status.rs`.
+//! `tests/it/cli/ui/live.rs`, `tests/it/cli/ui/mod.rs` and `tests/it/cli/why/request_status.rs`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -1,7 +1,7 @@
 //! Health probe for the API server.
 //!
 //! Watches cannot detect an outage: a healthy watch can be idle for minutes, and a server that is
-//! shutting down keeps its connections open. Tested in `tests/it/cli/live.rs`.
+//! shutting down keeps its connections open. Tested in `tests/it/cli/ui/live.rs`.
 
 use std::time::Duration;
 

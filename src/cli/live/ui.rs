@@ -1,7 +1,7 @@
 //! `sluice ui`: serves a local web page with a live view of limits, holders and queues.
 //!
 //! The command uses the user's credentials and never writes to the cluster. Tested in a browser by
-//! `tests/it/cli/ui.rs`.
+//! `tests/it/cli/ui/mod.rs`.
 
 mod auth;
 mod routes;

@@ -2,7 +2,7 @@
 //!
 //! Watches recover from errors automatically. After an outage they are all restarted, because a
 //! connection can be dead without reporting an error. List permissions are probed once at startup,
-//! because a watch would retry a forbidden list indefinitely. Tested in `tests/it/cli/live.rs`.
+//! because a watch would retry a forbidden list indefinitely. Tested in `tests/it/cli/ui/live.rs`.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -6,7 +6,7 @@
 //!
 //! Users' text is escaped at the output: by the functions that print a line, a note, a diagnostic, JSON
 //! or YAML, and by table cells. A command that composes several lines for [`print`] escapes each one.
-//! `tests/it/cli/users_text.rs` checks every command that displays such text.
+//! `tests/it/cli/common/users_text.rs` checks every command that displays such text.
 
 pub(super) mod format;
 pub(super) mod list;

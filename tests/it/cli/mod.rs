@@ -1,55 +1,24 @@
 //! End-to-end CLI tests: the built `sluice` binary runs against a control plane through a
 //! kubeconfig, and its output is compared with the controller's actual behaviour.
+//!
+//! A test belongs to the module of its command. `change` has `create` and `set`, and `query` has the lists.
+//! `common` has behaviour that several commands share. `views` compares every command and live view with each kind of
+//! limit in each state: add new commands and new kinds of limits there.
 
 mod acquire;
-mod advice;
-mod background;
-mod causes;
 mod change;
 pub(crate) mod check;
-mod claims;
-mod cost;
-mod drain;
-mod getting_started;
-mod habits;
+mod common;
 mod help;
 mod history;
 pub(crate) mod hold;
-mod hold_expiry;
-mod hold_faults;
 mod http_proxy;
-mod kubeconfig;
-mod live;
-mod lock_names;
-mod log;
-mod login;
-mod lost;
-mod named_slots;
-mod no_controller;
-mod no_overlap;
-mod options;
-mod other_user;
-mod outage;
-mod outdated_crds;
-mod outlive;
-mod overviews;
-mod pod;
-mod portable;
+mod pause;
 mod query;
 mod release;
 mod report;
-mod report_scripts;
-mod request_status;
-mod restart;
-mod rollouts;
 mod run;
-mod server;
-mod spellings;
-mod sweep;
-mod transparency;
 mod ui;
-mod unhealthy;
-mod users_text;
 mod views;
 mod why;
 

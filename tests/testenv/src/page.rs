@@ -1,4 +1,4 @@
-//! Starts the `sluice ui` server for tests and demos. Tested by `tests/it/cli/ui.rs`.
+//! Starts the `sluice ui` server for tests and demos. Tested by `tests/it/cli/ui/mod.rs`.
 
 use std::io::{BufRead as _, BufReader};
 use std::net::SocketAddr;

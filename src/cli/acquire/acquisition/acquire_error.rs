@@ -2,7 +2,7 @@
 //!
 //! The SDK determines the cause and the kind of advice; this module words it for the subcommand in
 //! use. Reads the requested limits and locks to identify a missing one. Tested against a real
-//! control plane in `tests/it/cli/getting_started.rs`.
+//! control plane in `tests/it/cli/common/getting_started.rs`.
 
 use super::keys::{Subcommand, key};
 use super::request_args::{ValidatedRequest, limit_key};

@@ -3,7 +3,7 @@
 //!
 //! The callers' claims are the values of `SLUICE_CLAIM` in this process and its ancestors. The
 //! request still waits, because a caller that started it in the background does release its claim.
-//! Tested in `tests/it/cli/spellings.rs`.
+//! Tested in `tests/it/cli/common/spellings.rs`.
 
 use std::collections::BTreeSet;
 

@@ -1,6 +1,6 @@
 //! The options for an outage: `--on-loss`, `--grace` and `--if-unavailable`.
 //!
-//! The SDK implements the first and the last. Tested in `tests/it/cli/outage.rs`.
+//! The SDK implements the first and the last. Tested in `tests/it/cli/common/outage.rs`.
 
 use std::time::Duration;
 

@@ -1,7 +1,7 @@
 //! Warnings about options that are accepted but not fully applied.
 //!
 //! Warnings go to stderr, even with `--quiet`. A keeper has no stderr and sends them to
-//! `sluice acquire` instead. Also tested in `tests/it/cli/options.rs`.
+//! `sluice acquire` instead. Also tested in `tests/it/cli/common/options.rs`.
 
 use std::fmt;
 

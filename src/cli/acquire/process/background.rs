@@ -2,7 +2,7 @@
 //!
 //! They are assumed to be using the slots, so the guardian waits for them. Nothing distinguishes a
 //! server from forgotten work, so only a terminating signal stops them. A process that has detached
-//! itself is a daemon, and does not count. Tested end to end in `tests/it/cli/background.rs`.
+//! itself is a daemon, and does not count. Tested end to end in `tests/it/cli/run/background.rs`.
 
 use std::time::Duration;
 

@@ -13,7 +13,7 @@
 //! - Signals that reached only `sluice` are forwarded to the command ([`super::signal_log`]).
 //!
 //! The guardian never contacts the cluster: unreleased slots are freed when the lease expires.
-//! Tested end to end in `tests/it/cli/run.rs`.
+//! Tested end to end in `tests/it/cli/run/mod.rs`.
 
 use std::ffi::OsString;
 use std::fs::File;

@@ -1,6 +1,6 @@
 //! Selects between the Linux code path (`/proc` and a subreaper) and the portable one that macOS uses.
 //!
-//! Both are compiled everywhere, so that `tests/it/cli/portable.rs` can run the portable one on Linux.
+//! Both are compiled everywhere, so that `tests/it/cli/run/portable.rs` can run the portable one on Linux.
 
 use std::io::Read as _;
 use std::os::unix::process::CommandExt as _;

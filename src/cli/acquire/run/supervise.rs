@@ -3,8 +3,8 @@
 //!
 //! The guardian terminates the command if the slots are lost ([`crate::cli::acquire::process::guardian`]).
 //! A command that runs as another user cannot be terminated, so `sluice` warns as soon as it detects
-//! one and waits for it to exit. Tested against a real control plane in `tests/it/cli/run.rs`, and
-//! compared with running the same commands directly in `tests/it/cli/transparency.rs`.
+//! one and waits for it to exit. Tested against a real control plane in `tests/it/cli/run/mod.rs`, and
+//! compared with running the same commands directly in `tests/it/cli/run/transparency.rs`.
 
 use std::ffi::OsString;
 use std::fs::File;

@@ -5,7 +5,7 @@
 //! acquired nothing, and must not release its caller's claim. Each keeper therefore records its
 //! owner in its environment. A hold has no keeper, so `sluice hold --export` exports the owner
 //! instead. If the owner is not an ancestor of `sluice release`, as in a later CI step, the release
-//! is allowed. Tested in `tests/it/cli/lost.rs`.
+//! is allowed. Tested in `tests/it/cli/acquire/lost.rs`.
 
 use std::os::unix::ffi::OsStringExt as _;
 

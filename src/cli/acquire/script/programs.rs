@@ -2,7 +2,7 @@
 //!
 //! The keeper is not an ancestor of these programs, and the kernel forgets a process's parent when that parent exits. So
 //! the keeper polls the script's session. A process that starts its own session is a daemon, and is not tracked. Linux
-//! only. Tested in `tests/it/cli/outlive.rs`.
+//! only. Tested in `tests/it/cli/acquire/outlive.rs`.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};

@@ -1,7 +1,7 @@
 //! The socket through which `sluice release` stops a local keeper.
 //!
 //! A disconnected keeper misses the release. It would later terminate a script that no longer needs
-//! the slots, or queue its request again. Tested in `tests/it/cli/lost.rs`.
+//! the slots, or queue its request again. Tested in `tests/it/cli/acquire/lost.rs`.
 
 use std::io;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Reports the CronJobs whose next run could not start. Tested in `tests/it/cli/why.rs`.
+//! Reports the CronJobs whose next run could not start. Tested in `tests/it/cli/why/mod.rs`.
 
 use kube::api::{DynamicObject, ListParams};
 

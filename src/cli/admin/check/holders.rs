@@ -1,4 +1,4 @@
-//! Reports holders that are stuck or are waiting for proof of termination. Tested in `tests/it/cli/unhealthy.rs`.
+//! Reports holders that are stuck or are waiting for proof of termination. Tested in `tests/it/cli/why/unhealthy.rs`.
 
 use std::sync::Arc;
 

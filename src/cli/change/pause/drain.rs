@@ -6,7 +6,7 @@
 //! A worker without a limit has no such status. Its family acknowledges the pause in
 //! `status.pausedWorkers`, and lists every worker that may have a holder in `status.workers`. The
 //! family is read first, so that the worker's state is at least as recent as the acknowledgement.
-//! Tested in `tests/it/cli/drain.rs`.
+//! Tested in `tests/it/cli/pause.rs`.
 
 use std::fmt;
 use std::time::Duration;

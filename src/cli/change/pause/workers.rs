@@ -2,7 +2,7 @@
 //!
 //! The pause is stored in the family, because the controller reverts edits to a worker's limit and
 //! deletes it when idle. Each command patches only its own keys, so concurrent commands do not
-//! overwrite each other. Tested in `tests/it/cli/drain.rs`.
+//! overwrite each other. Tested in `tests/it/cli/pause.rs`.
 
 use kube::api::DynamicObject;
 use serde_json::{Map, Value, json};

@@ -1,5 +1,5 @@
 //! `sluice why cronjob/NAME` for a CronJob without a current run: examines the request in its template.
-//! Tested in `tests/it/cli/why.rs`.
+//! Tested in `tests/it/cli/why/mod.rs`.
 
 use kube::ResourceExt as _;
 use kube::api::DynamicObject;

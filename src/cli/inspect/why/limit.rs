@@ -1,5 +1,5 @@
 //! `sluice why lock/NAME` and `sluice why climit/NAME`: reports the state of a limit or lock and
-//! describes its holders. Tested in `tests/it/cli/views` and `tests/it/cli/unhealthy.rs`.
+//! describes its holders. Tested in `tests/it/cli/views` and `tests/it/cli/why/unhealthy.rs`.
 
 use serde::Serialize;
 

@@ -10,7 +10,7 @@
 //! - The content security policy forbids loading from other origins and creating markup from
 //!   strings.
 //!
-//! Also tested in a browser by `tests/it/cli/ui.rs`.
+//! Also tested in a browser by `tests/it/cli/ui/mod.rs`.
 
 use http::header::{AUTHORIZATION, HOST};
 use http::{HeaderMap, Method, StatusCode};

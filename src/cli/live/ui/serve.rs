@@ -1,6 +1,6 @@
 //! The UI's HTTP server. Serves static files, and streams views to each open page as NDJSON.
 //!
-//! Tested in a browser by `tests/it/cli/ui.rs`.
+//! Tested in a browser by `tests/it/cli/ui/mod.rs`.
 
 use std::convert::Infallible;
 use std::sync::Arc;

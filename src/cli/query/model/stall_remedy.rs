@@ -3,7 +3,7 @@
 //! A command is suggested in two cases: for a holder that nothing recreates, and for one whose
 //! end no controller can observe. If the outcome depends on a template, the advice names the
 //! options, and if it depends on the state of a machine, only the manual's section. Tested in
-//! `tests/it/cli/unhealthy.rs`.
+//! `tests/it/cli/why/unhealthy.rs`.
 
 use super::diagnosis::Diagnosis;
 use super::health::HolderProblem;

@@ -5,7 +5,7 @@
 //! location and the served namespaces come from the arguments in the release's Deployment. Without
 //! permission to list Deployments, the Lease is read from its documented default location. If that
 //! fails too, the health is [`ControllerHealth::Unknown`] and commands print no warning. Tested
-//! against real control planes in `tests/it/cli/no_controller.rs`.
+//! against real control planes in `tests/it/cli/common/no_controller.rs`.
 
 use std::collections::BTreeSet;
 

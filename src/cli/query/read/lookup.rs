@@ -1,7 +1,7 @@
 //! Looks up pods, claims and Jobs by UID, such as the holders of a limit.
 //!
 //! Many objects of one namespace are listed first. Absence from a list proves nothing, so the rest are read individually.
-//! Tested in `tests/it/cli/cost.rs`.
+//! Tested in `tests/it/cli/common/cost.rs`.
 
 use std::collections::BTreeMap;
 

@@ -1,7 +1,7 @@
 //! Explains a key that names no limit or lock.
 //!
 //! The ledger finds the object that was probably meant, as it does for a pod. This module adds the
-//! mistakes that only a command line can have. Tested in `tests/it/cli/habits.rs`.
+//! mistakes that only a command line can have. Tested in `tests/it/cli/common/habits.rs`.
 
 use kube::api::DynamicObject;
 

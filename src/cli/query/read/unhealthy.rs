@@ -1,7 +1,7 @@
 //! Finds holders that are stuck, or are waiting for proof of termination.
 //!
 //! Pods and nodes are read with the user's credentials, and a pod that cannot be read is not
-//! reported. The number of API requests is bounded. Tested in `tests/it/cli/unhealthy.rs`.
+//! reported. The number of API requests is bounded. Tested in `tests/it/cli/why/unhealthy.rs`.
 
 mod groups;
 

@@ -16,7 +16,7 @@
 //! files that kubectl accepts, such as one with a repeated key or a context without a cluster.
 //!
 //! A file that kubectl accepts selects the same server, user and namespace here, which
-//! `tests/it/cli/kubeconfig.rs` checks. No error quotes a file, because it can contain a token.
+//! `tests/it/cli/common/kubeconfig.rs` checks. No error quotes a file, because it can contain a token.
 
 use std::collections::BTreeSet;
 use std::ffi::OsStr;

@@ -1,6 +1,6 @@
 //! The TLS configuration of a connection pool, which follows kubectl where rustls's defaults differ.
 //!
-//! `tests/it/cli/kubeconfig/tls.rs` compares the two.
+//! `tests/it/cli/common/kubeconfig/tls.rs` compares the two.
 //!
 //! kube's `rustls_client_config` rejects the certificates of MicroK8s, Teleport and Freelens.
 

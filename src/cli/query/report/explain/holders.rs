@@ -1,4 +1,4 @@
-//! Describes the problems of unhealthy holders for an explanation. Tested in `tests/it/cli/unhealthy.rs`.
+//! Describes the problems of unhealthy holders for an explanation. Tested in `tests/it/cli/why/unhealthy.rs`.
 
 use std::collections::BTreeSet;
 

@@ -2,7 +2,7 @@
 //!
 //! Such a pod is a standby, or it blocks an update or a scale-down. The explanation has only facts and
 //! a link, because no change is safe in every case. If the user cannot read the limit, the pod's event
-//! supplies the shortage. `tests/it/cli/rollouts.rs` follows the manual's remedies on a control plane.
+//! supplies the shortage. `tests/it/cli/why/rollouts.rs` follows the manual's remedies on a control plane.
 
 use std::sync::Arc;
 

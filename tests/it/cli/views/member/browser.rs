@@ -6,7 +6,7 @@ use serde_json::json;
 use sluice_testenv::Page;
 
 use super::OURS;
-use crate::cli::live::open;
+use crate::cli::ui::live::open;
 use crate::cli::ui::{ENTER, wait_for_text};
 use crate::support::browser::Browser;
 use crate::support::{Fixture, run_to_exit};
