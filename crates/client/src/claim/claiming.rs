@@ -46,6 +46,8 @@ pub(super) struct AcquireParams {
     pub(super) session: String,
     /// Namespace of the claim.
     pub(super) namespace: String,
+    /// Whether the store is in this process, so that its watch misses no change.
+    pub(super) is_in_process: bool,
     /// The caller's timeout.
     pub(super) timeout: Option<Countdown>,
     /// An earlier takeover of this name by this client, whose wait can be resumed.

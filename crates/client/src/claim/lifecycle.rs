@@ -213,7 +213,7 @@ impl ClaimLifecycle {
         };
         let left = match &self.state {
             LifecycleState::Claiming(claiming) => until_send(claiming.due_in(cx.now))?,
-            LifecycleState::Pending(poll) => until_send(self.until_poll(*poll, cx))?,
+            LifecycleState::Pending(poll) => until_send(self.until_poll(*poll, cx)?)?,
             LifecycleState::Confirming | LifecycleState::Held { .. } => {
                 let lease = lease?;
                 let until_check = if lease.is_overdue() {
@@ -341,7 +341,8 @@ impl ClaimLifecycle {
                 Some(self.abandon(self.origin.predecessor_may_hold(), None, cx))
             }
             ClaimPhase::Pending => {
-                if self.can_send(cx) && (self.needs_read || self.until_poll(poll, cx).is_zero()) {
+                let is_poll_due = self.until_poll(poll, cx) == Some(Duration::ZERO);
+                if self.can_send(cx) && (self.needs_read || is_poll_due) {
                     self.needs_read = false;
                     self.send(StoreCall::Read);
                     return Some(LifecycleState::Pending(PollTimer::start(cx)));
@@ -353,9 +354,13 @@ impl ClaimLifecycle {
         }
     }
 
-    /// Returns the time until a pending claim is read. Without a report, it is also read when a long
+    /// Returns the time until a pending claim is read, if ever. Without a report, it is also read when a long
     /// timeout expires, which then waits only briefly for a decision that the watch may have missed.
-    fn until_poll(&self, poll: PollTimer, cx: &EventContext) -> Duration {
+    fn until_poll(&self, poll: PollTimer, cx: &EventContext) -> Option<Duration> {
+        if self.params.is_in_process {
+            return None;
+        }
+
         let periodic = poll.due_in(cx);
         let is_long = self.params.plan.timeout >= Some(REPORT_TIMEOUT);
         match self.params.timeout {
@@ -364,9 +369,9 @@ impl ClaimLifecycle {
                     && !self.reported.is_blocked
                     && !timeout.left(poll.started).is_zero() =>
             {
-                periodic.min(timeout.left(cx.now))
+                Some(periodic.min(timeout.left(cx.now)))
             }
-            _ => periodic,
+            _ => Some(periodic),
         }
     }
 

@@ -135,16 +135,11 @@ fn plan() -> Plan {
 
 fn lifecycle() -> ClaimLifecycle {
     let params = AcquireParams {
-        is_requeued: false,
         plan: Arc::new(plan()),
         name: "job".to_owned(),
         session: SESSION.to_owned(),
         namespace: "default".to_owned(),
-        timeout: None,
-        unfinished: None,
-        previous: None,
-        create_in_doubt: false,
-        detached: None,
+        ..AcquireParams::default()
     };
     ClaimLifecycle::new(params, Vec::new())
 }
@@ -302,6 +297,34 @@ fn takeover_waits_for_the_previous_lease_to_expire() {
         }
     }
     assert!(held > 100, "only {held} were ever held");
+}
+
+#[test]
+fn pending_claim_is_polled_unless_its_store_is_in_process() {
+    let mut server = Server::default();
+    server.create(SESSION).unwrap();
+    let claimed = Claimed {
+        claim: Arc::new(server.claim.unwrap()),
+        origin: Origin::Created {
+            first_sent: Stamp::default(),
+        },
+    };
+
+    for (is_in_process, expected) in [(false, vec![Action::Send(StoreCall::Read)]), (true, vec![])]
+    {
+        let params = AcquireParams {
+            session: SESSION.to_owned(),
+            is_in_process,
+            ..AcquireParams::default()
+        };
+        let start = context(Duration::ZERO, 0.0);
+        let mut lifecycle = ClaimLifecycle::with_claim(params, claimed.clone(), &start);
+        lifecycle.handle(LifecycleEvent::Timer, &mut None, &start);
+
+        let later = context(Duration::from_secs(60), 0.0);
+        let actions = lifecycle.handle(LifecycleEvent::Timer, &mut None, &later);
+        assert_eq!(actions, expected);
+    }
 }
 
 #[test]

@@ -416,6 +416,7 @@ fn acquire_params(engine: &Engine, holder_state: &HolderState, plan: &Arc<Plan>)
         name: holder_state.name().to_owned(),
         session: engine.session().to_owned(),
         namespace: engine.store().namespace().to_owned(),
+        is_in_process: engine.store().direct().is_some(),
         create_in_doubt: engine.is_in_doubt(holder_state.name()),
         ..AcquireParams::default()
     }
