@@ -107,7 +107,7 @@ def grow_refusals(cluster: Cluster, namespace: str, numbers: range) -> None:
 def grow_bursts(cluster: Cluster, namespace: str, numbers: range) -> None:
     if numbers.start == 0:
         create(cluster, namespace, [limit("tile", 1, perWorker={"maxWorkers": 1_000})])
-        binding = ["edit", "--clusterrole=edit", f"--serviceaccount={namespace}:default"]
+        binding = ["admin", "--clusterrole=admin", f"--serviceaccount={namespace}:default"]
         kubectl("create", "rolebinding", *binding, f"--namespace={namespace}")
 
 
