@@ -1,6 +1,7 @@
 //! Reads the state of limits and locks from the API server, to explain why a request is waiting.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use kube::api::GetParams;
 use kube::{Api, Client};
 use sluice_api::Mode;
 use sluice_api::key::QualifiedKey;
@@ -10,7 +11,7 @@ use sluice_api::names;
 use sluice_api::status::{self, HolderKind, Lease, LedgerStatus};
 use sluice_core::{Level, NAMES_SCHEMA};
 
-use super::apiserver::get_opt;
+use super::apiserver::optional;
 use super::requests::store_error;
 use crate::convert::limit_spec;
 use crate::data::{Found, HeldBy, LimitStatus, Wanted};
@@ -24,6 +25,7 @@ pub(crate) async fn status(
     client: &Client,
     own_namespace: &str,
     wanted: &Wanted,
+    params: &GetParams,
 ) -> Result<(LimitStatus, NameStatus), StoreError> {
     let mut status = LimitStatus::of(wanted);
     let mut names = NameStatus::default();
@@ -35,7 +37,8 @@ pub(crate) async fn status(
     let name = key.key.object_name();
     let read = if wanted.lock {
         let locks: Api<Lock> = Api::namespaced(client.clone(), namespace);
-        get_opt(&locks, &name).await.map(|lock| {
+        let read = locks.get_with(&name, params).await;
+        optional(&locks, &name, read).await.map(|lock| {
             let lock = lock?;
             let status = lock.status.unwrap_or_default();
             Some(Found {
@@ -46,7 +49,8 @@ pub(crate) async fn status(
         })
     } else {
         let limits: Api<ConcurrencyLimit> = Api::namespaced(client.clone(), namespace);
-        get_opt(&limits, &name).await.map(|limit| {
+        let read = limits.get_with(&name, params).await;
+        optional(&limits, &name, read).await.map(|limit| {
             let limit = limit?;
             let status = limit.status.unwrap_or_default();
             let slots = Some(i64::from(limit.spec.slots));

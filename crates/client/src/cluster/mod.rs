@@ -34,6 +34,7 @@ use futures::StreamExt as _;
 use futures::stream::BoxStream;
 use http::Method;
 use k8s_openapi::jiff::Timestamp;
+use kube::api::GetParams;
 use kube::core::{ObjectList, TypeMeta};
 use kube::{Api, Client, Config, Resource as _};
 use serde::Serialize;
@@ -450,7 +451,16 @@ impl Store for Cluster {
     }
 
     async fn read_limit(&self, wanted: &Wanted) -> Result<(LimitStatus, NameStatus), StoreError> {
-        limits::status(&self.client, &self.namespace, wanted).await
+        limits::status(&self.client, &self.namespace, wanted, &GetParams::default()).await
+    }
+
+    // From Kubernetes 1.38, a consistent read can wait 100 ms for the server's cache. One that follows the
+    // controller's read of the same kind usually does.
+    async fn read_cached_limit(
+        &self,
+        wanted: &Wanted,
+    ) -> Result<(LimitStatus, NameStatus), StoreError> {
+        limits::status(&self.client, &self.namespace, wanted, &GetParams::any()).await
     }
 
     async fn watch_lock(&self, key: &str) -> Result<BoxStream<'static, Vec<i64>>, StoreError> {
@@ -532,5 +542,30 @@ mod tests {
         status["ahead"] = json!(7);
         assert_eq!(reported_position(status).await, Some(7));
         assert_eq!(reported_position(Value::Null).await, None);
+    }
+
+    #[tokio::test]
+    async fn only_an_explanation_reads_a_limit_from_the_cache() {
+        let client = mock_client(|request| {
+            let is_cached = request.uri().to_string().ends_with("resourceVersion=0");
+            let limit = json!({
+                "apiVersion": names::API_VERSION, "kind": "ConcurrencyLimit",
+                "metadata": {"name": "db"}, "spec": {"slots": if is_cached { 1 } else { 2 }},
+            });
+            (200, limit)
+        });
+        let store = Cluster::of(client, None);
+        let wanted = [Wanted {
+            lock: false,
+            key: "db".to_owned(),
+        }];
+        let slots = |status: &LimitStatus| status.found.as_ref().unwrap().slots;
+
+        let (_, obstacles) = explain::explain(&store, &wanted, Default::default(), None).await;
+        assert_eq!(slots(&obstacles.limits[0]), Some(1));
+        assert_eq!(
+            slots(&explain::look_up(&store, &wanted).await[0].status),
+            Some(2)
+        );
     }
 }

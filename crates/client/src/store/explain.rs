@@ -107,6 +107,13 @@ impl StatusMessage {
     }
 }
 
+/// Whether a read must include the latest writes.
+#[derive(Clone, Copy)]
+enum Read {
+    Consistent,
+    Cached,
+}
+
 /// The state of the requested limits and locks.
 #[derive(Default)]
 struct State {
@@ -254,7 +261,7 @@ async fn read_state(
     wanted: &[Wanted],
     claim: Option<&str>,
 ) -> (State, Option<StatusMessage>) {
-    let limits = read_limits(store, wanted, Retry::IMMEDIATE);
+    let limits = read_limits(store, wanted, Retry::IMMEDIATE, Read::Cached);
     let reads = futures::future::join(limits, status_message(store, claim));
     tokio::time::timeout(READ_TIMEOUT, reads)
         .await
@@ -336,7 +343,13 @@ pub(crate) fn no_response(store: &dyn Store) -> String {
 
 /// Reads the state of these limits and locks, and the descriptions of their first few holders.
 pub(crate) async fn look_up(store: &dyn Store, wanted: &[Wanted]) -> Vec<Lookup> {
-    let state = read_limits(store, wanted, Retry::SHORT.without_deadline()).await;
+    let state = read_limits(
+        store,
+        wanted,
+        Retry::SHORT.without_deadline(),
+        Read::Consistent,
+    )
+    .await;
     let lookups = state
         .limits
         .into_iter()
@@ -349,10 +362,13 @@ pub(crate) async fn look_up(store: &dyn Store, wanted: &[Wanted]) -> Vec<Lookup>
 }
 
 /// Like [`look_up`], but also returns the state of slot names and the end times of holds.
-async fn read_limits(store: &dyn Store, wanted: &[Wanted], retry: Retry) -> State {
-    let reads = wanted
-        .iter()
-        .map(|wanted| retry.send(store, move || store.read_limit(wanted)));
+async fn read_limits(store: &dyn Store, wanted: &[Wanted], retry: Retry, read: Read) -> State {
+    let reads = wanted.iter().map(|wanted| {
+        retry.send(store, move || match read {
+            Read::Consistent => store.read_limit(wanted),
+            Read::Cached => store.read_cached_limit(wanted),
+        })
+    });
     let reads = futures::future::join_all(reads).await;
 
     let errors = reads

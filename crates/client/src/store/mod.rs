@@ -289,6 +289,15 @@ pub trait Store: Debug + Send + Sync + 'static {
     /// Reads the state of a limit or lock, and of its slot names.
     async fn read_limit(&self, wanted: &Wanted) -> Result<(LimitStatus, NameStatus), StoreError>;
 
+    /// Like [`Store::read_limit`], for an explanation: the result may miss the latest writes.
+    #[doc(hidden)]
+    async fn read_cached_limit(
+        &self,
+        wanted: &Wanted,
+    ) -> Result<(LimitStatus, NameStatus), StoreError> {
+        self.read_limit(wanted).await
+    }
+
     /// Streams the fencing tokens of a lock's holders, initially and after each change. The stream
     /// may lag behind a read, and may end at any time.
     async fn watch_lock(&self, key: &str) -> Result<BoxStream<'static, Vec<i64>>, StoreError>;
