@@ -220,5 +220,12 @@ fn main() -> Result<()> {
         println!("this is a worker; run benches/clients/compare.py or uses.py");
         return Ok(());
     }
+
+    // The runtime only drives timers. Commands run on this thread, as in a blocking program.
+    let timers = tokio::runtime::Builder::new_multi_thread()
+        .worker_threads(1)
+        .enable_time()
+        .build()?;
+    let _context = timers.enter();
     serve().wait()
 }
