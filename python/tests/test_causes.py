@@ -1,4 +1,4 @@
-"""Tests every call against `tests/data/cases/causes.json`, which `tests/it/cli/common/causes.rs` applies to Rust and the CLI.
+"""Tests every call against `tests/data/cases/causes.json`, as `tests/it/cli/common/causes.rs` does for the CLI.
 
 `suite.rs` runs this file for each stage of a control plane: without CRDs, without a controller, and healthy.
 """
