@@ -16,7 +16,7 @@ use crate::cli::command_line::CommandLine;
 use crate::cli::error::{CliError, with_exit_code};
 use crate::cli::exit;
 use crate::client::convert::claim_mentions;
-use crate::client::store::{ClaimVersion, DECISION_TIMEOUT, Retry, StoreError};
+use crate::client::store::{ClaimVersion, DECISION_TIMEOUT, Retry, StoreError, Watched};
 use crate::client::{AcquireError, Store as _, TryAcquireError};
 use crate::controller::translate::amount;
 use crate::ledger::is_missing;
@@ -95,7 +95,16 @@ pub(super) async fn wait(
             create_locks(claims, request).await?;
         }
 
-        let _ = tokio::time::timeout(left.min(POLL_INTERVAL), changes.next()).await;
+        // The creator deletes a denied claim, so a read could miss the denial.
+        let change = tokio::time::timeout(left.min(POLL_INTERVAL), changes.next()).await;
+        if let Ok(Some(Watched::Version(current))) = change
+            && current.uid == claim.uid
+            && current.version > claim.version
+        {
+            (claim, last_error) = (*current, None);
+            continue;
+        }
+
         let read = Retry::IMMEDIATE.send(&claims.store, || claims.store.get(&claim.name));
         match read.await {
             Ok(Some(current)) if current.uid == claim.uid => (claim, last_error) = (current, None),
