@@ -55,7 +55,7 @@ class Interruption:
     raised_in: dict[FrameType, int] = field(default_factory=dict)
     """The block's frames when the exception was raised, with their offsets."""
     is_caught: bool = False
-    """Whether a handler has started since then."""
+    """Whether a handler of one of those frames has started since then."""
     leaving: FrameType | None = None
     """A frame that is running the clean-up of a `return`."""
     has_cancelled: bool = False
@@ -182,8 +182,9 @@ def _on_instruction(code: CodeType, offset: int) -> object:
         case None:
             return monitoring.DISABLE
         case Place.HANDLER:
+            # A frame that started later, such as that of `sys.unraisablehook`, handles only its own exceptions.
             for interruption in enclosing(frame):
-                interruption.is_caught = bool(interruption.raised_in)
+                interruption.is_caught |= frame in interruption.raised_in
         case _ if is_hazard(frame):
             pass
         case Place.LEAVING:

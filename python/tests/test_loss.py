@@ -116,9 +116,16 @@ def test_loss_during_a_finalizer_stops_the_block(new: NewLosable, finalizer: str
     assert type(raised.value.__cause__).__name__ == "BlockInterrupted"
 
 
-@pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning")
-def test_discarded_interruption_stops_the_next_function(new):
+def test_discarded_interruption_stops_the_next_function(new, monkeypatch):
     first, row = new(), {0}
+
+    def report(_):
+        end = time.monotonic() + SETTLE
+        while time.monotonic() < end:
+            with suppress(KeyError):
+                {}["unrelated"]
+
+    monkeypatch.setattr("sys.unraisablehook", report)
 
     def forget(_):
         first.lose()
