@@ -74,20 +74,15 @@ pub fn name(mapped: &str) -> Cow<'_, str> {
         .map_or(mapped.into(), Cow::Owned)
 }
 
-/// Replaces the mapped segments of the keys in `text` with their worker names, for display.
+/// Returns a key as messages display it: with the worker name for its last segment.
 #[doc(hidden)]
-pub fn with_names(text: &str) -> String {
-    let mut parts = text.split(':');
-    let first = parts.next().unwrap_or_default().to_owned();
-    parts.fold(first, |done, part| {
-        let word = part
-            .split(|character| !matches!(character, 'a'..='z' | '0'..='9' | '-' | '.'))
-            .next()
-            .unwrap_or_default()
-            .trim_end_matches('.');
-        let (word, rest) = part.split_at(word.len());
-        done + ":" + &name(word) + rest
-    })
+pub fn label(key: &str) -> Cow<'_, str> {
+    match key.rsplit_once(':') {
+        Some((family, mapped)) if let Cow::Owned(name) = name(mapped) => {
+            format!("{family}:{name}").into()
+        }
+        _ => key.into(),
+    }
 }
 
 /// Parses the key of a limit as a client writes it: its last segment may be any worker name.
@@ -309,10 +304,9 @@ mod tests {
     }
 
     #[test]
-    fn message_displays_names_in_keys_but_not_in_object_names() {
-        let text = "é: gpu:big-co-4322f781. gpu:worker-1=2, gpu--big-co-4322f781:";
-        let expected = "é: gpu:big_co. gpu:worker-1=2, gpu--big-co-4322f781:";
-        assert_eq!(with_names(text), expected);
+    fn label_has_the_name_in_a_key_but_not_in_an_object_name() {
+        assert_eq!(label("ops/gpu:big-co-4322f781"), "ops/gpu:big_co");
+        assert_eq!(label("gpu--big-co-4322f781"), "gpu--big-co-4322f781");
     }
 
     proptest! {
@@ -326,7 +320,7 @@ mod tests {
         #[test]
         fn other_strings_are_displayed_unchanged(text in "[a-z:.é ]{0,9}-[0-9a-v]{0,12}") {
             prop_assert_eq!(name(&text), text.as_str());
-            prop_assert_eq!(with_names(&text), text);
+            prop_assert_eq!(label(&text), text.as_str());
         }
     }
 }

@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use crate::data::{Draft, Health, Pod, Wanted, resolved_key};
+use crate::data::{Draft, Health, OnDemandLock, Pod, Wanted, resolved_key};
 use crate::engine::{DrainReport, Engine};
 use crate::rate_account::{BackOffs, RateDebt};
 use crate::reuse::ReuseCache;
@@ -151,7 +151,7 @@ impl Client {
     /// `waited`.
     #[doc(hidden)]
     pub async fn obstacles(&self, wanted: Vec<Wanted>, waited: Duration) -> String {
-        self.obstacles_of(wanted, waited, None).await
+        self.obstacles_of(wanted, Vec::new(), waited, None).await
     }
 
     /// Like [`Client::obstacles`], for `claim` if this client does not manage the request's claim.
@@ -159,13 +159,21 @@ impl Client {
     pub async fn obstacles_of(
         &self,
         wanted: Vec<Wanted>,
+        on_demand: Vec<OnDemandLock>,
         waited: Duration,
         claim: Option<String>,
     ) -> String {
         let claim = claim.or_else(|| self.engine().claim_for(&wanted));
         let waited = self.engine().waited_for_controller(waited);
         let query = |store: Arc<dyn Store>| async move {
-            explain::explain(store.as_ref(), &wanted, waited, claim.as_deref()).await
+            explain::explain(
+                store.as_ref(),
+                &wanted,
+                &on_demand,
+                waited,
+                claim.as_deref(),
+            )
+            .await
         };
         self.engine().call_store(query).await.unwrap_or_default().0
     }
@@ -174,7 +182,8 @@ impl Client {
     /// that description alone, without its claim name.
     #[doc(hidden)]
     pub async fn brief_obstacles(&self, wanted: Vec<Wanted>, waited: Duration) -> String {
-        self.brief_obstacles_of(wanted, waited, None).await
+        self.brief_obstacles_of(wanted, Vec::new(), waited, None)
+            .await
     }
 
     /// Like [`Client::obstacles_of`], but as short as [`Client::brief_obstacles`].
@@ -182,6 +191,7 @@ impl Client {
     pub async fn brief_obstacles_of(
         &self,
         wanted: Vec<Wanted>,
+        on_demand: Vec<OnDemandLock>,
         waited: Duration,
         claim: Option<String>,
     ) -> String {
@@ -192,7 +202,14 @@ impl Client {
         let claim = claim.or_else(|| self.engine().claim_for(&wanted));
         let waited = self.engine().waited_for_controller(waited);
         let query = |store: Arc<dyn Store>| async move {
-            explain::brief(store.as_ref(), &wanted, waited, claim.as_deref()).await
+            explain::brief(
+                store.as_ref(),
+                &wanted,
+                &on_demand,
+                waited,
+                claim.as_deref(),
+            )
+            .await
         };
         self.engine().call_store(query).await.unwrap_or_default()
     }

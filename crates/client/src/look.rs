@@ -8,7 +8,7 @@ use sluice_api::worker::parse_key;
 
 use crate::client::Client;
 use crate::data::{AcquireError, IfUnavailable, Keys, LimitStatus, Lookup, Wanted};
-use crate::store::{Store, explain, find_lock};
+use crate::store::{Store, find_lock, limit_state};
 
 /// What the strings of a lookup identify.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -116,7 +116,7 @@ async fn read(store: &dyn Store, kind: LookupKind, text: &str) -> Lookup {
     };
 
     let lock = kind != LookupKind::Limit;
-    explain::look_up(store, &[Wanted { lock, key }])
+    limit_state::look_up(store, &[Wanted { lock, key }])
         .await
         .pop()
         .unwrap_or_default()

@@ -4,14 +4,11 @@
 //! `feature/login`. It identifies whichever lock exists, and is rejected if both do. Tested in
 //! `tests/it/cli/common/lock_names.rs`.
 
-use std::collections::BTreeMap;
-
 use kube::Client;
 use kube::api::{Api, DynamicObject};
 
 use super::{kind, target};
 use crate::api::key::{Key, quoted};
-use crate::api::names;
 use crate::apiserver;
 use crate::cli::error::{CliError, failed};
 use crate::client::OnDemandLock;
@@ -21,16 +18,6 @@ use crate::ledger::{LimitKey, LimitKind};
 pub(crate) fn hashed(name: &str, namespace: &str) -> Option<LimitKey> {
     let key = Key::parse(&OnDemandLock::new(name).hashed_key()?).ok()?;
     Some(target::of(LimitKind::Lock, namespace, &key).with_alias(name))
-}
-
-/// Returns `key` with the name in the annotations of its lock. Any user with permission to edit a lock
-/// can change that name, so it is used only if its hash is the key.
-pub(crate) fn annotated(key: &LimitKey, annotations: &BTreeMap<String, String>) -> LimitKey {
-    annotations
-        .get(names::LOCK_NAME)
-        .and_then(|name| hashed(name, key.namespace.as_str()))
-        .filter(|named| named == key)
-        .unwrap_or_else(|| key.clone())
 }
 
 /// Returns KEY without its kind prefix, if it identifies a lock.
@@ -92,31 +79,4 @@ async fn exists(client: &Client, key: &LimitKey) -> Result<bool, CliError> {
         .await
         .map_err(|source| failed(format!("failed to read {key}"), source))?
         .is_some())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn name_is_displayed_only_if_its_hash_matches() {
-        let name = "feature/\u{1b}[2J";
-        let hash = hashed(name, "team").unwrap().name.clone();
-        let key = LimitKey::new(LimitKind::Lock, "team".into(), hash);
-        let named = |key: &LimitKey, name: &str| {
-            annotated(
-                key,
-                &[(names::LOCK_NAME.to_owned(), name.to_owned())].into(),
-            )
-        };
-        for forged in ["production", "feature/other", "", &key.text()] {
-            assert_eq!(named(&key, forged).alias(), None);
-        }
-        assert_eq!(named(&key.other_kind(), name).alias(), None);
-        assert_eq!(named(&key, name).alias(), Some(name));
-        assert_eq!(
-            named(&key, name).to_string(),
-            r#"lock "feature/\u{1b}[2J" in namespace team"#
-        );
-    }
 }

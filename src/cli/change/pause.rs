@@ -14,7 +14,6 @@ use tokio::time::Instant;
 use self::drain::Drain;
 use crate::api::duration::parse_timeout;
 use crate::api::slot_names::MAX_PAUSE_REASON_LENGTH;
-use crate::cli::args::lock_name;
 use crate::cli::args::{Scope, Server, TargetArgs};
 use crate::cli::command_line::changes;
 use crate::cli::error::CliError;
@@ -22,6 +21,7 @@ use crate::cli::output;
 use crate::cli::query::read::loaded::LoadedLimit;
 use crate::cli::query::read::{family, limits, missing};
 use crate::cli::query::report::{mode, named_slots};
+use crate::client::convert;
 use crate::client::store::Retry;
 use crate::controller::translate;
 use crate::ledger::LimitKey;
@@ -216,7 +216,8 @@ fn replaced_reason(label: &str, previous: Option<&str>, new: Option<&str>) -> Op
 }
 
 fn label(key: &LimitKey, object: &DynamicObject) -> String {
-    lock_name::annotated(key, kube::ResourceExt::annotations(object)).to_string()
+    let name = kube::ResourceExt::annotations(object).get(crate::api::names::LOCK_NAME);
+    convert::named_lock(key.clone(), name.map(String::as_str)).to_string()
 }
 
 fn mode_of(object: &DynamicObject) -> &str {

@@ -207,7 +207,7 @@ impl<'a> View<'a> {
         let key = limit.to_string();
         match self.lock_names.get(&key) {
             Some(name) => format!("lock/{}/{}", limit.0.namespace, quoted(name)),
-            None => crate::api::worker::with_names(&key),
+            None => crate::api::worker::label(&key).into_owned(),
         }
     }
 }

@@ -22,8 +22,8 @@ use super::rates::ObservedLimit;
 use super::server_health;
 use crate::api::{ConcurrencyLimit, Lock, SlotClaim, names};
 use crate::cli::api_error::is_forbidden;
+use crate::cli::args::connection;
 use crate::cli::args::{Scope, Server};
-use crate::cli::args::{connection, lock_name};
 use crate::cli::error::{CliError, failed};
 use crate::cli::objects::PAGE_SIZE;
 use crate::cli::query::model::visibility::{Coverage, HiddenRequests, Listing, Part, Visibility};
@@ -259,10 +259,7 @@ impl Live {
         let read = |kind| {
             let clock = self.clock.clone();
             move |wire: ParseGuard<LimitWire>| {
-                let wire = wire.read().ok()?;
-                let annotations = wire.annotations().clone();
-                let mut limit = limit_of(kind, wire);
-                limit.key = lock_name::annotated(&limit.key, &annotations);
+                let limit = limit_of(kind, wire.read().ok()?);
                 Some(ObservedLimit::new(limit, Micros(clock.micros())))
             }
         };

@@ -12,7 +12,7 @@ use super::pod::version;
 use super::status;
 use crate::api::{names, worker};
 use crate::client::convert;
-use crate::convert::{limit_key, limit_spec, lock_spec};
+use crate::convert::{limit_key, limit_spec, lock_spec, named_lock};
 use crate::ledger::{ExternalUsage, LimitKind, LimitObject, LimitSpec, Name, Owner, Parsed, Uid};
 
 /// Maximum number of uids read from the release annotation.
@@ -28,14 +28,6 @@ pub(crate) struct LimitWire {
     metadata: MetaWire,
     spec: Option<Box<RawValue>>,
     status: Option<Box<RawValue>>,
-}
-
-impl LimitWire {
-    /// Returns the annotations, including those that the ledger does not use.
-    #[cfg(feature = "cli")]
-    pub(crate) fn annotations(&self) -> &BTreeMap<String, String> {
-        &self.metadata.annotations
-    }
 }
 
 impl Wire for LimitWire {
@@ -70,8 +62,12 @@ pub(crate) fn limit_of(kind: LimitKind, wire: LimitWire) -> LimitObject {
         let overrides = family.overrides.keys().map(Name::as_str);
         worker::unmatched_setting(&meta.name, family.label.as_str(), overrides).map(Arc::from)
     });
+    let key = limit_key(kind, namespace.clone(), &meta.name);
     LimitObject {
-        key: limit_key(kind, namespace.clone(), &meta.name),
+        key: named_lock(
+            key,
+            meta.annotations.get(names::LOCK_NAME).map(String::as_str),
+        ),
         uid: meta.uid.as_str().into(),
         version: version(&meta.resource_version),
         generation: meta.generation,

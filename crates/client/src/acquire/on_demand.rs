@@ -7,7 +7,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use sluice_api::claim::ClaimIfMissing;
-use sluice_api::key::quoted;
 use tokio_util::sync::CancellationToken;
 
 use super::acquire_existing;
@@ -36,9 +35,7 @@ pub(super) async fn acquire_creating_locks(mut request: Request) -> Result<Slots
     }
     request.draft.on_demand.clone_from(&locks);
 
-    create_and_retry(request, &locks)
-        .await
-        .map_err(|error| with_names(error, &locks))
+    create_and_retry(request, &locks).await
 }
 
 async fn create_and_retry(request: Request, locks: &[OnDemandLock]) -> Result<Slots, AcquireError> {
@@ -102,22 +99,4 @@ fn new_locks(
         return Vec::new();
     }
     new
-}
-
-/// Replaces the hashes in a timeout's message with the names that the caller used.
-///
-/// This edits finished text, because `detail` can be the controller's message from the claim's status.
-fn with_names(mut error: AcquireError, locks: &[OnDemandLock]) -> AcquireError {
-    if let AcquireError::Timeout {
-        request, detail, ..
-    } = &mut error
-    {
-        for lock in locks {
-            if let Some(key) = lock.key().ok().filter(|key| *key != lock.name) {
-                *request = request.replace(&key, &quoted(&lock.name));
-                *detail = detail.replace(&key, &quoted(&lock.name));
-            }
-        }
-    }
-    error
 }

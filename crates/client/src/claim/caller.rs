@@ -36,7 +36,8 @@ use super::{Hooks, Reply, Submission, SubmissionError};
 use crate::data::{AcquireError, Health, Obstacles, Plan, Stamp, seconds, sleep};
 use crate::engine::{Diagnosis, Engine, SharedDiagnosis};
 use crate::holder::{EventKind, EventSink, HolderState, Intent};
-use crate::store::explain::{self, COUNTED_WITHIN, NO_CONTROLLER, OutageEvidence};
+use crate::store::explain::{self, COUNTED_WITHIN, NO_CONTROLLER};
+use crate::store::probe_server::{OutageEvidence, no_response};
 use crate::store::{StoreError, limiter};
 
 /// How long an acquisition waits before the cause is logged.
@@ -444,7 +445,7 @@ impl Caller {
                 }
                 Some(StoreError::Unknown(why)) => why,
                 Some(error) => error.to_string(),
-                None => explain::no_response(self.engine.store().as_ref()),
+                None => no_response(self.engine.store().as_ref()),
             };
             return self.fail(AcquireError::Unavailable(format!(
                 "{request}: the API server did not respond after {total} s: {cause}"

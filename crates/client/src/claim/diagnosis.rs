@@ -12,7 +12,8 @@ use futures::future::{BoxFuture, try_join3};
 use crate::data::{Obstacles, Plan};
 use crate::engine::{Diagnosis, Engine};
 use crate::holder::HolderState;
-use crate::store::explain::{self, OutageEvidence};
+use crate::store::explain;
+use crate::store::probe_server::{OutageEvidence, check_responds};
 
 /// The explanation given when too many different requests need one at the same time.
 const SKIPPED: &str = "the cause was not queried, because many requests of this process are waiting; `sluice queue` \
@@ -27,6 +28,7 @@ pub(super) fn diagnose(
     probe: Option<OutageEvidence>,
 ) -> BoxFuture<'static, Diagnosis> {
     let wanted = plan.wanted();
+    let on_demand = plan.on_demand.clone();
     let has_id = plan.id.is_some();
     let store = Arc::clone(engine.store());
     let name = holder_state.name().to_owned();
@@ -43,11 +45,11 @@ pub(super) fn diagnose(
         let store = store.as_ref();
         let responds = async {
             match probe {
-                Some(evidence) => explain::check_responds(store, &name, has_claim, evidence).await,
+                Some(evidence) => check_responds(store, &name, has_claim, evidence).await,
                 None => Ok(()),
             }
         };
-        let cause = explain::explain(store, &wanted, waited, claim.as_deref()).map(Ok);
+        let cause = explain::explain(store, &wanted, &on_demand, waited, claim.as_deref()).map(Ok);
         let occupant = async {
             if has_id {
                 Ok(explain::occupant(store, &name).await)

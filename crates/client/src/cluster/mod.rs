@@ -528,7 +528,8 @@ mod tests {
             "metadata": {"name": "c"}, "spec": {"holder": "h"}, "status": status,
         });
         let store = Cluster::of(mock_client(move |_| (200, claim.clone())), None);
-        let (_, obstacles) = explain::explain(&store, &[], Default::default(), Some("c")).await;
+        let (_, obstacles) =
+            explain::explain(&store, &[], &[], Default::default(), Some("c")).await;
         obstacles.ahead
     }
 
@@ -561,10 +562,10 @@ mod tests {
         }];
         let slots = |status: &LimitStatus| status.found.as_ref().unwrap().slots;
 
-        let (_, obstacles) = explain::explain(&store, &wanted, Default::default(), None).await;
+        let (_, obstacles) = explain::explain(&store, &wanted, &[], Default::default(), None).await;
         assert_eq!(slots(&obstacles.limits[0]), Some(1));
         assert_eq!(
-            slots(&explain::look_up(&store, &wanted).await[0].status),
+            slots(&crate::store::limit_state::look_up(&store, &wanted).await[0].status),
             Some(2)
         );
     }

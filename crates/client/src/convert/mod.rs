@@ -12,6 +12,8 @@ use jiff::Timestamp;
 use sluice_api::worker;
 use sluice_core::{LimitKey, LimitKind, Micros, Name};
 
+use crate::data::OnDemandLock;
+
 pub use claim::{
     api_via, claim_grant, claim_mentions, claim_view, claim_wants, limit_reference, seconds,
     wants_of,
@@ -32,6 +34,16 @@ pub fn limit_key(kind: LimitKind, namespace: Name, name: &str) -> LimitKey {
     }
 }
 
+/// Returns `key`, which messages display as the name that its lock was created with. Any user with permission to
+/// edit a lock can change that name, so it is used only if its hash is the key.
+pub fn named_lock(key: LimitKey, name: Option<&str>) -> LimitKey {
+    let has_key = |name: &&str| OnDemandLock::new(*name).hashed_key() == Some(key.text());
+    match name.filter(has_key) {
+        Some(name) if key.kind == LimitKind::Lock => key.with_alias(name),
+        _ => key,
+    }
+}
+
 /// Converts a time for the ledger. Returns `None` for one before 1970.
 pub fn micros(time: Timestamp) -> Option<Micros> {
     u64::try_from(time.as_microsecond()).ok().map(Micros)
@@ -41,4 +53,24 @@ pub fn micros(time: Timestamp) -> Option<Micros> {
 pub fn timestamp(time: Micros) -> Timestamp {
     let micros = i64::try_from(time.0).unwrap_or(i64::MAX);
     Timestamp::from_microsecond(micros).unwrap_or(Timestamp::MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn name_is_displayed_only_if_its_hash_matches() {
+        let name = "feature/\u{1b}[2J";
+        let hash = OnDemandLock::new(name).key().unwrap().replace(':', "--");
+        let key = limit_key(LimitKind::Lock, "team".into(), &hash);
+        for forged in ["production", "feature/other", "", &key.text()] {
+            assert_eq!(named_lock(key.clone(), Some(forged)).alias(), None);
+        }
+        assert_eq!(named_lock(key.other_kind(), Some(name)).alias(), None);
+        assert_eq!(
+            named_lock(key, Some(name)).to_string(),
+            r#"lock "feature/\u{1b}[2J" in namespace team"#
+        );
+    }
 }

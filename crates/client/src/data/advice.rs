@@ -98,7 +98,7 @@ impl AcquireError {
         let explained = status.limit.as_ref().and_then(explain_missing);
         let (detail, advice) = explained.unwrap_or_else(|| (status.message.clone(), None));
         Self::Missing {
-            request: worker::with_names(request),
+            request: request.to_owned(),
             detail,
             advice,
         }
@@ -110,7 +110,7 @@ impl AcquireError {
 fn explain_missing(limit: &LimitReference) -> Option<(String, Option<Advice>)> {
     // A limit that is named like a worker cannot be created.
     if let Some(advice) = worker::advice_without_family(&limit.key) {
-        let name = worker::with_names(&limit.key);
+        let name = worker::label(&limit.key);
         let cause = format!("limit {}/{name} does not exist: {advice}", limit.namespace);
         return Some((cause, None));
     }

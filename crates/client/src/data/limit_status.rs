@@ -53,6 +53,11 @@ impl LimitStatus {
         }
     }
 
+    /// Returns `limit` or `lock`.
+    pub(crate) fn kind(&self) -> &str {
+        self.what.split_once(' ').map_or("", |(kind, _)| kind)
+    }
+
     /// Returns the key as it was requested.
     pub fn key(&self) -> &str {
         self.what.split_once(' ').map_or("", |(_, key)| key)

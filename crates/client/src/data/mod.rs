@@ -60,7 +60,7 @@ pub(crate) use login::PLUGIN_TIMEOUT;
 pub use login::{LoginFailure, login_timed_out, login_timeout};
 pub use obstacles::{Explanation, Obstacles};
 pub use on_demand::OnDemandLock;
-pub(crate) use on_demand::{hash, lock_named, lock_of, with_idle_default};
+pub(crate) use on_demand::{hash, label, lock_named, lock_of, with_idle_default};
 pub use outage::{Health, IfUnavailable, OnLoss};
 pub(crate) use plan::{
     Draft, Plan, lease_or_default, merged, resolve_keys, resolved_key, whole_seconds,

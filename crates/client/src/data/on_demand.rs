@@ -1,9 +1,12 @@
 //! Maps arbitrary names to locks that are created on demand and deleted when idle.
 
+use std::borrow::Cow;
+
 use sha2::{Digest as _, Sha256};
-use sluice_api::key::QualifiedKey;
+use sluice_api::key::{QualifiedKey, quoted};
 use sluice_api::lock::LockSpec;
 use sluice_api::status::LockMode;
+use sluice_api::worker;
 
 use super::{AcquireError, keys};
 
@@ -115,6 +118,15 @@ impl From<String> for OnDemandLock {
 pub(crate) fn with_idle_default(mut spec: LockSpec) -> LockSpec {
     spec.idle_seconds.get_or_insert(IDLE_SECONDS);
     spec
+}
+
+/// Returns a requested key as messages display it: with the name that the caller gave to its lock or worker.
+pub(crate) fn label<'a>(key: &'a str, on_demand: &[OnDemandLock]) -> Cow<'a, str> {
+    let has_key = |lock: &&OnDemandLock| lock.hashed_key().is_some_and(|hashed| hashed == key);
+    match on_demand.iter().find(has_key) {
+        Some(lock) => quoted(&lock.name).into(),
+        None => worker::label(key),
+    }
 }
 
 /// Returns the lock key for a name of any length, in which a `/` does not select a namespace.

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::{AcquireError, IfUnavailable, OnDemandLock, OnLoss, Pod, Token, Wanted};
+use super::{AcquireError, IfUnavailable, OnDemandLock, OnLoss, Pod, Token, Wanted, label};
 use k8s_openapi::jiff::Timestamp;
 use sluice_api::claim::{
     ClaimIfMissing, ClaimKind, ClaimLock, ClaimSlots, DEFAULT_LEASE_DURATION_SECONDS,
@@ -20,6 +20,7 @@ use sluice_api::limit::ConcurrencyLimitSpec;
 use sluice_api::request::{MAX_ENTRIES, MAX_WEIGHT, parse_only_latest};
 use sluice_api::spec::MAX_SECONDS;
 use sluice_api::status::LockMode;
+use sluice_api::worker;
 use sluice_core::bounds::SHORT_TIMEOUT_MAX;
 
 mod checks;
@@ -197,7 +198,7 @@ impl Draft {
             parse_only_latest(name).map_err(|why| invalid(format!("only_latest: {why}")))
         });
 
-        let summary = summarize(&slots, &locks);
+        let summary = summarize(&slots, &locks, &self.on_demand);
         let template = self.template.map(|template| {
             let keys = slots.iter().map(|entry| entry.limit.clone()).collect();
             (keys, template)
@@ -435,7 +436,7 @@ impl Plan {
         plan.spec.slots = entry.into_iter().collect();
         // An allotment is requested only for a limit that was just read.
         plan.template = None;
-        plan.summary = summarize(&plan.spec.slots, &[]);
+        plan.summary = summarize(&plan.spec.slots, &[], &[]);
         plan
     }
 
@@ -476,6 +477,7 @@ impl Plan {
             return Some("it was created by `sluice hold`".to_owned());
         }
 
+        let lock_text = |entry: &ClaimLock| lock_text(entry, &[]);
         let differs = [
             (
                 "slots",
@@ -518,16 +520,18 @@ fn sorted<T>(entries: &[T], text: fn(&T) -> String) -> Vec<String> {
 }
 
 fn slots_text(entry: &ClaimSlots) -> String {
+    let slots = entry.slots;
     match &entry.worker {
-        Some(worker) => format!("{}:{worker}={}", entry.limit, entry.slots),
-        None => format!("{}={}", entry.limit, entry.slots),
+        Some(segment) => format!("{}:{}={slots}", entry.limit, worker::name(segment)),
+        None => format!("{}={slots}", worker::label(&entry.limit)),
     }
 }
 
-fn lock_text(entry: &ClaimLock) -> String {
+fn lock_text(entry: &ClaimLock, on_demand: &[OnDemandLock]) -> String {
+    let lock = label(&entry.lock, on_demand);
     match entry.mode {
-        LockMode::Exclusive => format!("lock {}", entry.lock),
-        LockMode::Shared => format!("lock {}:shared", entry.lock),
+        LockMode::Exclusive => format!("lock {lock}"),
+        LockMode::Shared => format!("lock {lock}:shared"),
     }
 }
 
@@ -535,6 +539,7 @@ fn lock_text(entry: &ClaimLock) -> String {
 fn pool(plan: &Plan) -> String {
     let SlotClaimSpec {
         holder,
+        locks,
         priority,
         lease_duration_seconds: lease,
         if_missing,
@@ -543,16 +548,19 @@ fn pool(plan: &Plan) -> String {
     } = &*plan.spec;
     let pod = pod_ref.as_ref().map(|pod| &pod.uid);
     let creates = plan.template.is_some() || !plan.on_demand.is_empty();
+    // The summary truncates the names of locks.
     let summary = &plan.summary;
-    format!("{summary}; {holder:?}, {priority:?}, {lease:?}, {if_missing:?}, {pod:?}, {creates}")
+    format!(
+        "{summary}; {locks:?}, {holder:?}, {priority:?}, {lease:?}, {if_missing:?}, {pod:?}, {creates}"
+    )
 }
 
 /// Formats a request, such as `gpu=2, lock deploy`.
-fn summarize(slots: &[ClaimSlots], locks: &[ClaimLock]) -> String {
+fn summarize(slots: &[ClaimSlots], locks: &[ClaimLock], on_demand: &[OnDemandLock]) -> String {
     slots
         .iter()
         .map(slots_text)
-        .chain(locks.iter().map(lock_text))
+        .chain(locks.iter().map(|lock| lock_text(lock, on_demand)))
         .reduce(|all, next| all + ", " + &next)
         .unwrap_or_default()
 }

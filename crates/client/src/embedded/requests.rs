@@ -14,7 +14,7 @@ use super::server::{EmbeddedServer, limit_key};
 use super::store::Embedded;
 use super::stored_claim::StoredClaim;
 use super::watch;
-use crate::convert::{claim_mentions, limit_reference, lock_spec, wants_of};
+use crate::convert::{claim_mentions, limit_reference, lock_spec, named_lock, wants_of};
 use crate::data::{LimitStatus, LoginFailure, Wanted};
 use crate::store::{
     ClaimAt, ClaimVersion, InProcessStore, NameStatus, NewClaim, RequestLimiter, ServerStartup,
@@ -155,11 +155,17 @@ impl Embedded {
         })
     }
 
-    fn create_limit(&self, kind: LimitKind, key: &str, spec: LimitSpec) -> Result<(), StoreError> {
+    fn create_limit(
+        &self,
+        kind: LimitKind,
+        key: &str,
+        name: Option<&str>,
+        spec: LimitSpec,
+    ) -> Result<(), StoreError> {
         let parsed =
             QualifiedKey::parse(key).map_err(|why| StoreError::Invalid(why.to_string()))?;
         let namespace = parsed.namespace.as_deref().unwrap_or(NAMESPACE);
-        let at = limit_key(kind, namespace, &parsed.key.object_name());
+        let at = named_lock(limit_key(kind, namespace, &parsed.key.object_name()), name);
         if self.shared.with(|server| server.create_limit(at, spec)) {
             Ok(())
         } else {
@@ -309,17 +315,17 @@ impl Store for Embedded {
 
     async fn create_limit(&self, key: &str, spec: &ConcurrencyLimitSpec) -> Result<(), StoreError> {
         let spec = checked_spec(key, spec.clone()).map_err(StoreError::Invalid)?;
-        self.create_limit(LimitKind::Limit, key, spec)
+        self.create_limit(LimitKind::Limit, key, None, spec)
     }
 
     async fn create_lock(
         &self,
         key: &str,
-        _name: Option<&str>,
+        name: Option<&str>,
         spec: &LockSpec,
     ) -> Result<(), StoreError> {
         let spec = lock_spec(spec.clone()).map_err(StoreError::Invalid)?;
-        self.create_limit(LimitKind::Lock, key, spec)
+        self.create_limit(LimitKind::Lock, key, name, spec)
     }
 
     async fn read_limit(&self, wanted: &Wanted) -> Result<(LimitStatus, NameStatus), StoreError> {

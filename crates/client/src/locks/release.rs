@@ -9,7 +9,7 @@ use super::key_holder::KeyHolder;
 use super::{LockError, Locks, POLL_BACKOFF, THREAD_STOPPED};
 use crate::claim::Slots;
 use crate::data::{AcquireError, Found, HeldBy, LimitStatus, Loss, ReleaseError, Wanted};
-use crate::store::{Priority, Retry, StoreError, explain};
+use crate::store::{Priority, Retry, StoreError, limit_state};
 
 /// How long a release waits for the lock's status to reflect it, which takes up to three writes.
 const RELEASE_VISIBLE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -116,7 +116,7 @@ impl Locks {
         };
 
         let described = self.client.engine().call_store(|store| async move {
-            explain::load_description(store.as_ref(), &mut held_by, Retry::SHORT).await;
+            limit_state::load_description(store.as_ref(), &mut held_by, Retry::SHORT).await;
             Some(held_by)
         });
         described.await.ok_or_else(|| unknown(key, THREAD_STOPPED))

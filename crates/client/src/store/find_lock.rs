@@ -4,7 +4,7 @@
 use sluice_api::key::QualifiedKey;
 use tracing::warn;
 
-use super::{Store, explain};
+use super::{Store, limit_state};
 use crate::data::{Lookup, OnDemandLock, Wanted};
 
 /// Returns the status of the lock with this key, or else with this name. The status is labelled
@@ -12,7 +12,7 @@ use crate::data::{Lookup, OnDemandLock, Wanted};
 pub(crate) async fn find_lock(store: &dyn Store, text: &str) -> Lookup {
     let keys = std::iter::once(text.to_owned()).chain(OnDemandLock::new(text).hashed_key());
     let wanted: Vec<Wanted> = keys.map(|key| Wanted { lock: true, key }).collect();
-    let mut lookups = explain::look_up(store, &wanted).await.into_iter();
+    let mut lookups = limit_state::look_up(store, &wanted).await.into_iter();
     let by_key = lookups.next().unwrap_or_default();
     let Some(mut by_name) = lookups.next() else {
         return by_key;

@@ -14,6 +14,8 @@
 //! | `create_lock` | creation of locks on demand |
 //! | `probe_lock` | whether a lock exists, without permission to read it |
 //! | `probe_controller` | whether a controller responds |
+//! | `probe_server` | whether the API server responds |
+//! | `limit_state` | reads limits and locks with their holders |
 //! | `find_lock` | reads a lock by its key or by its name |
 //! | `explain` | why a request is not granted, as a message and as values |
 //! | `name_status` | how slot names restrict a limit's grants |
@@ -23,10 +25,12 @@ mod create_lock;
 pub(crate) mod explain;
 mod find_lock;
 pub mod in_process;
+pub(crate) mod limit_state;
 pub(crate) mod limiter;
 mod name_status;
 mod probe_controller;
 mod probe_lock;
+pub(crate) mod probe_server;
 mod retry;
 mod startup;
 

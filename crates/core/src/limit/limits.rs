@@ -40,6 +40,18 @@ impl Limits {
         self.by_key.entry(key.clone()).or_insert_with(new)
     }
 
+    /// Makes messages display a limit as its object does. A request can insert it first, without the alias.
+    pub(crate) fn adopt_alias(&mut self, key: &LimitKey) {
+        let lacks_alias = |limit: &Limit| limit.key.alias().is_none();
+        if key.alias().is_some()
+            && self.by_key.get(key).is_some_and(lacks_alias)
+            && let Some(mut limit) = self.by_key.remove(key)
+        {
+            limit.key = key.clone();
+            self.by_key.insert(key.clone(), limit);
+        }
+    }
+
     /// Records that this limit, its queues or its requests have changed, if it can be a worker.
     pub(crate) fn mark_changed(&mut self, key: &LimitKey) {
         if key.may_be_worker() && !self.changed_workers.contains(key) {

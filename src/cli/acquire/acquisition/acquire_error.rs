@@ -34,7 +34,7 @@ pub(crate) async fn to_cli_error(
                 Some(cause) => format!("{request} was not granted: {cause}"),
                 None => full.to_string(),
             };
-            return with_exit_code(exit::TIMEOUT, worker::with_names(&message));
+            return with_exit_code(exit::TIMEOUT, message);
         }
     };
 
@@ -59,7 +59,7 @@ pub(crate) async fn to_cli_error(
     };
 
     let message = message.unwrap_or_else(|| with_advice(&error, request));
-    with_exit_code(exit_code(&error), worker::with_names(&message))
+    with_exit_code(exit_code(&error), message)
 }
 
 fn exit_code(error: &AcquireError) -> u8 {
@@ -189,7 +189,7 @@ async fn misread_as(
     };
     limits::find(server, &meant).await.ok()??;
 
-    let key = key(&mention);
+    let key = worker::label(&key(&mention)).into_owned();
     let form = match (meant.kind, subcommand) {
         (LimitKind::Limit, Subcommand::Run) => format!("--slots {key}"),
         (LimitKind::Limit, Subcommand::Lock) => format!("`sluice run --slots {key}`"),

@@ -16,7 +16,7 @@ use super::outage::IfUnavailable;
 use super::request_args::{ValidatedRequest, limit_key};
 use super::warnings::{self, Warn};
 use super::{acquire_error, name_variables, nested};
-use crate::api::key::{Key, quoted};
+use crate::api::key::Key;
 use crate::api::request::{Amount, MentionKind};
 use crate::api::worker;
 use crate::cli::args::{Scope, Server};
@@ -28,7 +28,7 @@ use crate::cli::poll;
 use crate::cli::query::read::limits;
 use crate::client::store::Wanted;
 use crate::client::store::{Retryable as _, ServerStartup};
-use crate::client::{Client, Health, Pod, Request, TryAcquireError};
+use crate::client::{Client, Health, OnDemandLock, Pod, Request, TryAcquireError};
 
 /// Delay before any progress is displayed, since most requests are granted immediately.
 pub(super) const INITIAL_DELAY: Duration = Duration::from_secs(1);
@@ -377,16 +377,8 @@ impl Backend {
         }
 
         let reason = self.obstacles(request, waited, detail).await;
-        let name = |text: String, (key, name): (&Key, &String)| {
-            if key.as_str() == name {
-                text
-            } else {
-                text.replace(key.as_str(), &quoted(name))
-            }
-        };
-        let reason = request.on_demand.iter().fold(reason, name);
         // Holder descriptions come from other users and must be escaped.
-        printable(&worker::with_names(&format!("{prefix}: {reason}")))
+        printable(&format!("{prefix}: {reason}"))
     }
 
     /// Describes the usage and holders of the requested limits and locks. Empty until connected.
@@ -410,11 +402,13 @@ impl Backend {
         });
         // The claim of a joined hold belongs to another command.
         let claim = request.id.as_deref().map(str::to_owned);
+        let names = request.on_demand.values();
+        let (wanted, on_demand) = (wanted.collect(), names.map(OnDemandLock::new).collect());
         match detail {
-            Detail::Full => client.obstacles_of(wanted.collect(), waited, claim).await,
+            Detail::Full => client.obstacles_of(wanted, on_demand, waited, claim).await,
             Detail::Brief => {
                 client
-                    .brief_obstacles_of(wanted.collect(), waited, claim)
+                    .brief_obstacles_of(wanted, on_demand, waited, claim)
                     .await
             }
         }

@@ -273,10 +273,10 @@ impl ValidatedRequest {
 impl std::fmt::Display for ValidatedRequest {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let texts = self.mentions.iter().map(|mention| {
-            let key = self
-                .on_demand
-                .get(&mention.key)
-                .map_or_else(|| key(mention), |name| printable(name));
+            let key = match self.on_demand.get(&mention.key) {
+                Some(name) => printable(name),
+                None => crate::api::worker::label(&key(mention)).into_owned(),
+            };
             match mention.amount {
                 Amount::Slots(1) | Amount::Rate(1) => key,
                 Amount::Slots(slots) | Amount::Rate(slots) => format!("{key}={slots}"),

@@ -4,14 +4,14 @@
 use std::sync::Arc;
 
 use k8s_openapi::api::core::v1::Namespace;
+use kube::Client;
 use kube::api::{Api, DynamicObject, ListParams, Patch, PatchParams};
-use kube::{Client, ResourceExt as _};
 use serde_json::Value;
 
 use crate::api::ConcurrencyLimitSpec;
 use crate::apiserver;
 use crate::cli::args::Server;
-use crate::cli::args::{connection, kind, lock_name};
+use crate::cli::args::{connection, kind};
 use crate::cli::command_line::CommandLine;
 use crate::cli::error::{CliError, failed};
 use crate::cli::objects::list_pages;
@@ -30,10 +30,7 @@ pub(crate) fn api(client: &Client, target: &LimitKey) -> Api<DynamicObject> {
 /// Parses a limit or lock, refilling a rate limit up to `now`.
 pub(crate) fn read(kind: LimitKind, object: DynamicObject, now: Micros) -> LimitObject {
     let elapsed = written_at(&object).map_or(Span(0), |at| now.since(at));
-    let annotations = object.annotations().clone();
-    let mut limit = translate::limit(kind, object);
-    limit.key = lock_name::annotated(&limit.key, &annotations);
-    advance(limit, elapsed)
+    advance(translate::limit(kind, object), elapsed)
 }
 
 /// Returns the time of the last status write. The status has no such field, but the API server

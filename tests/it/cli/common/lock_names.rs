@@ -20,7 +20,7 @@ async fn views_accept_and_display_the_name() {
     #[rustfmt::skip]
     check(&fixture, &[
         (&format!("{S} holders {lock}"), 2, "no lock in namespace", "sha256"),
-        // While a new lock is counted, a command may forward the controller's message, which has the key.
+        // Until the controller has seen a new lock, its message has the key.
         (&format!("{S} lock --create feature/ABC_12 -- echo started"), 0, "started", "error"),
         (&format!("{S} hold --create {lock} --for 1h --id preview"), 0, lock, "sha256"),
         (&format!("{S} ls"), 0, lock, "sha256"),

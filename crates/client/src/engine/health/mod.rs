@@ -19,7 +19,7 @@ use tracing::warn;
 use super::Engine;
 use super::login::{REFRESH_OVERDUE_AFTER, is_logging_in};
 use crate::data::{AcquireError, DeniedRequest, Health, locked};
-use crate::store::explain::NO_CLAIM;
+use crate::store::probe_server::NO_CLAIM;
 use crate::store::{ControllerProbe, Store, StoreError, with_timeout};
 use state::{HealthState, Observation, QUEUED_OUTAGE_FOR};
 

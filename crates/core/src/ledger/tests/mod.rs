@@ -1,5 +1,6 @@
 //! Directed tests of the whole ledger against the in-memory cluster of [`crate::testing`].
 
+mod aliases;
 mod bounds;
 mod claim_ends;
 mod claims;
