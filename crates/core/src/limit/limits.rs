@@ -40,16 +40,15 @@ impl Limits {
         self.by_key.entry(key.clone()).or_insert_with(new)
     }
 
-    /// Makes messages display a limit as its object does. A request can insert it first, without the alias.
-    pub(crate) fn adopt_alias(&mut self, key: &LimitKey) {
+    /// Gives a limit the alias of `key`, if it was inserted without one. Returns whether it was.
+    pub(crate) fn adopt_alias(&mut self, key: &LimitKey) -> bool {
         let lacks_alias = |limit: &Limit| limit.key.alias().is_none();
-        if key.alias().is_some()
-            && self.by_key.get(key).is_some_and(lacks_alias)
-            && let Some(mut limit) = self.by_key.remove(key)
-        {
+        let is_new = key.alias().is_some() && self.by_key.get(key).is_some_and(lacks_alias);
+        if is_new && let Some(mut limit) = self.by_key.remove(key) {
             limit.key = key.clone();
             self.by_key.insert(key.clone(), limit);
         }
+        is_new
     }
 
     /// Records that this limit, its queues or its requests have changed, if it can be a worker.
