@@ -481,6 +481,19 @@ fn holder_retains_a_name_that_is_paused_retired_removed_or_reordered() {
 }
 
 #[test]
+fn round_robin_skips_retired_names() {
+    let mut harness = named("a,b,c");
+    change(&mut harness, "env", |it| it.capacity = 2);
+    let assigned = ["one", "two", "three"].map(|name| {
+        let uid = start(&mut harness, name, "env=1");
+        let names = names(&harness, &uid);
+        finish(&mut harness, &uid);
+        names
+    });
+    assert_eq!(assigned, ["a", "b", "a"]);
+}
+
+#[test]
 fn paused_name_is_not_assigned_when_its_holder_finishes() {
     let mut harness = named("a,b");
     let [one, _, three] = ["one", "two", "three"].map(|it| start(&mut harness, it, "env=1"));
