@@ -6,11 +6,11 @@
 use std::net::SocketAddr;
 use std::path::Path;
 use std::process::{Command, Stdio};
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use serde_json::{Value, json};
 use sluice_testenv::{Ports, eventually, http_client};
+use tokio::sync::{Semaphore, SemaphorePermit};
 
 use super::tools::{Process, block_on, find_program, http_request, installed, tool};
 use super::{POLL_MILLIS, TIMEOUT_SECONDS};
@@ -18,8 +18,9 @@ use super::{POLL_MILLIS, TIMEOUT_SECONDS};
 /// The key under which WebDriver returns an element's ID.
 const ELEMENT: &str = "element-6066-11e4-a52e-4f735466cecf";
 
-/// Serializes browser startups. On two cores, three at once starve the API server for seconds.
-static STARTUP: Mutex<()> = Mutex::new(());
+/// Limits the open browsers. Chromium raises its own priority if it can, so on two cores more of them starve the API
+/// server for seconds.
+static OPEN: Semaphore = Semaphore::const_new(2);
 
 /// A browser with one window, which is closed on drop.
 pub(crate) struct Browser {
@@ -27,11 +28,13 @@ pub(crate) struct Browser {
     session: String,
     _process: Process,
     _ports: Ports,
+    _permit: SemaphorePermit<'static>,
 }
 
 impl Browser {
+    /// Waits for its turn, so a test must open only one at a time.
     pub(crate) fn open() -> Self {
-        let _startup = STARTUP.lock().unwrap_or_else(PoisonError::into_inner);
+        let permit = block_on(OPEN.acquire()).unwrap();
         let chromium = find_program(&["google-chrome", "chromium"]);
         let chromium = chromium.unwrap_or_else(|| tool("chromium", "chromium"));
         let driver = tool("chromedriver", "chromium-driver");
@@ -53,6 +56,7 @@ impl Browser {
             session: String::new(),
             _process: process,
             _ports: ports,
+            _permit: permit,
         };
         let timeout = Duration::from_secs(TIMEOUT_SECONDS);
         let interval = Duration::from_millis(POLL_MILLIS);
