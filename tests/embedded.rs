@@ -3,6 +3,8 @@
 
 #![cfg(test)]
 
+#[path = "embedded/calls.rs"]
+mod calls;
 #[macro_use]
 mod sdk_shared;
 

@@ -48,15 +48,6 @@ pub(crate) async fn dropping_slots_releases_them(backend: &impl Backend) {
     backend.wait_for_empty("gpu").await;
 }
 
-pub(crate) async fn request_for_no_limit_needs_no_claim(backend: &impl Backend) {
-    let client = backend.client().await;
-    let none: [&str; 0] = [];
-    let slots = client.concurrency(none).occupy(3).acquire().await.unwrap();
-    assert_eq!(slots.check(), Ok(()));
-    assert!(slots.tokens().is_empty() && slots.claim().is_none());
-    slots.release().await.unwrap();
-}
-
 pub(crate) async fn first_waiting_request_is_granted_first(backend: &impl Backend) {
     backend.create_limit("gpu", 1).await;
     let client = backend.client().await;

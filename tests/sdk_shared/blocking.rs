@@ -4,8 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicUsize, Ordering};
 use std::time::Duration;
 
-use sluice::client::{AcquireError, Client, RunError, TryAcquireError, Wait as _};
-use sluice_bridge::{CallError, Job, Portal, Waiter, call, io_thread};
+use sluice::client::{AcquireError, Client, TryAcquireError, Wait as _};
 
 use super::{Backend, TIMEOUT};
 
@@ -59,64 +58,6 @@ pub(crate) async fn blocking_code_acquires_without_a_runtime(backend: &impl Back
         assert!(matches!(late, Err(AcquireError::Closed)), "{late:?}");
     })
     .await;
-}
-
-pub(crate) async fn blocking_bodies_and_scopes_release_their_slots(backend: &impl Backend) {
-    backend.create_limit("gpu", 1).await;
-    let client = backend.client().await;
-    off_runtime(move || {
-        let request = || client.concurrency("gpu").timeout(TIMEOUT);
-        let result = request().run(async |slots| Ok::<_, ()>(slots.tokens().len()));
-        assert_eq!(result.wait(), Ok(1));
-        let failed = request().run(async |_| Err::<(), _>("no")).wait();
-        assert_eq!(failed, Err(RunError::Body("no")));
-        let panicked = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {
-            let panics = request().run(async |_| -> Result<(), ()> { panic!("as planned") });
-            panics.wait()
-        }));
-        assert!(panicked.is_err());
-        let lost = request()
-            .max_hold(Duration::from_secs(1))
-            .run(async |slots| Ok::<_, ()>(slots.lost().wait()))
-            .wait();
-        assert!(matches!(lost, Err(RunError::Lost(_))), "{lost:?}");
-        let forgets = client.scope(async |scope| {
-            let acquired = scope.concurrency("gpu").timeout(TIMEOUT).acquire().wait();
-            acquired.map(std::mem::forget)
-        });
-        forgets.wait().unwrap();
-        request()
-            .acquire()
-            .wait()
-            .unwrap()
-            .release()
-            .wait()
-            .unwrap();
-    })
-    .await;
-    backend.wait_for_empty("gpu").await;
-}
-
-pub(crate) async fn callbacks_run_on_the_waiting_thread(backend: &impl Backend) {
-    backend.create_limit("gpu", 1).await;
-    let client = backend.client().await;
-    off_runtime(move || {
-        let held = client.concurrency("gpu").acquire().wait().unwrap();
-        let here = std::thread::current().id();
-        let waiter = Waiter::new();
-        let job = Job::new(move || {
-            assert_eq!(std::thread::current().id(), here);
-            drop(held);
-        });
-        waiter.portal().submit(job).unwrap();
-        let acquire = || call(&io_thread(), client.concurrency("gpu").acquire());
-        let slots = waiter.wait(acquire()).unwrap().unwrap();
-        let late = Waiter::within(Duration::from_millis(100)).wait(acquire());
-        assert!(matches!(late, Err(CallError::TimedOut)), "{late:?}");
-        slots.release().wait().unwrap();
-    })
-    .await;
-    backend.wait_for_empty("gpu").await;
 }
 
 /// Counts concurrent holders, and records the peak.

@@ -1,10 +1,8 @@
-//! Tests of how a hold finishes: slot loss, detaching, closures, scopes and client shutdown.
+//! Tests of how a hold finishes: slot loss, detaching, scopes and client shutdown.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use sluice::client::{AcquireError, EventKind, LeaseState, Loss, ReleaseError, RunError};
+use sluice::client::{AcquireError, EventKind, LeaseState, Loss, ReleaseError};
 
 use super::{Backend, EventLog, TIMEOUT};
 
@@ -60,57 +58,6 @@ pub(crate) async fn detached_slots_are_resumed_only_once(backend: &impl Backend)
     let message = again.to_string();
     assert!(message.contains("has already been resumed"), "{again:?}");
     resumed.release().await.unwrap();
-    backend.wait_for_empty("gpu").await;
-}
-
-pub(crate) async fn slots_are_released_after_a_body_has_run(backend: &impl Backend) {
-    backend.create_limit("gpu", 1).await;
-    let client = backend.client().await;
-    let request = || client.concurrency("gpu").timeout(TIMEOUT);
-    let value = request().run(async |slots| Ok::<_, String>(slots.tokens().len()));
-    assert_eq!(value.await, Ok(1));
-    let failed = request().run(async |_| Err::<(), _>("no")).await;
-    assert_eq!(failed, Err(RunError::Body("no")));
-    let panicked =
-        tokio::spawn(request().run(async |_| -> Result<(), ()> { panic!("as planned") }));
-    assert!(panicked.await.unwrap_err().is_panic());
-    let missing = client.concurrency("none").run(async |_| Ok::<_, ()>(()));
-    let missing = missing.await;
-    assert!(
-        matches!(
-            missing,
-            Err(RunError::Acquire(AcquireError::Missing { .. }))
-        ),
-        "{missing:?}"
-    );
-    backend.wait_for_empty("gpu").await;
-}
-
-struct Flag(Arc<AtomicBool>);
-
-impl Drop for Flag {
-    fn drop(&mut self) {
-        self.0.store(true, Ordering::Relaxed);
-    }
-}
-
-pub(crate) async fn body_is_cancelled_when_its_slots_are_lost(backend: &impl Backend) {
-    backend.create_limit("gpu", 1).await;
-    let client = backend.client().await;
-    let cancelled = Arc::new(AtomicBool::new(false));
-    let flag = Arc::clone(&cancelled);
-    let request = client.concurrency("gpu").max_hold(Duration::from_secs(1));
-    let result = request
-        .run(async move |_| -> Result<(), ()> {
-            let _flag = Flag(flag);
-            std::future::pending().await
-        })
-        .await;
-    assert!(
-        matches!(result, Err(RunError::Lost(Loss::Revoked(_)))),
-        "{result:?}"
-    );
-    assert!(cancelled.load(Ordering::Relaxed));
     backend.wait_for_empty("gpu").await;
 }
 
