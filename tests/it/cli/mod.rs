@@ -19,6 +19,7 @@ mod release;
 mod report;
 mod run;
 mod ui;
+mod usage;
 mod views;
 mod why;
 

@@ -58,7 +58,6 @@ async fn errors_suggest_a_flag_or_command() {
         ("--slots gpx", 123, "--if-missing ignore"),
         ("--slots deploy", 123, is_lock),
         ("--slots build", 123, "add --worker NAME"),
-        ("--slots build --timeout 10", 2, "needs a unit, as in 10s"),
     ] {
         let Output {
             code: actual,
@@ -75,11 +74,6 @@ async fn errors_suggest_a_flag_or_command() {
         assert!(stderr.lines().all(once), "{stderr}");
         assert!(!stderr.contains("sluice.dev/"), "{stderr}");
     }
-    let stderr = fixture.assert_sluice_fails("delete gpu");
-    assert!(
-        stderr.contains("`kubectl delete concurrencylimits.sluice.dev gpu"),
-        "{stderr}"
-    );
     assert!(fixture.run_sluice("list").contains("build"));
 
     let stranger = fixture.plane().kubeconfig_as("stranger", &[]).unwrap();
@@ -218,8 +212,6 @@ async fn why_resolves_cronjob_and_deployment_names() {
     fixture.wait_for_queue_length("gpu", 2).await;
     let stderr = fixture.assert_sluice_fails("why web");
     assert!(stderr.contains("`sluice why deploy/web"), "{stderr}");
-    let stderr = fixture.assert_sluice_fails("set slots gpu +5");
-    assert!(stderr.contains("without a sign"), "{stderr}");
 }
 
 #[tokio::test]

@@ -121,11 +121,8 @@ async fn other_forms_get_the_right_command_unless_they_name_something() {
         ("sluice get locks -n $NS", 1, &list, "create"),
         ("sluice get pods -n $NS", 1, "`kubectl get pods -n ", "create"),
         ("sluice get limit/gpu -n $NS", 1, &format!("`sluice get gpu -n {namespace}`"), "limit-gpu"),
-        ("sluice get limit gpu -n $NS", 2, &format!("`sluice get gpu -n {namespace}`"), "panic"),
         ("sluice set slots limit/gpu 2 -n $NS", 1, "`sluice set slots gpu 2 -n ", "panic"),
         ("sluice create limit/db --slots 2 -n $NS", 1, "`sluice create db --slots 2 -n ", "panic"),
-        ("sluice --context=a create limit db --slots 2", 2, "`sluice create db --slots 2 --context a`", "panic"),
-        ("sluice create limit db --token secret", 2, "unexpected argument", "secret"),
         ("sluice run -n $NS --slots limit/gpu -- echo secret", 123, "use `gpu`", "secret"),
         ("sluice get nothing -n $NS", 1, "to create it", "selects the namespace"),
     ]);

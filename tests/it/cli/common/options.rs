@@ -67,20 +67,3 @@ async fn ineffective_options_cause_a_warning() {
     }
     fixture.finish().await;
 }
-
-#[tokio::test]
-async fn hint_before_connecting_retains_the_scope_and_no_credential() {
-    let fixture = Fixture::new("cli-hint-scope").await;
-    for line in [
-        "release lock/production -n shop --context prod",
-        "--context prod -n shop release lock/production",
-        "unlock production --token secret -n shop --context=prod",
-    ] {
-        let stderr = run_to_exit(&mut fixture.bare_sluice_command(line)).stderr;
-        let command = "`sluice holders lock/production -n shop --context prod`";
-        assert!(
-            stderr.contains(command) && !stderr.contains("secret"),
-            "{line}: {stderr}"
-        );
-    }
-}

@@ -42,12 +42,10 @@ async fn spellings_of_kubectl_and_the_sdks_work() {
         ("sluice -n $NS rate-limit api=7 --timeout 0", 124, "api", "error"),
         ("sluice -n $NS rate-limit tokens --slots 41 --timeout 0", 124, "tokens", "error"),
         ("sluice -n $NS rate-limit api=3,tokens=40 --timeout 5s", 0, "", "warning"),
-        ("sluice -n $NS rate-limit api=7 --slots 2", 2, "conflicts", "annotation"),
         ("sluice -n $NS rate-limit gpu", 123, "`sluice run --slots`", "sluice.dev/"),
         ("sluice -n $NS rate-limit deploy", 123, "`sluice lock deploy`", "--lock"),
         ("sluice -n $NS lock gpu -- true", 123, "`sluice run --slots gpu`", "--create"),
         ("sluice -n $NS lock slock/deploy -- true", 123, "`sluice lock deploy`", "--create"),
-        ("sluice -n $NS run --slots '' -- true", 2, "--slots: is empty", "annotation"),
         ("sluice -n $NS run --slots nowhere -- true", 123, "--if-missing", "--create"),
     ]);
     fixture.finish().await;
@@ -141,10 +139,7 @@ async fn lock_per_branch_is_created_on_demand_and_shared_with_the_sdk() {
         (&format!("{s} hold --create 'lock/fix, größe' --shared --for 1h"), 0, "lock/fix, größe:shared", "warning"),
         (&format!("{s} lock --create 'fix, größe' --shared --timeout 0 -- true"), 0, "", "warning"),
         (&format!("{s} lock --create main:shared -- true"), 0, "use --shared", "error"),
-        (&format!("{s} lock feature/ABC_12 -- true"), 2, "add --create", "annotation"),
         (&format!("{s} lock main -- true"), 123, "add --create", "annotation"),
-        (&format!("{s} lock --create '' -- true"), 2, "0 bytes", "annotation"),
-        (&format!("{s} lock --create a --if-missing wait -- true"), 2, "conflicts", "annotation"),
     ]);
     held.release().await.unwrap();
     let locks = fixture.list_limits().await;

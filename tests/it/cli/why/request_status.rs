@@ -290,8 +290,8 @@ async fn why_explains_pods_that_are_not_waiting() {
     fixture.finish().await;
 }
 
-/// Checks the table in docs/cli.md: 0 for success, 1 for failure, 2 for invalid arguments. Commands that acquire slots
-/// have dedicated codes, but also use 2 for invalid arguments.
+/// Checks the table in docs/cli.md: 0 for success, 1 for failure, and dedicated codes for commands that acquire slots.
+/// `usage.rs` has the invalid arguments that need no cluster.
 #[tokio::test]
 async fn exit_codes_match_the_documentation() {
     let fixture = Fixture::with_limit("told-codes", "gpu", 1).await;
@@ -330,54 +330,10 @@ async fn exit_codes_match_the_documentation() {
         (
             2,
             &[
-                "",
-                "nonsense",
-                "limits --nonsense",
-                "limits -o xml",
-                "get",
-                "get GPU HERE",
                 "get lock/a:shared HERE",
-                "get climit/gpu --lock HERE",
-                "holders GPU HERE",
-                "queue a/b/c HERE",
                 "why node/a HERE",
-                "why a/b/c HERE",
-                "pause GPU HERE",
-                "resume GPU HERE",
-                "set slots gpu HERE",
-                "set slots gpu -1 HERE",
-                "set slots lock/deploy 2 HERE",
-                "create gpx HERE",
-                "create GPX --slots 1 HERE",
-                "create api --slots 10 --decay 2/week --dry-run HERE",
-                "create api --slots 10 --decay 2 HERE",
-                "create lock/a --slots 1 HERE",
-                "create a --slots 1 --override w=1 HERE",
                 "create a --slots 1 --lease 1 HERE",
-                "create a --slots 1 --settle-seconds -5 HERE",
-                "create a --slots 1 --mode Off HERE",
-                "create a --slots 1 --allow-namespaces some HERE",
-                "release gpu HERE",
-                "release gpu --holder x HERE",
-                "quarantine HERE",
-                "quarantine GPU HERE",
-                "completion cmd",
-                "check --nonsense",
-                "controller --nonsense",
-                "ungate-all --nonsense",
-                "delete gpu",
-                "run --slots gpu HERE",
-                "run HERE -- true",
-                "run --slots GPU HERE -- true",
-                "run --slots gpu=0 HERE -- true",
-                "run --slots gpu --timeout 5 HERE -- true",
-                "run --slots gpu --lease 1s HERE -- true",
-                "lock a:b:shared:c_d HERE -- true",
-                "acquire --slots gpu HERE",
                 "acquire --parent 1 --slots gpu HERE",
-                "rate-limit lock/deploy HERE",
-                "rate-limit api --slots 0 HERE",
-                "rate-limit api --timeout x HERE",
             ],
         ),
         (
