@@ -483,7 +483,7 @@ fn holder_retains_a_name_that_is_paused_retired_removed_or_reordered() {
 #[test]
 fn round_robin_skips_retired_names() {
     let mut harness = named("a,b,c");
-    change(&mut harness, "env", |it| it.capacity = 2);
+    change(&mut harness, "env", |spec| spec.capacity = 2);
     let assigned = ["one", "two", "three"].map(|name| {
         let uid = start(&mut harness, name, "env=1");
         let names = names(&harness, &uid);
