@@ -81,11 +81,19 @@ impl Slots {
         Ok(watch)
     }
 
+    /// Removes the guard for a release. That wakes whatever still waits for its loss, which for a block starts a thread.
+    fn take_to_release(&self) -> Option<client::Slots> {
+        if let Some(block) = &*locked(&self.block) {
+            block.stop_watching();
+        }
+        self.held.take()
+    }
+
     /// Releases the slots. Returns the loss if they had been lost.
     ///
     /// Synchronous code waits for the write, because a job runner may call `os._exit` next.
     fn end(&self, py: Python<'_>, may_block: bool) -> PyResult<Option<String>> {
-        let Some(slots) = self.held.take() else {
+        let Some(slots) = self.take_to_release() else {
             return Ok(None);
         };
 
@@ -110,8 +118,9 @@ impl Slots {
         let error = Some(error).filter(|error| !error.is_none());
 
         // Release first, because a signal handler can raise in any later step.
+        let ended = self.end(py, may_block);
         let block = locked(&self.block).take();
-        let loss = self.end(py, may_block)?;
+        let loss = ended?;
         let is_cancelled = watch.map_or(Ok(false), |watch| watch.end(py, error))?;
         let is_interrupted = match (block, error) {
             (Some(block), Some(error)) => block.is_stopped_by(error)?,
@@ -157,7 +166,7 @@ impl Slots {
 
     /// Starts a release that completes when the server acknowledges it.
     pub(crate) fn releasing(&self) -> Pending {
-        let held = self.held.take();
+        let held = self.take_to_release();
         let loss = held.as_ref().and_then(|slots| check(slots).err());
         let released = async move {
             match held {

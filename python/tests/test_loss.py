@@ -4,6 +4,8 @@ import asyncio
 import logging
 import random
 import socket
+import subprocess
+import sys
 import threading
 import time
 import weakref
@@ -311,3 +313,27 @@ def test_log_handler_does_not_swallow_the_interruption(new: NewLosable, caplog: 
     finally:
         logger.removeFilter(slow)
     assert raised.value.__cause__
+
+
+HEALTHY_BLOCKS = """
+import asyncio, sluice
+sluice._lost_blocks.run_round = lambda _: print("round")
+
+async def main():
+    for _ in range(300):
+        with gpu:
+            pass
+        with gpu.acquire() as slots:
+            slots.release()
+        async with gpu:
+            await asyncio.sleep(0)
+
+gpu = sluice.embedded({"gpu": 1}).concurrency("gpu")
+asyncio.run(main())
+"""
+
+
+def test_healthy_blocks_start_no_round() -> None:
+    """A round costs a thread, which is many times the work of a block. Other tests leave rounds running."""
+    program = subprocess.run([sys.executable, "-c", HEALTHY_BLOCKS], capture_output=True, text=True, timeout=TIMEOUT)
+    assert (program.returncode, program.stdout, program.stderr) == (0, "", "")

@@ -68,6 +68,10 @@ impl Block {
         *locked(&self.loss) = Some(ForkLocal::new(loss));
     }
 
+    pub(crate) fn stop_watching(&self) {
+        locked(&self.loss).take();
+    }
+
     /// Hands the block to the Python side if its slots are lost.
     pub(super) fn on_wake(&self, py: Python<'_>) -> PyResult<()> {
         let held = self.held.clone();
