@@ -62,12 +62,11 @@ async fn body_is_cancelled_when_its_slots_are_lost() {
     let cancelled = Arc::new(AtomicBool::new(false));
     let flag = Arc::clone(&cancelled);
     let request = client.concurrency("gpu").max_hold(Duration::from_secs(1));
-    let result = request
-        .run(async move |_| -> Result<(), ()> {
-            let _flag = Flag(flag);
-            std::future::pending().await
-        })
-        .await;
+    let running = request.run(async move |_| -> Result<(), ()> {
+        let _flag = Flag(flag);
+        std::future::pending().await
+    });
+    let result = tokio::time::timeout(TIMEOUT, running).await.unwrap();
     assert!(
         matches!(result, Err(RunError::Lost(Loss::Revoked(_)))),
         "{result:?}"
