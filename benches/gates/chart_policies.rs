@@ -1,7 +1,6 @@
 //! Installs and removes the chart's admission policies.
 
 use std::process::Stdio;
-use std::time::Duration;
 
 use kube::api::PostParams;
 use serde::Deserialize as _;
@@ -13,9 +12,6 @@ use tokio::process::Command;
 
 use super::Result;
 use super::cluster::{BenchCluster, eventually, gated_pod};
-
-/// The CPU time per second below which the API server counts as idle.
-const IDLE_SECONDS: f64 = 0.05;
 
 /// Returns all admission policies of the chart, and their bindings, as a JSON list.
 pub(super) async fn render() -> Result<String> {
@@ -73,13 +69,6 @@ pub(super) async fn set(
     };
     eventually(what, async || {
         Ok(gates(cluster, namespace).await == up && denies(cluster, namespace).await == up)
-    })
-    .await?;
-    // The server keeps compiling and checking policies for seconds.
-    eventually("the server to be idle", async || {
-        let before = cluster.server_cpu_seconds()?;
-        tokio::time::sleep(Duration::from_secs(1)).await;
-        Ok(cluster.server_cpu_seconds()? - before < IDLE_SECONDS)
     })
     .await
 }

@@ -15,7 +15,9 @@ use super::cluster::{BenchCluster, plain_pod};
 use super::report::{Goal, Report, median, milliseconds};
 
 /// Turns of each control plane, before and after the policies move.
-const TURNS: usize = 20;
+const TURNS: usize = 10;
+/// Turns that are discarded first, because the server keeps compiling and checking policies for seconds.
+const WARM_UP_TURNS: usize = 2;
 /// Pods per turn. Each gets one request of each kind.
 const PODS: usize = 100;
 
@@ -55,10 +57,15 @@ async fn compare(cluster: &BenchCluster, policies: &str) -> Result<Costs> {
         let namespace = cluster.plane.namespace("creation").await?;
         sides.push(Side { cluster, namespace });
     }
-    let mut costs = [const { [const { Cost::new() }; REQUESTS.len()] }; 2];
+    let mut costs = Costs::default();
     for half in 0..2 {
         for (index, side) in sides.iter().enumerate() {
             set(side.cluster, &side.namespace, policies, index == half).await?;
+        }
+        for turn in 0..WARM_UP_TURNS {
+            for side in &sides {
+                side.take_turn(turn, &mut Default::default()).await?;
+            }
         }
         for turn in 0..TURNS {
             // The control planes alternate in going first.
@@ -90,15 +97,6 @@ fn report_costs([without, with]: &Costs, report: &mut Report) {
         let ratio = cpu(without) / cpu(with);
         let line = format!("{what}: CPU time without / with policies");
         report.add(line, ratio, "", goal);
-    }
-}
-
-impl Cost {
-    const fn new() -> Self {
-        Self {
-            times: Vec::new(),
-            cpu: 0.0,
-        }
     }
 }
 
