@@ -161,15 +161,10 @@ fn prefect() {
     ])));
 }
 
+/// Type-checks the examples that users copy. `.ci/lint` checks the package's source.
 #[test]
 fn types() {
     let bin = environment("requirements.txt");
-    let mut mypy = Command::new(bin.join("mypy"));
-    run(mypy
-        .args(["sluice", "../release/site", "--cache-dir"])
-        .arg(SITE.with_file_name("mypy"))
-        .current_dir(PACKAGE));
-    // Type-checks the examples that users copy.
     let mut programs = programs_of(COMPLETE_PROGRAMS);
     programs.extend(pages().iter().filter_map(|page| excerpts_of(page)));
     for file in ["tests/programs/public_api.py", "../examples/python/tour.py"] {

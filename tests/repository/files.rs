@@ -1,6 +1,7 @@
-//! Finds and reads the repository's files. `tests/it` includes this module too.
+//! Finds, reads and runs the repository's files. `tests/it` includes this module too.
 
 use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::sync::LazyLock;
 
 /// Returns the repository's root directory.
@@ -23,4 +24,14 @@ pub(crate) fn files(folder: &Path, extension: &str, found: &mut Vec<PathBuf>) {
     let entries = walkdir::WalkDir::new(folder).sort_by_file_name();
     let paths = entries.into_iter().map(|it| it.unwrap().into_path());
     found.extend(paths.filter(|path| path.extension().is_some_and(|it| it == extension)));
+}
+
+/// Runs a command, asserts that it succeeds, and returns its stdout.
+pub(crate) fn stdout_of(command: &mut Command) -> Vec<u8> {
+    let output = command
+        .output()
+        .unwrap_or_else(|error| panic!("{command:?}: {error}"));
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success(), "{command:?}: {stderr}");
+    output.stdout
 }

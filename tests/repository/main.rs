@@ -6,3 +6,4 @@ mod documents;
 mod files;
 #[allow(dead_code, reason = "`tests/it` uses the rest")]
 mod markdown;
+mod release;

@@ -52,7 +52,7 @@ pub(crate) use self::claim::{ClaimBuilder, SHORT_LEASE_SECONDS, phase_of, reason
 pub(crate) use self::command::{Output, run_async, run_to_exit, words};
 pub(crate) use self::control_plane::wait_for_crds;
 pub(crate) use self::controller::Fault;
-pub(crate) use self::files::{files, read_repository_file, repository};
+pub(crate) use self::files::{files, read_repository_file, repository, stdout_of};
 pub(crate) use self::fixture::{Fixture, FixtureBuilder, TestNamespace};
 pub(crate) use self::markdown::Markdown;
 pub(crate) use self::paths::SLUICE;
