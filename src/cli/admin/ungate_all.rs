@@ -10,7 +10,7 @@ mod jobs;
 mod pods;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use futures::{StreamExt as _, stream};
 use k8s_openapi::NamespaceResourceScope;
@@ -18,6 +18,7 @@ use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::Api;
 use kube::{Client, Resource};
+use tokio::time::Instant;
 
 use crate::cli::api_error;
 use crate::cli::args::{Connection, Namespace, ObjectName, namespaces_exist};
@@ -102,10 +103,8 @@ pub(super) async fn start_all(
     let pods = apis(client, namespaces);
     let jobs = apis(client, namespaces);
     bindings::remove(client, bindings).await?;
-    let policies_may_act_until = match bindings {
-        [] => Instant::now(),
-        _ => Instant::now() + POLICY_LAG,
-    };
+    // An uninstall may have deleted the bindings just before this command.
+    let policies_may_act_until = Instant::now() + POLICY_LAG;
 
     let mut ungated = 0_usize;
     let mut resumed = 0_usize;
@@ -281,6 +280,21 @@ mod tests {
                 (200, body.to_string())
             }
         })
+    }
+
+    /// As after `kubectl delete application`, which the manual follows with this command.
+    #[tokio::test(start_paused = true)]
+    async fn pod_that_arrives_while_deleted_policies_still_act_is_included() {
+        let remaining = Arc::new(Mutex::new(BTreeSet::new()));
+        let client = slow_server(Arc::clone(&remaining));
+        let arrive = async {
+            tokio::time::sleep(Duration::from_secs(1)).await;
+            remaining.lock().unwrap().insert("late".to_owned());
+        };
+
+        let (started, ()) = tokio::join!(start_all(&client, &[], &[], Finalizers::Remove), arrive);
+        started.unwrap();
+        assert!(remaining.lock().unwrap().is_empty());
     }
 
     /// `cleanup.maxWaitingPods` does not bound the running pods that have the finalizer.
