@@ -56,7 +56,8 @@ async fn outdated_crd_is_reported(fixture: &Fixture) {
             "the field to disappear from the served schema",
             async || {
                 let document = fixture.run_kubectl(&format!("get --raw {DOCUMENT}"));
-                !document.contains("maxSlotsPerNamespace")
+                // Another field's description mentions it too.
+                !document.contains("\"maxSlotsPerNamespace\":")
             },
         )
         .await;
