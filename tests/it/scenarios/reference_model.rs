@@ -98,12 +98,23 @@ impl History {
     /// Checks the pods that have started, and returns what shows that the controller is not at rest.
     async fn difference(&self) -> Option<String> {
         let mut states = BTreeMap::new();
+        let mut starting = None;
         for pod in self.pods().await.iter().filter(|pod| !pod.is_gated()) {
-            states.insert(pod.name_any(), state(pod));
+            let state = state(pod);
+            let is_ready = matches!(state, State::Started { is_ready: true, .. });
+            if !is_ready && !pod.is_terminal() {
+                starting = Some(pod.name_any());
+            }
+            states.insert(pod.name_any(), state);
         }
         let violations = self.model.borrow_mut().observe(&states);
         if let Some(violation) = violations.first() {
             self.fail(&violation.to_string());
+        }
+
+        // The kubelet is about to mark it as Ready, and a startup limit then grants its slots again.
+        if let Some(name) = starting {
+            return Some(format!("{name} is not Ready"));
         }
 
         let limits = self.fixture.list_limits().await;
