@@ -6,7 +6,7 @@
 //! removed. The fake kubelet never starts processes, runs probes or restarts containers:
 //! [`RUN_FOR`] terminates the pod regardless of its `restartPolicy`.
 //!
-//! Containers that never started are reported as in Kubernetes 1.37, with a `waiting` state or
+//! Containers that never started are reported as in Kubernetes 1.38, with a `waiting` state or
 //! none. Every ephemeral container is reported as missing its image.
 //!
 //! | annotation | meaning |
