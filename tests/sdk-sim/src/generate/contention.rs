@@ -149,7 +149,9 @@ impl Builder {
         let limit = self.rng.one_of(&[semaphore(1), Limit::Lock, slow]);
         self.only_limit(limit);
         let (process, holder) = (self.process(), self.any_process());
-        let held = self.step(Duration::from_secs(10));
+        // Paced probes need the longer time to outnumber the claims that a process may have.
+        let seconds = if matches!(limit, Limit::Lock) { 20 } else { 10 };
+        let held = self.step(Duration::from_secs(seconds));
         self.add_task(holder, Duration::ZERO, vec![held]);
         let step = Step {
             give_up: Some(self.short_timeout()),
