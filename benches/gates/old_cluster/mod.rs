@@ -195,6 +195,11 @@ async fn measure(
         "ms",
     );
 
+    // A replica is ready once it has listed, which is before it watches.
+    eventually("both replicas' watches", async || {
+        Ok(proxy.open_pod_watches() >= 2)
+    })
+    .await?;
     let lists = proxy.counters().streamed_lists;
     proxy.expire_pod_watches();
     eventually("the relists", async || {

@@ -121,6 +121,10 @@ impl Proxy {
         self.counts.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    pub(super) fn open_pod_watches(&self) -> usize {
+        self.expiry.receiver_count()
+    }
+
     /// Ends the open pod watches with 410, which makes their clients list again.
     pub(super) fn expire_pod_watches(&self) {
         self.expiry.send_replace(());
